@@ -27,12 +27,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use crate::decide::readings::Readings;
 use crate::model::ids::BrokerId;
 use crate::model::observation::{Fact, Observation, PingOutcome};
-use crate::model::operator::impact::Impact;
 use crate::model::plan::{Origin, PlanDigest};
 use crate::model::record::{Body, DecisionVerdict, Record};
 use crate::model::time::Timestamp;
@@ -44,8 +42,6 @@ use leader_logs::LeaderLogs;
 use metadata_log::MetadataLog;
 pub use metrics::{ClusterMetrics, ReplicationMetrics, TopicMetrics};
 use reassignments::Reassignments;
-
-const CALM_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub struct Monitor {
@@ -60,8 +56,6 @@ pub struct Monitor {
     started_at: Option<Timestamp>,
     reassignments: Reassignments,
     stopped: StoppedPartitions,
-    /// When this node last told somebody that clients notice a failure.
-    affected_at: Option<Timestamp>,
 }
 
 impl Monitor {
@@ -81,16 +75,6 @@ impl Monitor {
         if matches!(observation.fact, Fact::Topology(_) | Fact::Offsets(_)) {
             self.stopped.note(&self.readings, observation.at);
         }
-    }
-
-    /// Stores whether clients notice a failure now. Returns for how long they have not, if that is less than 30 s: a broker
-    /// that is merely slow fails and recovers several times a minute.
-    pub fn note_impacts(&mut self, impacts: &[Impact], now: Timestamp) -> Option<Duration> {
-        if !impacts.is_empty() {
-            self.affected_at = Some(now);
-            return None;
-        }
-        self.affected_at.map(|at| now.since(at)).filter(|calm| *calm < CALM_AFTER)
     }
 
     /// Receives each committed record.

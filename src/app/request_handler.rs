@@ -224,25 +224,22 @@ impl RequestHandler {
         if let OperatorResponse::Status(view) = answer { Ok(view) } else { Err(Box::new(answer)) }
     }
 
-    /// Returns what clients feel now. Only the leader knows whether followers still copy. If it does not answer soon,
-    /// this node says what it knows itself.
-    async fn impacts(&self, request: &OperatorRequest, status: &StatusView) -> Vec<Impact> {
-        if status.leader.is_some_and(|leader| leader != status.node) {
-            let request = OperatorRequest { body: RequestBody::Impacts, ..request.clone() };
-            let answer = tokio::time::timeout(LEADERS_MONITOR_TIMEOUT, self.ask_controller(request)).await;
-            if let Ok(OperatorResponse::Impacts(impacts)) = answer {
-                return impacts;
-            }
+    /// Asks Tanist's leader what clients feel now. Returns `None` if this node leads, or if the leader does not answer soon.
+    async fn leaders_impacts(&self, request: &OperatorRequest, status: &StatusView) -> Option<Vec<Impact>> {
+        status.leader.filter(|leader| *leader != status.node)?;
+        let request = OperatorRequest { body: RequestBody::Impacts, ..request.clone() };
+        match tokio::time::timeout(LEADERS_MONITOR_TIMEOUT, self.ask_controller(request)).await {
+            Ok(OperatorResponse::Impacts(impacts)) => Some(impacts),
+            _ => None,
         }
-        self.monitor.with(|monitor| monitor.impacts(status, self.clock.now()))
     }
 
     /// Returns the controller's status. Adds problems of this node and plans from the audit log, which the controller
     /// does not know.
     async fn status(&self, request: &OperatorRequest) -> Result<Box<StatusView>, Box<OperatorResponse>> {
         let mut view = self.controller_status(request).await?;
-        view.impacts = self.impacts(request, &view).await;
-        view.works_again_for = self.monitor.with(|monitor| monitor.note_impacts(&view.impacts, self.clock.now()));
+        let impacts = self.leaders_impacts(request, &view).await;
+        self.monitor.with(|monitor| monitor.complete_status(&mut view, impacts, self.clock.now()));
         view.problems.extend(self.kafka.login_problems().failures);
         view.problems.extend(self.history_reader.problems().await);
         if view.unavailable_probes.iter().any(|probe| probe.error == ProbeError::WrongCluster) {

@@ -10,12 +10,11 @@ use std::time::Duration;
 use crate::decide::detect::{
     answers, detect_broker, has_paused, is_unreachable, keeps_pausing, new_connection_error, slow_answers,
 };
-use crate::decide::forecast::{Availability, ReplicationCulprits};
 use crate::decide::partition_health::{
-    UnhealthyPartition, is_in_sync, partitions_with_lost_replicas, unhealthy_partitions,
+    FreshFailures, UnhealthyPartition, is_in_sync, partitions_with_lost_replicas,
 };
 use crate::decide::policy::{Mode, Policy};
-use crate::decide::readings::{Readings, WaitingPartition};
+use crate::decide::readings::Readings;
 use crate::decide::throttled_copies::throttled_copies;
 use crate::model::change::effect::Worsening;
 use crate::model::change::{Change, ChangeRequest, ChangeStatus};
@@ -23,12 +22,14 @@ use crate::model::finding::{Ballot, Finding, FindingKind};
 use crate::model::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, Person};
 use crate::model::login::LoginProblems;
 use crate::model::notification::{AlertLevel, Notification};
-use crate::model::observation::{ProbeError, ProbeKind};
+use crate::model::observation::{ProbeError, ProbeKind, Reachability};
+use crate::model::operator::impact::{Availability, BrokerTrouble};
+use crate::model::operator::view::BrokerView;
 use crate::model::plan::Origin;
 use crate::model::record::{ChangesDenied, Inaction, NeedsAlert, NoPlan, OutcomeStatus};
 use crate::model::snapshot::{ActiveConstraints, MissingData, Snapshot};
 use crate::model::time::Timestamp;
-use crate::model::topology::{BrokerState, OngoingReassignment, Partition, PartitionSet, Topology};
+use crate::model::topology::{OngoingReassignment, Partition, PartitionSet, Topology};
 use crate::render::alerts::{
     AffectedPartitions, AlertText, FailedBroker, LOST_RECORDS, Outage, Recovery, Response, StuckFollowers,
     audit_log_rebuilt, certificate_expires, changes_denied, cluster, controllers_down, harmful_change, login_failed,
@@ -40,6 +41,7 @@ use super::context::Now;
 use super::event::PeerReport;
 use super::lost_replicas::replica_requests;
 use super::state::{Incident, State};
+use super::status::observed_brokers;
 
 /// The key of the alert about partitions that do not work although no broker has an incident.
 const CLUSTER: &str = "cluster";
@@ -164,11 +166,8 @@ pub(super) struct Situation<'a> {
 }
 
 /// Returns all problems that people should know if they last.
-fn problems(
-    situation: Situation<'_>,
-    unhealthy: &[UnhealthyPartition],
-    lost_replicas: &BTreeMap<PartitionId, usize>,
-) -> Vec<Problem> {
+fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<Problem> {
+    let JudgedTopology { failures, unhealthy, lost_replicas, .. } = judged;
     let Situation { snapshot, state, minority, .. } = situation;
     let mut problems = Vec::new();
     let mut unexplained = Vec::new();
@@ -180,7 +179,7 @@ fn problems(
             None => unexplained.push(partition),
         }
     }
-    let offline = || unhealthy.iter().filter(|partition| partition.availability == Availability::Offline);
+    let offline = || unhealthy.iter().filter(|partition| partition.availability == Availability::NoLeader);
     let without_leaders: BTreeSet<BrokerId> = offline().flat_map(|partition| &partition.missing).copied().collect();
     let connections = connection_problem(situation);
     let mut outages: BTreeMap<IncidentId, Vec<(IncidentId, &Incident)>> = BTreeMap::new();
@@ -207,7 +206,7 @@ fn problems(
         problems.push(outage_problem(situation, *alert, incidents, (affected, &without_leaders)));
     }
     problems.extend(recovered_problems(state, &snapshot.topology, &outages));
-    problems.extend(cluster_problem(situation, &unexplained, &outages));
+    problems.extend(cluster_problem(situation, &unexplained, failures, &outages));
     // If a partition has lost replicas, the settings of its topic are not the reason.
     unexplained.retain(|partition| !lost_replicas.contains_key(&partition.id));
     problems.extend(spare_copy_problem(&unexplained, &snapshot.topology));
@@ -226,28 +225,6 @@ fn problems(
         problems.push(Problem::new("no-majority", no_majority(reachable), AlertLevel::Ticket, PERSISTENT_AFTER));
     }
     problems
-}
-
-/// Adds the partitions whose ISR is still complete, but whose writes with acks=all wait for followers that do not copy.
-/// Kafka removes these from the ISR only after 30 to 45 s. `None` if there are no such partitions.
-fn with_waiting_partitions(unhealthy: &[UnhealthyPartition], readings: &Readings) -> Option<Vec<UnhealthyPartition>> {
-    let mut all: BTreeMap<PartitionId, UnhealthyPartition> = readings
-        .partitions_that_wait()
-        .map(|WaitingPartition { id, partition, followers: missing, .. }| {
-            let copies = partition.isr.iter().copied().filter(|broker| !missing.contains(broker)).collect();
-            (id, UnhealthyPartition { id, availability: Availability::UnderMinIsr, missing, copies })
-        })
-        .collect();
-    if all.is_empty() {
-        return None;
-    }
-    for partition in unhealthy.iter().filter(|partition| partition.availability != Availability::AtMinIsr) {
-        all.insert(partition.id, partition.clone());
-    }
-    for partition in unhealthy {
-        all.entry(partition.id).or_insert_with(|| partition.clone());
-    }
-    Some(all.into_values().collect())
 }
 
 /// Describes brokers whose incidents have ended. Their alerts end soon.
@@ -272,10 +249,9 @@ fn recovered_problems(
     brokers.into_iter().map(problem).collect()
 }
 
-/// Returns the brokers that keep a partition from being healthy. Without a leader, also those with a complete copy do.
+/// Returns the brokers that keep a partition from being healthy.
 fn lacking(partition: &UnhealthyPartition) -> impl Iterator<Item = &BrokerId> {
-    let copies = partition.copies.iter().filter(|_| partition.availability == Availability::Offline);
-    partition.missing.iter().chain(copies)
+    partition.missing.iter().chain(&partition.blame.down)
 }
 
 /// Returns whether planned work is the only reason why a partition is unhealthy.
@@ -290,12 +266,12 @@ fn responsible_alert(partition: &UnhealthyPartition, situation: Situation<'_>) -
     let Situation { state, snapshot, .. } = situation;
     // If people already know about the partition, the alert does not change. An alert whose cause is gone only informs.
     let is_known = state.alerts.get(CLUSTER).is_some_and(|alert| alert.level != AlertLevel::Information);
-    if is_known && partition.availability != Availability::AtMinIsr {
+    if is_known && matches!(partition.availability, Availability::NoLeader | Availability::RefusesWrites) {
         return None;
     }
     // If a broker works but does not copy from the leader, the failures of others are not the reason.
-    let works = |broker: BrokerId| is_active(broker, &snapshot.topology);
-    if partition.availability == Availability::UnderMinIsr && stuck_followers_of(partition, situation).any(works) {
+    let works = |broker: BrokerId| snapshot.topology.is_active(broker);
+    if partition.availability == Availability::RefusesWrites && stuck_followers_of(partition, situation).any(works) {
         return None;
     }
     let maintenance = &snapshot.constraints.maintenance;
@@ -308,14 +284,14 @@ fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> AffectedPartitions 
     let with = |availability: Availability| {
         unhealthy.iter().filter(move |partition| partition.availability == availability).map(|partition| partition.id)
     };
-    let offline = unhealthy.iter().filter(|partition| partition.availability == Availability::Offline);
+    let offline = unhealthy.iter().filter(|partition| partition.availability == Availability::NoLeader);
     AffectedPartitions {
-        offline: with(Availability::Offline).collect(),
+        offline: with(Availability::NoLeader).collect(),
         last_copies: offline.flat_map(|partition| partition.copies.iter().copied()).collect(),
-        under_min_isr: with(Availability::UnderMinIsr).collect(),
+        under_min_isr: with(Availability::RefusesWrites).collect(),
         at_min_isr: with(Availability::AtMinIsr).collect(),
         reassigning: PartitionSet::default(),
-        led_by_failed: 0,
+        leader_unreachable: with(Availability::LeaderUnreachable).count(),
     }
 }
 
@@ -344,6 +320,10 @@ fn outage_problem(
             };
             let kind = match &found {
                 Some(finding) if has_returned && has_other_problem(finding) => finding.kind,
+                // A process that has ended refuses connections. This one runs again, and may only be slow.
+                Some(finding) if finding.kind == FindingKind::BrokerCrashed && has_timed_out(finding) => {
+                    FindingKind::BrokerUnresponsive
+                }
                 _ => incident.finding.kind,
             };
             let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
@@ -356,13 +336,8 @@ fn outage_problem(
             FailedBroker { broker, kind, failures: incident.failures, recovery }
         })
         .collect();
-    let led = |broker: &FailedBroker| snapshot.loads.get(&broker.broker).map_or(0, |load| load.partitions_led);
-    let unreachable = brokers.iter().filter(|broker| broker.recovery == Recovery::Down && broker.kind.is_failure());
-    let partitions = AffectedPartitions {
-        led_by_failed: unreachable.map(led).sum(),
-        reassigning: stuck_reassignments(&brokers, situation),
-        ..affected_partitions(unhealthy)
-    };
+    let partitions =
+        AffectedPartitions { reassigning: stuck_reassignments(&brokers, situation), ..affected_partitions(unhealthy) };
     let response = match response(situation, incidents, &brokers) {
         // The brokers that had taken over have failed since.
         Response::FailedOver { .. } if brokers.iter().any(|failed| without_leaders.contains(&failed.broker)) => {
@@ -378,6 +353,12 @@ fn outage_problem(
     let errors = incidents.iter().flat_map(|(_, incident)| probe_errors(incident)).collect();
     let report = Outage { incident: alert, brokers, partitions, response, errors, topology: &snapshot.topology };
     Problem { key: alert.to_string(), incident: Some(alert), text: outage(&report), since_wall_ms, levels }
+}
+
+/// Returns whether the nodes wait for answers of the broker, and none finds its port closed.
+fn has_timed_out(finding: &Finding) -> bool {
+    let is_seen = |seen| finding.votes.values().any(|vote| vote.reachability == Some(seen));
+    is_seen(Reachability::TimedOut) && !is_seen(Reachability::Refused)
 }
 
 /// Returns the partitions whose move cannot end until a broker that is down returns. A move that replaces the replica on
@@ -467,7 +448,7 @@ fn outage_levels(
             levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
         }
     }
-    if 0 < partitions.led_by_failed {
+    if 0 < partitions.leader_unreachable {
         let no_other_can_lead =
             matches!(response, Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_))));
         let kafka_may_help = if no_other_can_lead { FAILOVER_TIME } else { KAFKA_FENCE_TIME };
@@ -520,6 +501,7 @@ fn outage_levels(
 fn cluster_problem(
     situation: Situation<'_>,
     unexplained: &[&UnhealthyPartition],
+    failures: &FreshFailures,
     outages: &BTreeMap<IncidentId, Vec<(IncidentId, &Incident)>>,
 ) -> Option<Problem> {
     let snapshot = situation.snapshot;
@@ -532,14 +514,14 @@ fn cluster_problem(
     let error = error.filter(|error| is_blind || *error == ProbeError::NoAnswer);
     let error = error.filter(|error| !matches!(error, ProbeError::LoginFailed(_)) || !has_login_failures(situation));
     let partitions = affected_partitions(unexplained);
-    let stuck = stuck_followers(unexplained, situation);
+    let stuck = stuck_followers(unexplained, failures, situation);
     let mut levels = Vec::new();
     if !partitions.offline.is_empty() {
         levels.push((AlertLevel::Page, KAFKA_FENCE_TIME));
     }
     if !partitions.under_min_isr.is_empty() {
         // A broker that shuts down has no incident yet.
-        let is_planned = !stuck.followers.iter().all(|broker| is_active(*broker, &snapshot.topology));
+        let is_planned = !stuck.followers.iter().all(|broker| snapshot.topology.is_active(*broker));
         // If the followers are still in the ISR, writes have waited for seconds already.
         let waits = |partition: &&UnhealthyPartition| {
             let isr = snapshot.topology.partitions.get(&partition.id).map(|known| &known.isr);
@@ -566,13 +548,13 @@ fn cluster_problem(
 
 /// Returns the followers that run but do not copy, so that partitions refuse writes, and their leaders. If either are the
 /// reason, returns only these.
-fn stuck_followers(unexplained: &[&UnhealthyPartition], situation: Situation<'_>) -> StuckFollowers {
+fn stuck_followers(unexplained: &[&UnhealthyPartition], failures: &FreshFailures, situation: Situation<'_>) -> StuckFollowers {
     let mut stuck = StuckFollowers::default();
-    for partition in unexplained.iter().filter(|partition| partition.availability == Availability::UnderMinIsr) {
+    for partition in unexplained.iter().filter(|partition| partition.availability == Availability::RefusesWrites) {
         stuck.followers.extend(stuck_followers_of(partition, situation));
         stuck.leaders.extend(situation.snapshot.topology.partitions.get(&partition.id).and_then(|known| known.leader));
     }
-    let culprits = ReplicationCulprits::of(&situation.readings.broken_pairs(&BTreeSet::new()));
+    let culprits = failures.culprits.clone();
     if !stuck.leaders.is_disjoint(&culprits.leaders) {
         StuckFollowers { followers: BTreeSet::new(), leaders: culprits.leaders }
     } else if !stuck.followers.is_disjoint(&culprits.followers) {
@@ -595,10 +577,6 @@ fn stuck_followers_of<'a>(
     partition.missing.iter().copied().filter(move |broker| {
         !maintenance.contains(broker) && (!incidents.contains_key(broker) || has_recovered(*broker))
     })
-}
-
-fn is_active(broker: BrokerId, topology: &Topology) -> bool {
-    topology.brokers.get(&broker).is_some_and(|known| known.state == BrokerState::Active)
 }
 
 /// Describes partitions without a copy to spare for which no broker's failure is the reason.
@@ -818,10 +796,20 @@ fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
     })
 }
 
-/// What the newest topology shows.
+/// Returns the failures that `status` shows, without those that no incident confirms: Tanist's own network may be the reason.
+fn confirmed_failures(Situation { snapshot, readings, .. }: Situation<'_>) -> FreshFailures {
+    let is_confirmed = |broker: &&BrokerView| {
+        let incident = snapshot.constraints.incidents.get(&broker.id);
+        broker.trouble == Some(BrokerTrouble::DiskHangs) || incident.is_some_and(|incident| incident.kind.is_failure())
+    };
+    FreshFailures::of(observed_brokers(snapshot).iter().filter(is_confirmed), readings)
+}
+
+/// The judgement of the newest topology. It stays valid until the topology or the failures change.
 #[derive(Debug)]
 struct JudgedTopology {
     topology: Arc<Topology>,
+    failures: FreshFailures,
     unhealthy: Vec<UnhealthyPartition>,
     /// The partitions that have lost replicas, with the number that they should have.
     lost_replicas: BTreeMap<PartitionId, usize>,
@@ -858,16 +846,15 @@ impl AlertTracker {
     ) -> BTreeMap<String, Notification> {
         self.check_due_at = now.at.plus(CHECK_INTERVAL);
         let topology = &situation.snapshot.topology;
-        let judged = self.judged.take().filter(|judged| Arc::ptr_eq(&judged.topology, topology));
-        let judged = judged.unwrap_or_else(|| JudgedTopology {
+        let failures = confirmed_failures(situation);
+        let is_current = |judged: &JudgedTopology| Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures;
+        let judged = self.judged.take().filter(is_current).unwrap_or_else(|| JudgedTopology {
             topology: Arc::clone(topology),
-            unhealthy: unhealthy_partitions(topology),
+            unhealthy: failures.unhealthy_partitions(topology),
             lost_replicas: partitions_with_lost_replicas(topology, situation.state.replicas_before_incidents()),
+            failures,
         });
-        let problems = match with_waiting_partitions(&judged.unhealthy, situation.readings) {
-            Some(all) => problems(situation, &all, &judged.lost_replicas),
-            None => problems(situation, &judged.unhealthy, &judged.lost_replicas),
-        };
+        let problems = problems(situation, &judged);
         self.judged = Some(judged);
         self.update(now, problems, known)
     }

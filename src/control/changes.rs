@@ -20,7 +20,7 @@ use crate::model::plan::{Action, Origin, OriginalAssignment, Plan, Step, StepCon
 use crate::model::record::{Body, Inaction, NoPlan, StepRefusal};
 use crate::model::review::{ProceedReason, ReviewOutcome};
 use crate::model::ruling::{Objection, Ruling};
-use crate::model::topology::{BrokerState, PartitionSet, Topology, has_same_brokers};
+use crate::model::topology::{PartitionSet, Topology, has_same_brokers};
 
 use super::change_effects::{measure_after, measure_before};
 use super::context::LlmReview;
@@ -109,9 +109,7 @@ fn reassign(
     stage: ChangeStage,
     partitions: Vec<ReplicaChange>,
 ) -> Progress {
-    let brokers = &round.snapshot.topology.brokers;
-    let is_active = |broker: &BrokerId| brokers.get(broker).is_some_and(|known| known.state == BrokerState::Active);
-    let broker_down = |change: &ReplicaChange| change.added().find(|broker| !is_active(broker));
+    let broker_down = |change: &ReplicaChange| change.added().find(|broker| !round.snapshot.topology.is_active(*broker));
     let (waiting, possible): (Vec<ReplicaChange>, _) =
         partitions.into_iter().partition(|change| broker_down(change).is_some());
     let Some(broker) = waiting.first().and_then(broker_down).filter(|_| possible.is_empty()) else {

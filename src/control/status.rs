@@ -3,12 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::decide::detect::keeps_pausing;
+use crate::decide::plan::healthy_for;
+use crate::model::finding::FindingKind;
+use crate::model::operator::impact::{BrokerTrouble, PartitionsAtRisk};
 use crate::model::canonical_json::{CanonicalError, to_canonical_bytes};
 use crate::model::ids::{BrokerId, IncidentId, NodeId, TopicId};
 use crate::model::maintenance::{Maintenance, Maintenances};
 use crate::model::observation::{ProbeError, ProbeKind, Reachability};
 use crate::model::operator::view::{
-    AuditHead, BrokerView, FailbackView, IncidentState, IncidentView, NodeView, ObservationView, PauseView,
+    AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView, ObservationView, PauseView,
     PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView, UnavailableProbe,
 };
 use crate::model::operator::{DigestPrefix, NotFound, OperatorResponse};
@@ -22,6 +26,9 @@ use super::context::StepContext;
 use super::event::{NodeRole, PauseFile};
 use super::state::{Incident, PendingApproval};
 
+/// Kafka fences a broker without heartbeats after 9 s.
+const FENCED_AFTER: Duration = Duration::from_secs(10);
+
 pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusView {
     let snapshot = context.assemble();
     let (leader, term) = match role {
@@ -33,6 +40,7 @@ pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         node: context.options.me,
         now_wall_ms: context.now.wall_ms,
         impacts: Vec::new(),
+        at_risk: PartitionsAtRisk::default(),
         works_again_for: None,
         cluster: context.state.cluster_id.clone(),
         leader,
@@ -158,13 +166,15 @@ fn failback_view(
     if context.state.original_orders_of(id).is_empty() {
         return None;
     }
-    let observations = snapshot.reports.values().filter_map(|received| received.report.brokers.get(&broker));
-    let reachable = observations.filter(|observation| observation.reachability == Reachability::Reachable);
-    let mut reachable_for: Vec<Duration> = reachable.map(|observation| observation.unchanged_for).collect();
-    reachable_for.sort_unstable_by(|one, other| other.cmp(one));
-    let stable_time = context.options.policy.act.failback_after;
-    let stable_for = reachable_for.get(snapshot.voters.len() / 2)?;
-    Some(FailbackView { stable_time, remaining: stable_time.saturating_sub(*stable_for) })
+    let policy = &context.options.policy;
+    let stable_time = policy.act.failback_after;
+    let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
+    let delay = if keeps_pausing(broker, snapshot, policy) {
+        Some(FailbackDelay::KeepsPausing)
+    } else {
+        context.observations.tracker.was_late(broker).then_some(FailbackDelay::AnsweredLate)
+    };
+    Some(FailbackView { stable_time, remaining, delay })
 }
 
 /// Returns what Tanist last did or decided in an incident.
@@ -251,7 +261,8 @@ fn topics(plan: &Plan, snapshot: &Snapshot) -> BTreeMap<TopicId, String> {
     named.collect()
 }
 
-fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
+/// Returns each broker as the nodes see it.
+pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
     let mut ids: BTreeSet<BrokerId> = snapshot.topology.brokers.keys().copied().collect();
     ids.extend(snapshot.reports.values().flat_map(|received| received.report.brokers.keys().copied()));
     let view = |id: BrokerId| {
@@ -266,18 +277,34 @@ fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
             };
             Some((*node, view))
         });
-        BrokerView {
+        let view = BrokerView {
             id,
             rack: registration.and_then(|registration| registration.rack.clone()),
             state: registration.map_or(BrokerState::Unregistered, |registration| registration.state),
             partitions_led: load.partitions_led,
             replicas: load.replicas,
+            trouble: None,
             observations: observations.collect(),
             failed_log_dirs: None,
             detection: None,
-        }
+        };
+        BrokerView { trouble: trouble(&view, snapshot), ..view }
     };
     ids.into_iter().map(view).collect()
+}
+
+fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
+    let incident = snapshot.constraints.incidents.get(&broker.id);
+    let lasts = incident.and_then(|incident| incident.failed_at).map(|at| snapshot.taken_at.since(at));
+    // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut off from the controllers,
+    // Kafka would have fenced it by now.
+    let hangs = Some(FENCED_AFTER) < lasts && broker.state == BrokerState::Active && broker.is_lagging();
+    match incident.map(|incident| incident.kind) {
+        Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
+        _ if !broker.is_unreachable() => None,
+        Some(FindingKind::ClientListenerUnreachable) => Some(BrokerTrouble::CutOff),
+        _ => Some(BrokerTrouble::Down),
+    }
 }
 
 /// Returns the parts in which two plans differ, as canonical JSON.

@@ -3,31 +3,12 @@
 //! Kafka fences a failed broker, removes it from every ISR and elects a leader from what is left. The forecast applies
 //! these rules to the metadata, and it ignores the automatic unclean elections that a topic may allow.
 
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::partition_health::{FreshFailures, Outlook};
 use crate::model::ids::{BrokerId, PartitionId, Rack};
-use crate::model::topology::{BrokerState, Partition, Topic, Topology};
-
-/// How well a partition serves its clients. The worst state comes first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Availability {
-    /// It has no leader.
-    Offline,
-    /// It refuses writes with `acks=all`.
-    UnderMinIsr,
-    /// After the loss of one more replica, it is offline or refuses writes with `acks=all`.
-    AtMinIsr,
-    Full,
-}
-
-impl Availability {
-    /// Returns whether clients can write with `acks=all`.
-    #[must_use]
-    pub fn accepts_writes(self) -> bool {
-        Self::AtMinIsr <= self
-    }
-}
+use crate::model::operator::impact::{Availability, BrokerTrouble};
+use crate::model::topology::{PartitionWithTopic, Topology};
 
 /// What a failure changes. Partitions whose state stays the same are not included.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -40,111 +21,39 @@ pub struct Forecast {
     pub relieved: Vec<PartitionId>,
 }
 
-/// Failures that Tanist has noticed, but that Kafka's metadata may not show yet.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct FreshFailures {
-    /// Brokers that do not answer, or whose disks hang.
-    pub down: BTreeSet<BrokerId>,
-    /// Those of them whose disks hang. They still answer reads.
-    pub hung: BTreeSet<BrokerId>,
-    /// Brokers that only their clients cannot reach. They still replicate.
-    pub cut_off: BTreeSet<BrokerId>,
-    /// Followers in the ISR that do not copy.
-    pub not_copying: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
-    /// Why followers that run do not copy.
-    pub culprits: ReplicationCulprits,
-}
-
-/// The brokers that keep others in sync no longer, although all of them run.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ReplicationCulprits {
-    /// Other brokers do not copy from these leaders.
-    pub leaders: BTreeSet<BrokerId>,
-    /// These followers do not copy from other brokers.
-    pub followers: BTreeSet<BrokerId>,
-}
-
-impl ReplicationCulprits {
-    /// Finds them, given the pairs of a leader and a follower that does not copy from it: each is the broker with more such
-    /// partners than the other. If both have equally many, either may be the reason.
-    #[must_use]
-    pub fn of(pairs: &BTreeSet<(BrokerId, BrokerId)>) -> Self {
-        let mut culprits = Self::default();
-        let (mut of_leaders, mut of_followers) = (BTreeMap::<_, usize>::new(), BTreeMap::<_, usize>::new());
-        for (leader, follower) in pairs {
-            *of_leaders.entry(leader).or_default() += 1;
-            *of_followers.entry(follower).or_default() += 1;
-        }
-        for (leader, follower) in pairs {
-            match of_leaders.get(leader).cmp(&of_followers.get(follower)) {
-                Ordering::Less => culprits.followers.insert(*follower),
-                Ordering::Equal => false,
-                Ordering::Greater => culprits.leaders.insert(*leader),
-            };
-        }
-        culprits
-    }
-}
-
-/// Returns the state of a partition according to Kafka's metadata.
-#[must_use]
-pub fn availability(topology: &Topology, partition: &Partition, topic: Option<&Topic>) -> Availability {
-    availability_with(partition.isr.len(), topology, partition, topic, |_| false)
+/// What the failure of some brokers means for one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Consequence {
+    Worse(Availability),
+    /// Writes have stopped because of these brokers, and work again without them.
+    Relief,
+    /// It stays in this state, or ends in it anyway.
+    Same(Availability),
 }
 
 impl FreshFailures {
-    /// Returns the state of a partition after the failure of some brokers, if any.
-    pub fn availability(
+    /// Returns what it means for a partition if the brokers fail for which `fails` is true. `present` is the result of
+    /// [`Self::outlook`].
+    pub fn consequence(
         &self,
         topology: &Topology,
-        (id, partition, topic): (&PartitionId, &Partition, Option<&Topic>),
-        has_failed: impl Fn(BrokerId) -> bool,
-    ) -> Availability {
-        let is_lost = |broker: BrokerId| has_failed(broker) || self.down.contains(&broker);
-        let works = |broker: &&BrokerId| !is_lost(**broker);
-        let Some(old_leader) = partition.leader else { return Availability::Offline };
-        let left = || partition.isr.iter().filter(works);
-        let stuck = self.not_copying.get(id);
-        let is_stuck = |broker: &BrokerId| stuck.is_some_and(|stuck| stuck.contains(broker));
-        let copies = |broker: &BrokerId| *broker != old_leader && !self.down.contains(broker) && !is_stuck(broker);
-        // If no follower copies, the leader is the reason. So they can copy again when another broker leads.
-        let was_leader = self.culprits.leaders.contains(&old_leader) || !partition.isr.iter().any(copies);
-        let copy_again = is_lost(old_leader) && was_leader;
-        let next = || partition.replicas.iter().find(|broker| partition.isr.contains(*broker) && !is_lost(**broker));
-        let in_sync = if is_lost(old_leader) && next().is_some_and(|next| self.culprits.leaders.contains(next)) {
-            1
-        } else if copy_again && self.culprits.leaders.contains(&old_leader) {
-            let eligible = partition.elr.iter().filter(works).filter(|broker| is_active(topology, **broker));
-            left().chain(eligible).collect::<BTreeSet<_>>().len()
-        } else {
-            left().filter(|broker| copy_again || !is_stuck(broker)).count()
+        row: PartitionWithTopic<'_>,
+        present: Outlook,
+        fails: impl Fn(BrokerId) -> bool + Copy,
+    ) -> Consequence {
+        let Some(leader) = row.1.leader else { return Consequence::Same(Availability::NoLeader) };
+        let then = self.settled(topology, row, fails);
+        let has_leader = fails(leader) || !self.is_unusable(leader);
+        if !present.now.accepts_writes() && then.accepts_writes() && has_leader && !self.writes_wait(row, fails) {
+            return Consequence::Relief;
+        }
+        let before = match self.troubles.get(&leader) {
+            Some(BrokerTrouble::CutOff) if fails(leader) => Availability::NoLeader,
+            // Until it stops, clients can still read.
+            Some(BrokerTrouble::DiskHangs) if fails(leader) => present.now,
+            _ => present.settled,
         };
-        availability_with(in_sync, topology, partition, topic, is_lost)
-    }
-
-    /// Returns whether a replica is in sync and works.
-    #[must_use]
-    pub fn is_in_sync(&self, id: &PartitionId, partition: &Partition, replica: BrokerId) -> bool {
-        partition.isr.contains(&replica)
-            && !self.down.contains(&replica)
-            && !self.not_copying.get(id).is_some_and(|stuck| stuck.contains(&replica))
-    }
-
-    /// Returns whether writes with `acks=all` wait after the failure of some brokers, because a follower in the ISR does not
-    /// copy. Kafka removes it from the ISR after 30 to 45 s.
-    pub fn writes_wait(&self, id: &PartitionId, partition: &Partition, has_failed: impl Fn(BrokerId) -> bool) -> bool {
-        let is_lost = |broker: &BrokerId| has_failed(*broker) || self.down.contains(broker);
-        let mut stuck = self.not_copying.get(id).into_iter().flatten();
-        partition.leader.is_some_and(|leader| !is_lost(&leader))
-            && stuck.any(|broker| partition.isr.contains(broker) && !is_lost(broker))
-    }
-
-    /// Returns whether clients can use a partition now.
-    fn serves(&self, topology: &Topology, row: (&PartitionId, &Partition, Option<&Topic>)) -> bool {
-        let (id, partition, _) = row;
-        partition.leader.is_some_and(|leader| !self.down.contains(&leader))
-            && self.availability(topology, row, |_| false).accepts_writes()
-            && !self.writes_wait(id, partition, |_| false)
+        if then < before { Consequence::Worse(then) } else { Consequence::Same(then) }
     }
 
     /// Forecasts what changes if all these brokers fail.
@@ -177,21 +86,11 @@ impl FreshFailures {
             in_isr.extend(partition.isr.iter().filter_map(|broker| group_of.get(broker).copied()));
             in_isr.sort_unstable();
             in_isr.dedup();
-            let now = self.availability(topology, row, |_| false);
-            let serves_now = self.serves(topology, row);
+            let present = self.outlook(topology, row);
             for group in &in_isr {
                 let Some(forecast) = forecasts.get_mut(*group) else { continue };
                 let fails = |broker: BrokerId| group_of.get(&broker) == Some(group);
-                let then = self.availability(topology, row, fails);
-                if then < now {
-                    forecast.add(*id, then);
-                } else if !serves_now
-                    && then.accepts_writes()
-                    && partition.leader.is_some_and(|leader| fails(leader) || !self.down.contains(&leader))
-                    && !self.writes_wait(id, partition, fails)
-                {
-                    forecast.relieved.push(*id);
-                }
+                forecast.add(*id, self.consequence(topology, row, present, fails));
             }
         }
         names.into_iter().cloned().zip(forecasts).collect()
@@ -212,12 +111,13 @@ pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
 }
 
 impl Forecast {
-    fn add(&mut self, partition: PartitionId, state: Availability) {
-        match state {
-            Availability::Offline => self.offline.push(partition),
-            Availability::UnderMinIsr => self.under_min_isr.push(partition),
-            Availability::AtMinIsr => self.at_min_isr.push(partition),
-            Availability::Full => {}
+    fn add(&mut self, partition: PartitionId, consequence: Consequence) {
+        match consequence {
+            Consequence::Worse(Availability::NoLeader | Availability::LeaderUnreachable) => self.offline.push(partition),
+            Consequence::Worse(Availability::RefusesWrites) => self.under_min_isr.push(partition),
+            Consequence::Worse(Availability::AtMinIsr) => self.at_min_isr.push(partition),
+            Consequence::Relief => self.relieved.push(partition),
+            Consequence::Worse(Availability::Full) | Consequence::Same(_) => {}
         }
     }
 
@@ -228,37 +128,11 @@ impl Forecast {
     }
 }
 
-fn is_active(topology: &Topology, broker: BrokerId) -> bool {
-    topology.brokers.get(&broker).is_some_and(|known| known.state == BrokerState::Active)
-}
-
-/// Returns the state of a partition that has this many in-sync replicas left.
-fn availability_with(
-    left: usize,
-    topology: &Topology,
-    partition: &Partition,
-    topic: Option<&Topic>,
-    has_failed: impl Fn(BrokerId) -> bool,
-) -> Availability {
-    // If the ISR is empty, Kafka elects an eligible replica, which is then the only one in the ISR.
-    let can_lead = |broker: &BrokerId| !has_failed(*broker) && is_active(topology, *broker);
-    let in_sync = if left == 0 && partition.elr.iter().any(can_lead) { 1 } else { left };
-    if partition.leader.is_none() || in_sync == 0 {
-        return Availability::Offline;
-    }
-    // Kafka never requires more in-sync replicas than the partition has.
-    let min_isr = usize::from(topic.and_then(|topic| topic.min_isr).unwrap_or(1)).min(partition.replicas.len());
-    match in_sync.cmp(&min_isr) {
-        Ordering::Less => Availability::UnderMinIsr,
-        Ordering::Equal => Availability::AtMinIsr,
-        Ordering::Greater => Availability::Full,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::decide::fixture::parse;
+    use crate::decide::partition_health::ReplicationCulprits;
 
     const RACKS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack b\n";
 
@@ -316,22 +190,11 @@ mod tests {
         let brokers = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<BTreeSet<BrokerId>>();
         let id = *topology.partitions.keys().next().unwrap();
         let stuck = [(id, brokers(not_copying))].into();
-        let fresh = FreshFailures { down: brokers(down), not_copying: stuck, ..FreshFailures::default() };
+        let troubles = down.iter().map(|id| (BrokerId(*id), BrokerTrouble::Down)).collect();
+        let fresh = FreshFailures { troubles, not_copying: stuck, ..FreshFailures::default() };
         let Forecast { offline, under_min_isr, at_min_isr, relieved } = fresh.forecast(&topology, &brokers(&[1]));
         let counts = [offline, under_min_isr, at_min_isr, relieved].map(|list| list.len());
         assert_eq!(counts, expected, "{partition}, {down:?} down, {not_copying:?} do not copy");
-    }
-
-    #[test]
-    fn broker_with_the_most_broken_partners_is_the_culprit() {
-        let culprits = |pairs: &[(i32, i32)]| {
-            let pairs = pairs.iter().map(|(leader, follower)| (BrokerId(*leader), BrokerId(*follower))).collect();
-            let ReplicationCulprits { leaders, followers } = ReplicationCulprits::of(&pairs);
-            [leaders, followers].map(|brokers| brokers.iter().map(|broker| broker.0).collect::<Vec<_>>())
-        };
-        assert_eq!(culprits(&[(1, 2), (1, 3), (1, 4)]), [vec![1], vec![]]);
-        assert_eq!(culprits(&[(1, 3), (2, 3), (4, 3)]), [vec![], vec![3]]);
-        assert_eq!(culprits(&[(1, 2)]), [Vec::<i32>::new(), vec![]]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use self::choose::{LeaderChange, LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
 use self::restore::{RestoreCondition, restore};
-pub use self::restore::{is_stable, is_written};
+pub use self::restore::{healthy_for, is_stable, is_written};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::Policy;
 use crate::model::canonical_json::to_canonical_bytes;

@@ -30,7 +30,7 @@ use crate::model::observation::{
 use crate::model::operator::view::UnavailableProbe;
 use crate::model::snapshot::BrokerLoad;
 use crate::model::time::Timestamp;
-use crate::model::topology::{BrokerState, OngoingReassignment, Topology};
+use crate::model::topology::{OngoingReassignment, Topology};
 
 /// An alert shows lost records for this time.
 const LOST_RECORDS_KEPT_FOR: Duration = Duration::from_hours(1);
@@ -281,8 +281,7 @@ impl Readings {
         let waiting: Vec<(PartitionId, Vec<BrokerId>)> =
             self.partitions_that_wait().map(|waiting| (waiting.id, waiting.followers)).collect();
         // A broker that has failed may only need time to copy records when it returns.
-        let runs =
-            |broker: &BrokerId| topology.brokers.get(broker).is_some_and(|known| known.state == BrokerState::Active);
+        let runs = |broker: &BrokerId| topology.is_active(*broker);
         self.stuck_followers.retain(|id, followers| {
             let isr = topology.partitions.get(id).map(|partition| &partition.isr);
             followers.retain(|broker| runs(broker) && isr.is_some_and(|isr| !isr.contains(broker)));
@@ -299,14 +298,12 @@ impl Readings {
         self.stuck_followers.get(partition).is_some_and(|followers| followers.contains(&follower))
     }
 
-    /// Returns each leader with a follower that runs but does not copy from it. Leaves out brokers that are `down`, which
-    /// Kafka may not have noticed yet.
-    #[must_use]
-    pub fn broken_pairs(&self, down: &BTreeSet<BrokerId>) -> BTreeSet<(BrokerId, BrokerId)> {
+    /// Returns each leader with a follower that runs but does not copy from it.
+    pub(super) fn broken_pairs(&self) -> BTreeSet<(BrokerId, BrokerId)> {
         let leader = |id| self.topology.as_ref()?.topology.partitions.get(id)?.leader;
         let pairs = self.stuck_followers.iter().filter_map(|(id, followers)| Some((leader(id)?, followers)));
         let pairs = pairs.flat_map(|(leader, followers)| followers.iter().map(move |follower| (leader, *follower)));
-        pairs.filter(|(one, other)| one != other && !down.contains(one) && !down.contains(other)).collect()
+        pairs.filter(|(leader, follower)| leader != follower).collect()
     }
 
     /// Returns the partitions whose writes with acks=all wait for followers that do not copy.

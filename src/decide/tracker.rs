@@ -329,6 +329,12 @@ impl BrokerTracker {
             timeout: connection.timeout(now, &self.policy),
         })
     }
+
+    /// Returns whether the last irregularity of a broker was a late answer, and not a failure.
+    #[must_use]
+    pub fn was_late(&self, broker: BrokerId) -> bool {
+        self.connections.get(&broker).is_some_and(BrokerConnection::was_late)
+    }
 }
 
 /// Returns the partitions to request. An empty set means all.

@@ -89,7 +89,22 @@ impl Partition {
     pub fn min_isr(&self, topic: Option<&Topic>) -> Option<usize> {
         Some(usize::from(topic?.min_isr?).min(self.replicas.len()))
     }
+
+    /// Returns whether the partition accepts writes without one of its replicas, if all others are in sync.
+    #[must_use]
+    pub fn has_spare_replica(&self, topic: Option<&Topic>) -> bool {
+        self.min_isr(topic).unwrap_or(1) < self.replicas.len()
+    }
+
+    /// Returns the brokers with all acknowledged records.
+    #[must_use]
+    pub fn complete_copies(&self) -> &BTreeSet<BrokerId> {
+        if self.isr.is_empty() { &self.elr } else { &self.isr }
+    }
 }
+
+/// A partition with its ID, and with its topic if that is known.
+pub type PartitionWithTopic<'a> = (&'a PartitionId, &'a Partition, Option<&'a Topic>);
 
 /// Returns whether both lists contain the same brokers, in any order.
 #[must_use]
@@ -136,8 +151,14 @@ impl Topology {
         similar(name, names, SIMILAR_MAX).into_iter().map(str::to_owned).collect()
     }
 
+    /// Returns whether a broker is registered, and neither fenced nor shutting down.
+    #[must_use]
+    pub fn is_active(&self, broker: BrokerId) -> bool {
+        self.brokers.get(&broker).is_some_and(|known| known.state == BrokerState::Active)
+    }
+
     /// Returns all partitions in order, each with its topic.
-    pub fn partitions_with_topics(&self) -> impl Iterator<Item = (&PartitionId, &Partition, Option<&Topic>)> {
+    pub fn partitions_with_topics(&self) -> impl Iterator<Item = PartitionWithTopic<'_>> {
         let mut topics = self.topics.iter().peekable();
         self.partitions.iter().map(move |(id, partition)| {
             while topics.next_if(|(topic, _)| **topic < id.topic).is_some() {}

@@ -51,7 +51,7 @@ impl Monitor {
         match request {
             RequestBody::Impacts => OperatorResponse::Impacts(self.impacts(status, now)),
             RequestBody::Brokers => self.brokers(&status.silent_brokers(), now, log_end_age_max),
-            RequestBody::Partitions(query) => self.partitions(query, now, log_end_age_max),
+            RequestBody::Partitions(query) => self.partitions(query, status, now, log_end_age_max),
             RequestBody::RestartCheck(check) => {
                 OperatorResponse::RestartCheck(self.restart_check(*check, status, (asked_at, now), log_end_age_max))
             }

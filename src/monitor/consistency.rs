@@ -84,8 +84,8 @@ proptest! {
         }
         let stopped: u32 = monitor.impacts(&status, NOW).iter().flat_map(|impact| impact.topics.values()).sum();
         let query = PartitionQuery { topic: None, problem: None, page: PartitionPage::After(None) };
-        let listed = monitor.partitions(&query, NOW, SETTINGS.log_end_age_max);
-        if let OperatorResponse::Partitions(view) = listed && silent.is_empty() {
+        let listed = monitor.partitions(&query, &status, NOW, SETTINGS.log_end_age_max);
+        if let OperatorResponse::Partitions(view) = listed {
             prop_assert_eq!(u64::from(stopped), u64::from(view.counts.offline + view.counts.under_min_isr));
         }
     }

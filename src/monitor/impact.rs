@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Monitor;
-use crate::decide::forecast::{Availability, FreshFailures, availability};
+use crate::decide::partition_health::{Blame, FreshFailures, UnhealthyPartition};
 use crate::decide::readings::Readings;
-use crate::model::finding::FindingKind;
 use crate::model::ids::{BrokerId, PartitionId};
-use crate::model::operator::impact::{BrokerTrouble, ClientEffect, Impact};
-use crate::model::operator::view::{IncidentView, StatusView};
+use crate::model::operator::impact::{Availability, BrokerTrouble, Impact, PartitionsAtRisk};
+use crate::model::operator::view::{BrokerView, StatusView};
 use crate::model::time::Timestamp;
-use crate::model::topology::{BrokerState, Partition, Topology};
+use crate::model::topology::Topology;
+
+/// A broker that is merely slow fails and recovers several times a minute. So a failure counts as over only after this time.
+const CALM_AFTER: Duration = Duration::from_secs(30);
 
 /// Kafka notices within this time that a broker or a follower has failed. Clients notice it at once.
 const KAFKA_NOTICES_WITHIN: Duration = Duration::from_secs(60);
@@ -25,11 +27,16 @@ pub(super) struct StoppedPartitions {
     checked: Option<Arc<Topology>>,
     /// The partitions whose writes waited then, although Kafka's metadata was in order.
     waiting: BTreeSet<PartitionId>,
+    /// When this node last knew that clients notice a failure.
+    noticed_at: Option<Timestamp>,
 }
 
 impl StoppedPartitions {
     pub(super) fn note(&mut self, readings: &Readings, now: Timestamp) {
         let Some(topology) = readings.topology.as_ref().map(|current| &current.topology) else { return };
+        if !self.since.is_empty() {
+            self.noticed_at = Some(now);
+        }
         let waiting: BTreeMap<PartitionId, Timestamp> =
             readings.partitions_that_wait().map(|waiting| (waiting.id, waiting.since)).collect();
         let is_same = self.checked.as_ref().is_some_and(|checked| Arc::ptr_eq(checked, topology));
@@ -38,10 +45,9 @@ impl StoppedPartitions {
         }
         self.waiting = waiting.keys().copied().collect();
         let began = self.checked.is_some().then_some(now);
-        let has_stopped = |(id, partition, topic): &(&PartitionId, &Partition, _)| {
-            waiting.contains_key(id) || !availability(topology, partition, *topic).accepts_writes()
-        };
-        let stopped = topology.partitions_with_topics().filter(has_stopped).map(|(id, ..)| *id);
+        let failures = FreshFailures::of([], readings);
+        let stopped = topology.partitions_with_topics().filter(|row| !failures.outlook(topology, *row).now.accepts_writes());
+        let stopped = stopped.map(|(id, ..)| *id);
         let since = |id: PartitionId| {
             let began = waiting.get(&id).copied().or(began);
             (id, self.since.get(&id).copied().unwrap_or(began))
@@ -51,69 +57,65 @@ impl StoppedPartitions {
     }
 }
 
-/// Why partitions do not serve clients. Those with the same reason are reported together.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Reason {
-    effect: ClientEffect,
-    down: BTreeSet<BrokerId>,
-    followers: BTreeSet<BrokerId>,
-    /// The leader, if no broker copies from it.
-    leader: Option<BrokerId>,
-}
-
 impl Monitor {
+    /// Adds to the controller's status what clients feel, and what they would feel next. `leaders_impacts` are those of
+    /// Tanist's leader, which alone knows whether followers still copy.
+    pub fn complete_status(&mut self, status: &mut StatusView, leaders_impacts: Option<Vec<Impact>>, now: Timestamp) {
+        status.impacts = leaders_impacts.unwrap_or_else(|| self.impacts(status, now));
+        status.at_risk = self.partitions_at_risk(status);
+        if status.impacts.is_empty() {
+            status.works_again_for = self.stopped.noticed_at.map(|at| now.since(at)).filter(|calm| *calm < CALM_AFTER);
+        } else {
+            self.stopped.noticed_at = Some(now);
+        }
+    }
+
+    fn partitions_at_risk(&self, status: &StatusView) -> PartitionsAtRisk {
+        let mut at_risk = PartitionsAtRisk::default();
+        let Some(topology) = self.readings.topology.as_ref().map(|current| &current.topology) else { return at_risk };
+        let failures = FreshFailures::of(&status.brokers, &self.readings);
+        for row in topology.partitions_with_topics() {
+            match (failures.outlook(topology, row).now, row.1.replicas.len()) {
+                (Availability::AtMinIsr, 1) => at_risk.one_replica += 1,
+                (Availability::AtMinIsr, _) => at_risk.no_copy_to_spare += 1,
+                _ => {}
+            }
+        }
+        at_risk
+    }
+
     /// Returns what clients feel now, the worst first. `status` says which brokers do not answer, and since when.
     #[must_use]
     pub fn impacts(&self, status: &StatusView, now: Timestamp) -> Vec<Impact> {
         let Some(topology) = self.readings.topology.as_ref().map(|current| &current.topology) else {
             return Vec::new();
         };
-        let stalled = status.stalled_brokers();
-        let silent = status.brokers.iter().filter(|broker| broker.is_unreachable());
-        let silent = silent.map(|broker| (broker.id, broker.unreachable_for()));
-        let failed_since: BTreeMap<BrokerId, Timestamp> =
-            stalled.clone().into_iter().chain(silent).map(|(broker, ago)| (broker, now.minus(ago))).collect();
-        let fresh = self.failures_felt_now(status);
-        let is_cut_off = |broker: &BrokerId| {
-            let about_it = |incident: &IncidentView| incident.broker == *broker;
-            let kind = status.incidents.iter().find(|incident| about_it(incident)).map(|incident| incident.kind);
-            kind == Some(FindingKind::ClientListenerUnreachable)
-        };
-        let trouble = |down: &BTreeSet<BrokerId>| match down {
-            _ if down.is_empty() => BrokerTrouble::Down,
-            _ if down.iter().all(|broker| stalled.contains_key(broker)) => BrokerTrouble::DiskHangs,
-            _ if down.iter().all(is_cut_off) => BrokerTrouble::CutOff,
-            _ => BrokerTrouble::Down,
-        };
-        let mut impacts: BTreeMap<Reason, Impact> = BTreeMap::new();
-        for (id, partition, topic) in topology.partitions_with_topics() {
-            let Some(effect) = client_effect(topology, (id, partition, topic), &fresh) else { continue };
-            let mut reason = reason(effect, (id, partition), topology, &fresh);
-            // It still answers reads.
-            if effect == ClientEffect::LeaderUnreachable && trouble(&reason.down) == BrokerTrouble::DiskHangs {
-                reason.effect = ClientEffect::RefusesWrites;
+        let failures = FreshFailures::of(&status.brokers, &self.readings);
+        let failed_at = |broker: &BrokerView| Some((broker.id, now.minus(trouble_time(broker, status)?)));
+        let failed_since: BTreeMap<BrokerId, Timestamp> = status.brokers.iter().filter_map(failed_at).collect();
+        let mut impacts: BTreeMap<(Availability, Blame), Impact> = BTreeMap::new();
+        for UnhealthyPartition { id, availability, blame, .. } in failures.unhealthy_partitions(topology) {
+            if availability.accepts_writes() {
+                continue;
             }
-            let since = self.stopped_since(id, &reason.down, &failed_since);
+            let since = self.stopped_since(&id, &blame.down, &failed_since);
             let since_wall_ms = since.map(|since| wall_ms_of(since, now, status.now_wall_ms));
-            let impact = impacts.entry(reason).or_insert_with_key(|reason| Impact {
-                effect: reason.effect,
-                down: reason.down.clone(),
-                trouble: trouble(&reason.down),
-                followers: reason.followers.clone(),
-                leaders: reason.leader.into_iter().collect(),
+            let impact = impacts.entry((availability, blame)).or_insert_with_key(|(effect, blame)| Impact {
+                effect: *effect,
+                down: blame.down.clone(),
+                trouble: shared_trouble(&blame.down, &failures),
+                followers: blame.followers.clone(),
+                leaders: BTreeSet::new(),
                 topics: BTreeMap::new(),
                 since_wall_ms,
             });
             // `None` is earlier than any time.
             impact.since_wall_ms = impact.since_wall_ms.min(since_wall_ms);
             // If the same followers copy from no leader, the leaders are not the reason.
-            if effect != ClientEffect::RefusesWrites
-                || impact.followers.is_empty()
-                || !impact.followers.is_subset(&fresh.culprits.followers)
-            {
-                impact.leaders.extend(partition.leader);
+            if impact.followers.is_disjoint(&failures.culprits.followers) {
+                impact.leaders.extend(topology.partitions.get(&id).and_then(|partition| partition.leader));
             }
-            let name = topic.map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
+            let name = topology.topics.get(&id.topic).map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
             *impact.topics.entry(name).or_default() += 1;
         }
         impacts.into_values().collect()
@@ -140,57 +142,18 @@ impl Monitor {
     }
 }
 
-fn client_effect(
-    topology: &Topology,
-    row: (&PartitionId, &Partition, Option<&crate::model::topology::Topic>),
-    fresh: &FreshFailures,
-) -> Option<ClientEffect> {
-    match (row.1.leader, fresh.availability(topology, row, |_| false)) {
-        (None, _) => Some(ClientEffect::NoLeader),
-        (Some(leader), _) if fresh.down.contains(&leader) || fresh.cut_off.contains(&leader) => {
-            Some(ClientEffect::LeaderUnreachable)
-        }
-        (Some(_), Availability::Offline | Availability::UnderMinIsr) => Some(ClientEffect::RefusesWrites),
-        (Some(_), _) if fresh.writes_wait(row.0, row.1, |_| false) => Some(ClientEffect::RefusesWrites),
-        (Some(_), Availability::AtMinIsr | Availability::Full) => None,
+/// Returns for how long a broker has not served clients.
+fn trouble_time(broker: &BrokerView, status: &StatusView) -> Option<Duration> {
+    match broker.trouble? {
+        BrokerTrouble::Down | BrokerTrouble::CutOff => Some(broker.unreachable_for()),
+        BrokerTrouble::DiskHangs => Some(status.incidents.iter().find(|incident| incident.broker == broker.id)?.open_for),
     }
 }
 
-fn reason(
-    effect: ClientEffect,
-    (id, partition): (&PartitionId, &Partition),
-    topology: &Topology,
-    fresh: &FreshFailures,
-) -> Reason {
-    let is_down = |broker: &BrokerId| {
-        let state = topology.brokers.get(broker).map_or(BrokerState::Unregistered, |known| known.state);
-        fresh.down.contains(broker) || state != BrokerState::Active
-    };
-    let lacks = |broker: &BrokerId| !fresh.is_in_sync(id, partition, *broker);
-    let mut reason = Reason { effect, down: BTreeSet::new(), followers: BTreeSet::new(), leader: None };
-    match effect {
-        // Only a broker with all records can lead again. If Kafka knows none, any of them may have to.
-        ClientEffect::NoLeader => {
-            let copies = if partition.isr.is_empty() { &partition.elr } else { &partition.isr };
-            reason.down = copies.iter().copied().filter(is_down).collect();
-            if reason.down.is_empty() {
-                reason.down = partition.replicas.iter().copied().filter(is_down).collect();
-            }
-        }
-        ClientEffect::LeaderUnreachable => reason.down.extend(partition.leader),
-        ClientEffect::RefusesWrites => {
-            reason.leader = partition.leader.filter(|leader| fresh.culprits.leaders.contains(leader));
-            // Brokers that return could not copy from this leader either.
-            if reason.leader.is_none() {
-                let lacking = partition.replicas.iter().copied().filter(lacks);
-                (reason.down, reason.followers) = lacking.partition(is_down);
-                if !reason.followers.is_disjoint(&fresh.culprits.followers) {
-                    reason.followers.retain(|broker| fresh.culprits.followers.contains(broker));
-                }
-            }
-        }
-    }
-    reason
+/// Returns the trouble that all these brokers have. If they differ, they count as down.
+fn shared_trouble(brokers: &BTreeSet<BrokerId>, failures: &FreshFailures) -> BrokerTrouble {
+    let troubles = brokers.iter().map(|broker| failures.troubles.get(broker).copied().unwrap_or_default());
+    troubles.reduce(|shared, next| if shared == next { shared } else { BrokerTrouble::Down }).unwrap_or_default()
 }
 
 fn wall_ms_of(at: Timestamp, now: Timestamp, now_wall_ms: u64) -> u64 {
@@ -203,7 +166,6 @@ mod tests {
     use super::*;
     use crate::decide::fixture::parse;
     use crate::model::observation::{Fact, Observation, TopologyReading, TopologySource};
-    use crate::model::operator::view::BrokerView;
     use crate::render::impact_text;
 
     const BROKERS: &str = "broker b1\nbroker b2\nbroker b3\n";
@@ -242,6 +204,26 @@ mod tests {
         // Kafka needs some seconds to notice it.
         assert_eq!(impacts(&[healthy], &[(2, 3)]), [refused]);
         assert_eq!(impacts(&[healthy, "broker b2 fenced\np0..p3 led b1 of 1,2 isr 1 min 2"], &[(2, 13)]), [refused]);
+    }
+
+    #[test]
+    fn status_counts_what_the_next_failure_stops_and_calms_down_slowly() {
+        let mut monitor = Monitor::default();
+        let mut status_after = |seconds, partitions: &str| {
+            let topology = parse(&format!("{BROKERS}{partitions}\np9 led b1 of 1 isr 1")).0.topology;
+            let reading = TopologyReading { topology, source: TopologySource::Observer, sent_at: at(seconds) };
+            monitor.note(&Observation { at: at(seconds), fact: Fact::Topology(reading) });
+            let mut status = StatusView::empty();
+            if 0 < seconds {
+                monitor.complete_status(&mut status, None, at(seconds + 1));
+            }
+            (status.at_risk, status.works_again_for.map(|calm| calm.as_secs()))
+        };
+        let at_risk = |no_copy_to_spare| PartitionsAtRisk { no_copy_to_spare, one_replica: 1 };
+        // No one asks during the outage.
+        status_after(0, "p0..p2 led b1 of 1,2,3 isr 1 min 2");
+        assert_eq!(status_after(10, "p0..p2 led b1 of 1,2,3 isr 1,2 min 2"), (at_risk(3), Some(1)));
+        assert_eq!(status_after(40, "p0..p2 led b1 of 1,2,3 isr 1,2,3 min 2"), (at_risk(0), None));
     }
 
     #[test]

@@ -11,6 +11,7 @@ use super::changes::ChangeCounts;
 use super::durations::{DurationCounts, FailoverPhase};
 use super::replication::problems;
 use super::risks::throttled_topics;
+use crate::decide::partition_health::FreshFailures;
 use crate::model::ids::BrokerId;
 use crate::model::observation::{LogDirState, LogEnd, ProbeError, ProbeKind, TopologySource};
 use crate::model::operator::OperatorResponse;
@@ -124,9 +125,11 @@ impl Monitor {
         };
         let rack = |broker: &BrokerId| topology.brokers.get(broker).and_then(|registration| registration.rack.as_ref());
         let has_several_racks = 1 < topology.brokers.keys().map(rack).collect::<BTreeSet<_>>().len();
-        for (_, partition, topic) in topology.partitions_with_topics() {
+        // These metrics count what Kafka's own ones count.
+        let metadata_only = FreshFailures::default();
+        for row @ (_, partition, _) in topology.partitions_with_topics() {
             // The page shows the lag of each broker instead of the number of lagging partitions.
-            metrics.partitions.add(&problems(topology, partition, topic, Lag::default()), partition.reassigning);
+            metrics.partitions.add(&problems(topology, row, &metadata_only, Lag::default()), partition.reassigning);
             let replicas = &partition.replicas;
             let mut racks = replicas.iter().map(rack);
             let first_rack = racks.next().flatten();

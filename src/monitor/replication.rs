@@ -6,17 +6,19 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use super::Monitor;
-use crate::decide::forecast::{Availability, availability};
+use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::CurrentTopology;
 use crate::model::ids::{BrokerId, PartitionId};
+use crate::model::operator::impact::Availability;
 use crate::model::operator::replication::{
     BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionPage, PartitionProblem,
     PartitionQuery, PartitionView, PartitionsView, ReplicaView,
 };
+use crate::model::operator::view::StatusView;
 use crate::model::operator::{NotFound, OperatorResponse, RequestRefusal};
 use crate::model::snapshot::BrokerLoad;
 use crate::model::time::Timestamp;
-use crate::model::topology::{BrokerState, Partition, Topic, Topology};
+use crate::model::topology::{BrokerState, Partition, PartitionWithTopic, Topic, Topology};
 
 /// The most partitions in one answer. Such an answer has a few hundred kilobytes, so it does not delay the messages
 /// between the nodes.
@@ -90,7 +92,7 @@ impl Monitor {
 
     /// Lists partitions. Log ends that are older than `log_end_age_max` do not count.
     #[must_use]
-    pub fn partitions(&self, query: &PartitionQuery, now: Timestamp, log_end_age_max: Duration) -> OperatorResponse {
+    pub fn partitions(&self, query: &PartitionQuery, status: &StatusView, now: Timestamp, log_end_age_max: Duration) -> OperatorResponse {
         let Some(current) = &self.readings.topology else {
             return OperatorResponse::Refused(RequestRefusal::NoMetadata);
         };
@@ -101,12 +103,13 @@ impl Monitor {
             return OperatorResponse::NotFound(NotFound::Topic { name: name.clone(), similar });
         }
         let lags = self.lags(now, log_end_age_max);
+        let failures = FreshFailures::of(&status.brokers, &self.readings);
         let of_topic = |row: &PartitionRow<'_>| query.topic.as_ref().is_none_or(|name| row.topic_name() == name.text());
         let mut view = match query.page {
             PartitionPage::Worst { limit } => {
-                worst(lags.rows(current, None).filter(of_topic), query.problem, &lags, limit)
+                worst(lags.rows(current, &failures, None).filter(of_topic), query.problem, &lags, limit)
             }
-            PartitionPage::After(last) => page(lags.rows(current, last).filter(of_topic), query, &lags, last),
+            PartitionPage::After(last) => page(lags.rows(current, &failures, last).filter(of_topic), query, &lags, last),
         };
         (view.metadata_age, view.problem) = (now.since(current.confirmed_at), query.problem);
         OperatorResponse::Partitions(view)
@@ -197,6 +200,7 @@ impl LagReader<'_> {
     fn rows<'b>(
         &self,
         current: &'b CurrentTopology,
+        failures: &FreshFailures,
         after: Option<PartitionId>,
     ) -> impl Iterator<Item = PartitionRow<'b>> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -204,7 +208,7 @@ impl LagReader<'_> {
             let topic = current.topology.topics.get(&id.topic);
             let lags = partition.replicas.iter().filter_map(|replica| self.of(id, partition, *replica));
             let lag = lags.max().unwrap_or_default();
-            PartitionRow { id, partition, topic, lag, problems: problems(&current.topology, partition, topic, lag) }
+            PartitionRow { id, partition, topic, lag, problems: problems(&current.topology, (id, partition, topic), failures, lag) }
         })
     }
 
@@ -229,15 +233,15 @@ impl LagReader<'_> {
 
 pub(super) fn problems(
     topology: &Topology,
-    partition: &Partition,
-    topic: Option<&Topic>,
+    row @ (_, partition, topic): PartitionWithTopic<'_>,
+    failures: &FreshFailures,
     lag: Lag,
 ) -> Vec<PartitionProblem> {
-    let state = availability(topology, partition, topic);
+    let state = failures.outlook(topology, row).now;
     let knows_min_isr = partition.min_isr(topic).is_some();
     let applies = [
-        (PartitionProblem::Offline, state == Availability::Offline),
-        (PartitionProblem::UnderMinIsr, state == Availability::UnderMinIsr && knows_min_isr),
+        (PartitionProblem::Offline, state <= Availability::LeaderUnreachable),
+        (PartitionProblem::UnderMinIsr, state == Availability::RefusesWrites),
         (PartitionProblem::AtMinIsr, state == Availability::AtMinIsr && knows_min_isr),
         (PartitionProblem::UnderReplicated, partition.isr.len() < partition.replicas.len() && !partition.reassigning),
         (PartitionProblem::Lagging, LAGGING_AFTER <= lag.time),
@@ -281,7 +285,7 @@ mod tests {
 
     fn partitions(monitor: &Monitor, problem: Option<PartitionProblem>, page: PartitionPage) -> PartitionsView {
         let query = PartitionQuery { topic: None, problem, page };
-        match monitor.partitions(&query, at(131), AGE_MAX) {
+        match monitor.partitions(&query, &StatusView::empty(), at(131), AGE_MAX) {
             OperatorResponse::Partitions(view) => view,
             other => panic!("{other:?}"),
         }
@@ -380,7 +384,7 @@ mod tests {
     fn unknown_topic_and_missing_metadata_are_refused() {
         let topic = Some("t2".parse().unwrap());
         let query = PartitionQuery { topic, problem: None, page: PartitionPage::Worst { limit: 9 } };
-        let ask = |monitor: &Monitor| monitor.partitions(&query, at(131), AGE_MAX);
+        let ask = |monitor: &Monitor| monitor.partitions(&query, &StatusView::empty(), at(131), AGE_MAX);
         let OperatorResponse::NotFound(NotFound::Topic { similar, .. }) = ask(&lagging()) else { panic!("t2 exists") };
         assert_eq!(similar, ["t1"]);
         assert_eq!(ask(&Monitor::default()), OperatorResponse::Refused(RequestRefusal::NoMetadata));

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use super::Monitor;
 use super::replication::LagReader;
-use crate::decide::forecast::{Availability, FreshFailures, ReplicationCulprits};
+use crate::decide::forecast::Consequence;
+use crate::decide::partition_health::FreshFailures;
 use crate::model::change::{ChangeStatus, ChangeSummary, ChangeWait};
-use crate::model::finding::FindingKind;
-use crate::model::ids::{BrokerId, ControllerId, PartitionId};
-use crate::model::operator::impact::Impact;
+use crate::model::ids::{BrokerId, ControllerId};
+use crate::model::operator::impact::{Availability, BrokerTrouble, Impact};
 use crate::model::operator::replication::{LAGGING_AFTER, Lag};
 use crate::model::operator::restart_check::{
     Interruption, NamedPartitions, RestartCheck, RestartCheckView, RestartObjection,
@@ -17,11 +17,7 @@ use crate::model::operator::restart_check::{
 use crate::model::operator::risk::TopicCounts;
 use crate::model::operator::view::{PlanState, Quorum, StatusView};
 use crate::model::time::Timestamp;
-use crate::model::topology::{Partition, Topic, Topology};
-
-/// A controller that has not fetched from the active one for this long does not count as following it. It fetches at
-/// least every 0.5 s.
-const CONTROLLER_SILENT_AFTER: Duration = Duration::from_secs(5);
+use crate::model::topology::{PartitionWithTopic, Topology};
 
 /// Until then, the readings may show only a part of a failure.
 const CAUSE_UNCLEAR_FOR_MS: u64 = 30_000;
@@ -77,7 +73,7 @@ impl Monitor {
         let relieved = effect.relieved.clone();
         let mut reasons = effect.into_objections(check.interruption);
         let is_down =
-            (fresh.down.contains(&broker) && !fresh.hung.contains(&broker)) || registration.state.is_out_of_service();
+            fresh.troubles.get(&broker) == Some(&BrokerTrouble::Down) || registration.state.is_out_of_service();
         let is_fresh = |impact: &Impact| {
             let begun = impact.since_wall_ms.map(|since| status.now_wall_ms.saturating_sub(since));
             begun.is_some_and(|ms| ms < CAUSE_UNCLEAR_FOR_MS)
@@ -110,7 +106,7 @@ impl Monitor {
     /// ends that are older than `log_end_age_max` do not count.
     #[must_use]
     pub fn fresh_failures(&self, status: &StatusView, now: Timestamp, log_end_age_max: Duration) -> FreshFailures {
-        let mut fresh = self.failures_felt_now(status);
+        let mut fresh = FreshFailures::of(&status.brokers, &self.readings);
         let lags = self.lags(now, log_end_age_max);
         for (id, partition) in self.readings.topology.iter().flat_map(|current| &current.topology.partitions) {
             let is_behind =
@@ -122,22 +118,6 @@ impl Monitor {
         fresh
     }
 
-    /// Returns the failures that clients feel now.
-    pub(super) fn failures_felt_now(&self, status: &StatusView) -> FreshFailures {
-        let is_cut_off = |broker: &BrokerId| {
-            let mut about_it = status.incidents.iter().filter(|incident| incident.broker == *broker);
-            about_it.any(|incident| incident.kind == FindingKind::ClientListenerUnreachable)
-        };
-        let (cut_off, mut down): (BTreeSet<_>, BTreeSet<_>) = status.silent_brokers().into_iter().partition(is_cut_off);
-        let hung: BTreeSet<BrokerId> = status.stalled_brokers().into_keys().collect();
-        down.extend(&hung);
-        let waiting = self.readings.partitions_that_wait();
-        let not_copying: BTreeMap<PartitionId, BTreeSet<BrokerId>> =
-            waiting.map(|waiting| (waiting.id, waiting.followers.into_iter().collect())).collect();
-        let culprits = ReplicationCulprits::of(&self.readings.broken_pairs(&down));
-        FreshFailures { down, hung, cut_off, not_copying, culprits }
-    }
-
     /// Objects if the broker is also a controller, and too few of the other controllers follow the active one.
     fn controller_objection(&self, check: RestartCheck) -> Option<RestartObjection> {
         let voters = &self.readings.voters;
@@ -147,10 +127,8 @@ impl Monitor {
         if voters.len() < 3 && check.interruption == Interruption::Accepted {
             return None;
         }
-        let is_silent = |ago: &Option<Duration>| ago.is_none_or(|ago| CONTROLLER_SILENT_AFTER < ago);
-        let others = voters.iter().filter(|(id, _)| **id != own);
         let not_following: BTreeSet<ControllerId> =
-            others.filter(|(_, ago)| is_silent(ago)).map(|(id, _)| *id).collect();
+            self.readings.silent_controllers().into_iter().filter(|id| *id != own).collect();
         let left = voters.len() - 1 - not_following.len();
         (left <= voters.len() / 2).then_some(RestartObjection::ControllerMajority { not_following })
     }
@@ -160,10 +138,8 @@ fn restart_effect(broker: BrokerId, topology: &Topology, fresh: &FreshFailures, 
     let mut effect = RestartEffect::default();
     for row in topology.partitions_with_topics() {
         if row.1.isr.contains(&broker) {
-            let is_unreachable = row.1.leader == Some(broker) && fresh.cut_off.contains(&broker);
-            let now = if is_unreachable { Availability::Offline } else { fresh.availability(topology, row, |_| false) };
-            let then = fresh.availability(topology, row, |failed| failed == broker);
-            effect.note(broker, row, (now, then), fresh, lags);
+            let consequence = fresh.consequence(topology, row, fresh.outlook(topology, row), |failed| failed == broker);
+            effect.note(broker, row, consequence, fresh, lags);
         }
     }
     effect
@@ -174,45 +150,35 @@ impl RestartEffect {
     fn note(
         &mut self,
         broker: BrokerId,
-        (id, partition, topic): (&PartitionId, &Partition, Option<&Topic>),
-        (now, then): (Availability, Availability),
+        (id, partition, topic): PartitionWithTopic<'_>,
+        consequence: Consequence,
         fresh: &FreshFailures,
         lags: &LagReader<'_>,
     ) {
         let name = topic.map_or_else(|| id.topic.to_string(), |topic| topic.name.clone());
-        // If the broker's own replica does not work, a restart takes nothing away.
-        let is_down = fresh.down.contains(&broker);
-        // Until the restart, clients can still read.
-        if fresh.hung.contains(&broker) && then == Availability::Offline {
-            self.offline.entry(name).or_default().insert(id.number);
-            return;
-        }
-        if is_down || !now.accepts_writes() && now <= then {
-            // The restart changes nothing for this partition, or even helps.
-            if then.accepts_writes() && (!is_down || partition.leader == Some(broker)) {
-                *self.relieved.entry(name).or_default() += 1;
-            }
-            return;
-        }
+        let then = match consequence {
+            Consequence::Relief => return *self.relieved.entry(name).or_default() += 1,
+            // If the broker's own replica does not work, or the partition does not, a restart takes nothing away.
+            Consequence::Same(then) if fresh.is_down(broker) || !then.accepts_writes() => return,
+            Consequence::Same(then) | Consequence::Worse(then) => then,
+        };
         let others = partition.replicas.iter().filter(|replica| **replica != broker);
-        let (in_sync, lacking): (Vec<BrokerId>, Vec<BrokerId>) =
-            others.copied().partition(|other| fresh.is_in_sync(id, partition, *other));
+        let lacking: Vec<BrokerId> = others.copied().filter(|other| !fresh.is_in_sync(id, partition, *other)).collect();
         // While a partition is reassigned, its new replicas are not in sync yet.
         for other in lacking.iter().filter(|_| !partition.reassigning) {
             let (partitions, largest) = self.not_in_sync.entry(*other).or_default();
             partitions.entry(name.clone()).or_default().insert(id.number);
             *largest = lags.of(id, partition, *other).max(*largest);
         }
-        let min_isr = partition.min_isr(topic);
-        let needs_all = lacking.is_empty() && (in_sync.is_empty() || min_isr == Some(partition.replicas.len()));
+        let needs_all = lacking.is_empty() && !partition.has_spare_replica(topic) && !fresh.is_down(broker);
         let list = match then {
             _ if needs_all => &mut self.no_spare_replica,
-            Availability::Offline => &mut self.offline,
-            _ if min_isr.is_none() => {
+            Availability::NoLeader | Availability::LeaderUnreachable => &mut self.offline,
+            _ if partition.min_isr(topic).is_none() => {
                 self.unknown_min_isr.insert(name);
                 return;
             }
-            Availability::UnderMinIsr => &mut self.under_min_isr,
+            Availability::RefusesWrites => &mut self.under_min_isr,
             Availability::AtMinIsr | Availability::Full => return,
         };
         list.entry(name).or_default().insert(id.number);
@@ -248,7 +214,7 @@ mod tests {
     use super::*;
     use crate::decide::fixture::parse;
     use crate::model::change::{ChangeId, ChangeRequest};
-    use crate::model::ids::{IncidentId, Offset, Person};
+    use crate::model::ids::{IncidentId, Offset, PartitionId, Person};
     use crate::model::observation::{
         Fact, LogEnd, Observation, OffsetsReading, QuorumReading, TopologyReading, TopologySource,
     };

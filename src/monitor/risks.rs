@@ -6,18 +6,19 @@ use std::time::Duration;
 
 use super::{AnswerSettings, Monitor};
 use crate::decide::disk_growth::disk_outlooks;
-use crate::decide::forecast::{Availability, Forecast, FreshFailures, availability, racks, single_brokers};
+use crate::decide::forecast::{Forecast, racks, single_brokers};
+use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::{CurrentTopology, Readings};
 use crate::model::ids::{BrokerId, PartitionId, Rack, TopicId};
 use crate::model::login::CertificateExpiry;
 use crate::model::operator::capacity::Traffic;
-use crate::model::operator::impact::Impact;
+use crate::model::operator::impact::{Availability, Impact};
 use crate::model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
 use crate::model::operator::view::StatusView;
 use crate::model::similar::meant_rack;
 use crate::model::throttle::THROTTLED_REPLICAS;
 use crate::model::time::Timestamp;
-use crate::model::topology::{BrokerState, Partition, Topic, Topology};
+use crate::model::topology::{BrokerState, Topic, Topology};
 
 /// A copy that waits for a throttle or for a restarting broker continues within minutes.
 const STALLED_AFTER: Duration = Duration::from_secs(600);
@@ -54,7 +55,7 @@ impl Monitor {
         let fresh = self.fresh_failures(status, now, settings.log_end_age_max);
         let by_rack = rack_forecasts(topology, &fresh);
         let mut risks = partition_risks(topology, &fresh, settings.replicas_min);
-        risks.extend(uneven_racks(topology, &by_rack));
+        risks.extend(uneven_racks(topology, &fresh, &by_rack));
         risks.extend(controller_majority(&self.readings));
         risks.extend(disks(&self.readings, topology));
         let (stalled, stalled_for) = self.reassignments.stalled(now, STALLED_AFTER);
@@ -107,7 +108,7 @@ impl Monitor {
         let fresh = self.fresh_failures(status, now, log_end_age_max);
         let is_down = |broker: &&BrokerId| {
             let state = topology.brokers.get(*broker).map(|known| known.state);
-            fresh.down.contains(*broker) || state.is_some_and(BrokerState::is_out_of_service)
+            fresh.is_down(**broker) || state.is_some_and(BrokerState::is_out_of_service)
         };
         let concerns =
             |impact: &Impact| [&impact.down, &impact.leaders].iter().any(|these| !these.is_disjoint(&brokers));
@@ -152,8 +153,8 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
     for row in topology.partitions_with_topics() {
         let (id, partition, Some(topic)) = row else { continue };
         let replicas = partition.replicas.len();
-        let has_spare = min_isr(topic, partition) < replicas;
-        if has_spare && fresh.availability(topology, row, |_| false) == Availability::AtMinIsr {
+        let has_spare = partition.has_spare_replica(Some(topic));
+        if has_spare && fresh.outlook(topology, row).settled == Availability::AtMinIsr {
             at_min_isr.add(topic);
             let missing = partition.replicas.iter().filter(|broker| !fresh.is_in_sync(id, partition, **broker));
             out_of_sync.extend(missing);
@@ -176,11 +177,6 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
     risks.into_iter().flatten().collect()
 }
 
-/// Returns the effective `min.insync.replicas`. Kafka never requires more than the partition has.
-fn min_isr(topic: &Topic, partition: &Partition) -> usize {
-    usize::from(topic.min_isr.unwrap_or(1)).min(partition.replicas.len())
-}
-
 /// The number of affected partitions of each topic.
 #[derive(Default)]
 struct Topics<'a>(BTreeMap<&'a str, u32>);
@@ -197,7 +193,7 @@ impl<'a> Topics<'a> {
 }
 
 /// Finds partitions that survive the failure of any broker, but not that of one rack.
-fn uneven_racks(topology: &Topology, by_rack: &BTreeMap<Rack, Forecast>) -> Vec<Risk> {
+fn uneven_racks(topology: &Topology, fresh: &FreshFailures, by_rack: &BTreeMap<Rack, Forecast>) -> Vec<Risk> {
     let mut risks = Vec::new();
     for (rack, forecast) in by_rack {
         let mut one_rack = Topics::default();
@@ -208,7 +204,7 @@ fn uneven_racks(topology: &Topology, by_rack: &BTreeMap<Rack, Forecast>) -> Vec<
             let is_in_rack = |broker| topology.brokers.get(broker).is_some_and(|one| one.rack.as_ref() == Some(rack));
             if 1 < partition.replicas.len() && partition.replicas.iter().all(is_in_rack) {
                 one_rack.add(topic);
-            } else if availability(topology, partition, Some(topic)) == Availability::Full {
+            } else if fresh.outlook(topology, (id, partition, Some(topic))).settled == Availability::Full {
                 uneven.add(topic);
             }
         }

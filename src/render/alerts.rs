@@ -96,7 +96,7 @@ pub struct AffectedPartitions {
     /// Kafka moves them, but cannot end that while a broker is down.
     pub reassigning: PartitionSet,
     /// How many partitions have an unreachable leader.
-    pub led_by_failed: u32,
+    pub leader_unreachable: usize,
 }
 
 /// Followers that work but do not copy from these leaders. If one of the two sets is empty, the other one is the reason.
@@ -236,7 +236,7 @@ fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String
         let set = &partitions.under_min_isr;
         return Some(format!("{} {} acks=all writes", few_or_count(set, topology), verb(set, "refuses", "refuse")));
     }
-    let led = partitions.led_by_failed;
+    let led = partitions.leader_unreachable;
     (0 < led).then(|| format!("clients cannot reach the leader of {}", count_text(led, "partition")))
 }
 
@@ -381,8 +381,10 @@ fn response(response: &Response<'_>, outage: &Outage<'_>) -> Option<String> {
 /// Says what the reader should do with the brokers.
 fn next_step(down: &[&FailedBroker], outage: &Outage<'_>) -> Vec<String> {
     let mut steps = Vec::new();
+    let stops_often = |broker: &FailedBroker| 2 < broker.failures && broker.kind == FindingKind::BrokerUnresponsive;
     let must_start = |broker: &&&FailedBroker| {
         is_down(broker.kind)
+            && !stops_often(broker)
             && !matches!(broker.kind, FindingKind::ClientListenerUnreachable | FindingKind::BrokerRecovering)
     };
     let dead: Vec<BrokerId> = down.iter().filter(must_start).map(|broker| broker.broker).collect();
@@ -394,8 +396,7 @@ fn next_step(down: &[&FailedBroker], outage: &Outage<'_>) -> Vec<String> {
         [..] => steps.push("Start these brokers again, or replace them.".to_owned()),
     }
     let keeps_pausing = |broker: &FailedBroker| {
-        let stops_often = 2 < broker.failures && broker.kind == FindingKind::BrokerUnresponsive;
-        broker.recovery == Recovery::Pausing || broker.recovery == Recovery::Down && stops_often
+        broker.recovery == Recovery::Pausing || broker.recovery == Recovery::Down && stops_often(broker)
     };
     if outage.brokers.iter().any(keeps_pausing) {
         steps.push(PAUSE_CAUSES.to_owned());

@@ -1,6 +1,6 @@
 //! What clients feel now, as one sentence: what, since when, why, and what to do.
 
-use crate::model::operator::impact::{BrokerTrouble, ClientEffect, Impact};
+use crate::model::operator::impact::{BrokerTrouble, Availability, Impact};
 use crate::model::operator::leadership::LeadershipView;
 use crate::model::operator::{AnswerFound, Explanation};
 
@@ -38,9 +38,10 @@ pub(super) fn impact_advice(impact: &Impact) -> String {
 
 fn what(Impact { effect, topics, .. }: &Impact) -> String {
     let what = match effect {
-        ClientEffect::NoLeader => format!("{} no leader, so clients can neither write nor read", have(topics)),
-        ClientEffect::LeaderUnreachable => format!("{} a leader that does not answer", have(topics)),
-        ClientEffect::RefusesWrites => format!("{} writes with acks=all", refuse(topics)),
+        Availability::NoLeader => format!("{} no leader, so clients can neither write nor read", have(topics)),
+        Availability::LeaderUnreachable => format!("{} a leader that does not answer", have(topics)),
+        Availability::RefusesWrites => format!("{} writes with acks=all", refuse(topics)),
+        Availability::AtMinIsr | Availability::Full => format!("{} a leader that accepts writes", have(topics)),
     };
     format!("{} {what}", partitions(topics))
 }
@@ -51,7 +52,7 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, String) {
     let since = since_wall_ms.map(|since| format!(" since {}", time_text(since, now_wall_ms))).unwrap_or_default();
     let is = |count: usize| if count == 1 { "is" } else { "are" };
     let (cause, next) = match (down.len(), followers.len()) {
-        (0, 0) if impact.effect == ClientEffect::RefusesWrites && !leaders.is_empty() => {
+        (0, 0) if impact.effect == Availability::RefusesWrites && !leaders.is_empty() => {
             let brokers = join_and(leaders);
             let next = leaders.iter().map(|broker| format!(" If this lasts: tanist restart-check {broker}")).collect();
             (format!(", because other brokers do not copy from {brokers}"), next)

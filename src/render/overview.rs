@@ -99,7 +99,7 @@ fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureF
         }
         return (Urgency::Outage, impact_headline(&whole), more.join(" "));
     }
-    // Alerts also know of writes that wait for a single follower.
+    // Some pages are not about partitions, for example if no client can connect.
     let is_outage = |alert: &&Notification| alert.level == AlertLevel::Page && alert.key != LOST_RECORDS;
     if let Some(page) = view.alerts.iter().find(is_outage) {
         let more = page.details.iter().filter(|line| !line.starts_with("Details: ")).cloned().collect::<Vec<_>>();
@@ -170,14 +170,9 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         }
         (Some(IncidentState::InFlight(_)), Some(_)) => format!("Tanist is returning the leadership to {broker}."),
         (Some(IncidentState::InFlight(_)), None) => "Tanist is moving the leadership to other brokers.".to_owned(),
-        (_, Some(failback)) if failback.remaining.is_zero() => {
-            format!("Tanist returns the leadership to {broker} as soon as its replicas are in sync.")
+        (_, Some(failback)) => {
+            format!("Tanist returns the leadership to {broker} {}.", super::status::failback_time(failback))
         }
-        (_, Some(failback)) => format!(
-            "Tanist returns the leadership to {broker} in {}, when it has been healthy for {}.",
-            duration_text(failback.remaining),
-            duration_text(failback.stable_time)
-        ),
         (Some(IncidentState::NoAction(why @ Inaction::Held(_))), None) => {
             format!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
         }
@@ -222,7 +217,7 @@ mod tests {
 
     use super::*;
     use crate::model::ids::BrokerId;
-    use crate::model::operator::impact::{BrokerTrouble, ClientEffect, Impact};
+    use crate::model::operator::impact::{BrokerTrouble, Availability, Impact};
 
     fn lines(overview: &Overview) -> String {
         [&overview.headline, &overview.more].into_iter().chain(&overview.to_do).cloned().collect::<Vec<_>>().join("|")
@@ -237,7 +232,7 @@ mod tests {
         let text = lines(&overview(&view, Some(6), &[]));
         assert!(text.starts_with("Tanist cannot act.|") && text.contains("Start the nodes"), "{text}");
         view.impacts.push(Impact {
-            effect: ClientEffect::RefusesWrites,
+            effect: Availability::RefusesWrites,
             down: BTreeSet::from([BrokerId(1), BrokerId(2)]),
             trouble: BrokerTrouble::Down,
             followers: BTreeSet::new(),

@@ -9,8 +9,9 @@ use crate::model::ids::{BrokerId, NodeId};
 use crate::model::maintenance::{Maintenance, Maintenances};
 use crate::model::notification::{AlertLevel, Notification};
 use crate::model::observation::{ProbeKind, Reachability};
+use crate::model::operator::impact::PartitionsAtRisk;
 use crate::model::operator::view::{
-    BrokerView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView, Quorum, StatusView,
+    BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView, Quorum, StatusView,
 };
 use crate::model::people::PersonSetting;
 use crate::model::record::{Inaction, OutcomeStatus};
@@ -33,6 +34,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> String {
     let mut text: String =
         view.impacts.iter().map(|impact| wrap(&impact_line(impact, view.now_wall_ms), style)).collect();
     text += &wrap(&summary(view), style);
+    text.extend(at_risk(view.at_risk).map(|line| wrap(&line, style)));
     text.extend(cannot_act(view).iter().map(|line| wrap(line, style)));
     let plans = view.plans.iter().map(|plan| {
         let digest = plan.digest.short();
@@ -90,13 +92,28 @@ fn summary(view: &StatusView) -> String {
     let knows_all = !view.brokers.is_empty()
         && !view.missing.contains(&MissingData::Topology)
         && !view.unavailable_probes.iter().any(|probe| probe.probe == ProbeKind::Metadata);
-    let clients = if view.impacts.is_empty() && knows_all { "clients can use all partitions; " } else { "" };
+    let clients = match view.works_again_for {
+        _ if !view.impacts.is_empty() || !knows_all => String::new(),
+        Some(calm) => format!("clients can use all partitions again, but noticed a failure until {} ago; ", duration_text(calm)),
+        None => "clients can use all partitions; ".to_owned(),
+    };
     format!(
         "{clients}{brokers}, {}, {} ({})",
         count(view.incidents.len(), "open incident"),
         count(alerts(view).count(), "alert"),
         time_text(view.now_wall_ms, view.now_wall_ms)
     )
+}
+
+/// Says which partitions the next failure would stop, if there are any.
+fn at_risk(PartitionsAtRisk { no_copy_to_spare, one_replica }: PartitionsAtRisk) -> Option<String> {
+    let have = |count| format!("{} {}", count_text(count, "partition"), if count == 1 { "has" } else { "have" });
+    let parts = [
+        (0 < no_copy_to_spare).then(|| format!("{} no copy to spare", have(no_copy_to_spare))),
+        (0 < one_replica).then(|| format!("{} only one replica", have(one_replica))),
+    ];
+    let parts = join_and(parts.into_iter().flatten());
+    (!parts.is_empty()).then(|| format!("AT RISK: {parts}. To see what the next failure stops: tanist risks"))
 }
 
 /// Returns the alerts that need a person. The incidents already tell the rest.
@@ -164,16 +181,22 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> String {
             );
             format!("{}; {next}", sentences::problem(*kind, *broker))
         }
-        (_, Some(failback)) if failback.remaining.is_zero() => {
-            format!("{broker} is back; Tanist returns its leadership as soon as its replicas are in sync")
-        }
-        (_, Some(failback)) => format!(
-            "{broker} is back; Tanist returns its leadership in {}, when it has been healthy for {}",
-            duration_text(failback.remaining),
-            duration_text(failback.stable_time)
-        ),
+        (_, Some(failback)) => format!("{broker} is back; Tanist returns its leadership {}", failback_time(failback)),
     };
     format!("{id}: {text} (open for {}; details: tanist why {id})", duration_text(*open_for))
+}
+
+/// Says when leadership returns to a broker, and why that takes longer than it first seemed.
+pub(super) fn failback_time(failback: &FailbackView) -> String {
+    let (remaining, stable_time) = (duration_text(failback.remaining), duration_text(failback.stable_time));
+    match failback.delay {
+        Some(FailbackDelay::KeepsPausing) => "when it no longer pauses for seconds".to_owned(),
+        _ if failback.remaining.is_zero() => "as soon as its replicas are in sync".to_owned(),
+        Some(FailbackDelay::AnsweredLate) => {
+            format!("in {remaining}: it answered late, so the {stable_time} for which it must be healthy began again")
+        }
+        None => format!("in {remaining}, when it has been healthy for {stable_time}"),
+    }
 }
 
 fn next_text(incident: &IncidentView, state: &IncidentState, failed_over: bool) -> String {

@@ -11,7 +11,6 @@ use crate::api::access::Visitor;
 use crate::model::change::ChangeStatus;
 use crate::model::ids::{NodeId, Rack};
 use crate::model::observation::Reachability;
-use crate::model::operator::impact::{ClientEffect, Impact};
 use crate::model::operator::replication::{
     BrokerReplicasView, BrokersView, PartitionCounts, PartitionPage, PartitionQuery,
 };
@@ -42,7 +41,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         html! { div.halves id="more" {
             section.part {
                 h2 { "Partitions" }
-                (self::partitions(data.partitions, &data.status.impacts))
+                (self::partitions(data.partitions))
                 form.filters action="/topics" role="search" {
                     label.field { "Topic " input name="name" placeholder="orders" size="16" required; }
                     button.button { "Show" }
@@ -297,16 +296,13 @@ fn legend(nodes: &[NodeView]) -> Markup {
     }
 }
 
-fn partitions(counts: Option<PartitionCounts>, impacts: &[Impact]) -> Markup {
-    // Writes can also wait for a follower that Kafka still counts as in sync.
-    let refusing = impacts.iter().filter(|impact| impact.effect == ClientEffect::RefusesWrites);
-    let refusing: u32 = refusing.flat_map(|impact| impact.topics.values()).sum();
+fn partitions(counts: Option<PartitionCounts>) -> Markup {
     html! {
         dl.facts id="partitions" {
             @match counts {
                 Some(counts) => {
-                    dt { "Without a leader" } dd { (counts.offline) }
-                    dt { "Refusing writes with acks=all" } dd { (counts.under_min_isr.max(refusing)) }
+                    dt { "Without a leader that answers" } dd { (counts.offline) }
+                    dt { "Refusing writes with acks=all" } dd { (counts.under_min_isr) }
                     dt { "At min ISR: one more loss stops writes" } dd { (counts.at_min_isr) }
                     dt { "With a replica that is not in sync" } dd { (counts.under_replicated) }
                     dt { "Being reassigned" } dd { (counts.reassigning) }

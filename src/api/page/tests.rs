@@ -60,6 +60,7 @@ fn site(topology: Topology) -> Site {
         rack: rack(id),
         partitions_led: 1000,
         replicas: 3000,
+        trouble: None,
         observations: BTreeMap::new(),
         ..BrokerView::silent(BrokerId(id), Duration::ZERO)
     });

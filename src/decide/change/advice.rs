@@ -165,7 +165,7 @@ impl<'a> Advisor<'a> {
         for (id, partition, topic) in self.cluster.topology.partitions_with_topics() {
             let Some(topic) = topic else { continue };
             let replicas = u16::try_from(partition.replicas.len()).unwrap_or(u16::MAX);
-            if self.replicas_min <= replicas && min_isr(topic) < replicas {
+            if self.replicas_min <= replicas && partition.has_spare_replica(Some(topic)) {
                 continue;
             }
             let found = weak.entry(id.topic).or_insert(WeakTopic { id: id.topic, topic, partitions: 0, replicas });

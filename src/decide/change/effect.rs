@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{Cluster, count};
 use crate::decide::balance::NEGLIGIBLE_BYTES_PER_SEC;
-use crate::decide::forecast::{Availability, availability};
+use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::Readings;
 use crate::model::change::effect::{ChangeEffect, Measurement, Worsening};
 use crate::model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStep, ReplicaChange};
@@ -42,8 +42,8 @@ pub fn measure(
         racks: if cluster.has_racks() { moved_partitions(plan).filter_map(racks).min() } else { None },
         ..Measurement::default()
     };
-    for (_, partition, topic) in topology.partitions_with_topics() {
-        let is_refusing = availability(topology, partition, topic) <= Availability::UnderMinIsr;
+    for row @ (_, partition, _) in topology.partitions_with_topics() {
+        let is_refusing = !FreshFailures::default().outlook(topology, row).now.accepts_writes();
         let lacks_replica = partition.isr.len() < partition.replicas.len() && !partition.reassigning;
         measurement.refusing_writes += u32::from(is_refusing);
         measurement.under_replicated += u32::from(lacks_replica);

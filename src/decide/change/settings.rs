@@ -141,7 +141,7 @@ impl Planner<'_> {
             let topic = self.cluster.topology.topics.get(&id.topic)?;
             if partition.leader.is_none() && self.counts(change.owner, id.topic) {
                 partitions.entry(topic.name.clone()).or_default().insert(id.number);
-                brokers.extend(if partition.isr.is_empty() { &partition.elr } else { &partition.isr });
+                brokers.extend(partition.complete_copies());
             }
         }
         let applies = change.name == MIN_ISR && !partitions.is_empty();

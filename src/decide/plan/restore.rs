@@ -6,6 +6,7 @@ mod tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::choose::{LeaderChange, kafka_accepts, records_at_risk, topic_kind, unreplicated_records};
 use super::steps::{PartitionMove, StepBuilder};
@@ -17,7 +18,7 @@ use crate::model::observation::Reachability;
 use crate::model::plan::{LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition};
 use crate::model::record::NoPlan;
 use crate::model::snapshot::Snapshot;
-use crate::model::topology::Partition;
+use crate::model::topology::{Partition, has_same_brokers};
 
 /// Which replicas must be in sync before the order is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,7 +101,7 @@ fn partition_moves<'a>(
         for id in original.partitions.iter() {
             // Skip partitions that were deleted, or whose replicas somebody else has replaced.
             let Some(partition) = snapshot.topology.partitions.get(&id) else { continue };
-            if !same_set(&partition.replicas, &original.replicas) || is_restored(partition, original) {
+            if !has_same_brokers(&partition.replicas, &original.replicas) || is_restored(partition, original) {
                 continue;
             }
             if may_move(&id, partition, original, condition, snapshot)
@@ -166,15 +167,17 @@ fn may_lead_again(original: &OriginalAssignment, origin: &Origin, snapshot: &Sna
 /// Returns `true` if a majority has seen the broker as healthy for `act.failback_after`, and it does not keep pausing.
 #[must_use]
 pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let healthy =
-        snapshot.reports.values().filter_map(|received| received.report.brokers.get(&broker)).filter(|own| {
-            own.reachability == Reachability::Reachable && policy.act.failback_after <= own.unchanged_for
-        });
-    snapshot.voters.len() < healthy.count().saturating_mul(2) && !keeps_pausing(broker, snapshot, policy)
+    Some(policy.act.failback_after) <= healthy_for(broker, snapshot) && !keeps_pausing(broker, snapshot, policy)
 }
 
-fn same_set(left: &[BrokerId], right: &[BrokerId]) -> bool {
-    left.len() == right.len() && left.iter().collect::<BTreeSet<_>>() == right.iter().collect()
+/// Returns for how long a broker has answered a majority in time. `None` if it does not now.
+#[must_use]
+pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
+    let seen = snapshot.reports.values().filter_map(|received| received.report.brokers.get(&broker));
+    let healthy = seen.filter(|seen| seen.reachability == Reachability::Reachable);
+    let mut times: Vec<Duration> = healthy.map(|seen| seen.unchanged_for).collect();
+    times.sort_unstable();
+    times.into_iter().nth_back(snapshot.voters.len() / 2)
 }
 
 fn restricted(undo: &[OriginalAssignment], moved: &BTreeSet<PartitionId>) -> Vec<OriginalAssignment> {

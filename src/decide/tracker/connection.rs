@@ -34,6 +34,8 @@ const LONG_PAUSE_MEMORY: Duration = Duration::from_mins(10);
 pub(super) struct BrokerConnection {
     reachability: Reachability,
     since: Timestamp,
+    /// Whether the reachability before this one was [`Reachability::Late`].
+    was_late: bool,
     /// Silence counts from here: the last answer, or the last time that a probe failed for a known reason.
     silent_since: Timestamp,
     answered_at: Option<Timestamp>,
@@ -74,6 +76,7 @@ impl BrokerConnection {
         Self {
             reachability: Reachability::Unknown(ProbeError::NotTried),
             since: now,
+            was_late: false,
             silent_since: now,
             answered_at: None,
             answer_sent_at: None,
@@ -97,6 +100,10 @@ impl BrokerConnection {
     /// When the reachability changed. For an unreachable broker: when it first became unreachable.
     pub(super) fn since(&self) -> Timestamp {
         self.since
+    }
+
+    pub(super) fn was_late(&self) -> bool {
+        self.was_late
     }
 
     pub(super) fn answered_at(&self) -> Option<Timestamp> {
@@ -275,7 +282,7 @@ impl BrokerConnection {
 
     fn set_reachability(&mut self, reachability: Reachability, at: Timestamp) {
         if reachability != self.reachability && !(reachability.is_unreachable() && self.reachability.is_unreachable()) {
-            self.since = at;
+            (self.since, self.was_late) = (at, self.reachability == Reachability::Late);
         }
         self.reachability = reachability;
     }

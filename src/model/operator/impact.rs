@@ -11,7 +11,7 @@ use crate::model::ids::BrokerId;
 /// Partitions that do not serve their clients now, for the same reason.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Impact {
-    pub effect: ClientEffect,
+    pub effect: Availability,
     /// The brokers that have to come back.
     pub down: BTreeSet<BrokerId>,
     /// What is wrong with these brokers.
@@ -25,16 +25,36 @@ pub struct Impact {
     pub since_wall_ms: Option<u64>,
 }
 
-/// What clients notice. The worst comes first.
+/// How well a partition serves its clients. The worst state comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum ClientEffect {
+pub enum Availability {
     /// Clients can neither write nor read.
     NoLeader,
     /// Kafka still names a leader, but it does not answer.
     LeaderUnreachable,
     /// Writes with `acks=all` fail or time out.
     RefusesWrites,
+    /// After the loss of one more replica, it has no leader or refuses writes.
+    AtMinIsr,
+    Full,
+}
+
+impl Availability {
+    /// Returns whether clients can write with `acks=all`.
+    #[must_use]
+    pub fn accepts_writes(self) -> bool {
+        Self::AtMinIsr <= self
+    }
+}
+
+/// How many partitions serve clients, but would not after one more failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct PartitionsAtRisk {
+    /// Partitions with several replicas that need all of those that are in sync.
+    pub no_copy_to_spare: u32,
+    /// Partitions whose records are lost if one disk fails.
+    pub one_replica: u32,
 }
 
 /// Why brokers do not serve clients.

@@ -79,9 +79,9 @@ pub enum PartitionPage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum PartitionProblem {
-    /// It has no leader, so clients can neither read nor write it.
+    /// It has no leader that answers, so clients can neither read nor write it.
     Offline,
-    /// It has fewer in-sync replicas than `min.insync.replicas`, so it refuses acks=all writes.
+    /// Writes with acks=all fail or time out, because too few replicas work.
     UnderMinIsr,
     /// It refuses acks=all writes if one more in-sync replica is lost.
     AtMinIsr,

@@ -16,7 +16,7 @@ use crate::model::ids::{
 use crate::model::maintenance::Maintenances;
 use crate::model::notification::Notification;
 use crate::model::observation::{MetadataLagState, ProbeError, ProbeKind, Reachability};
-use crate::model::operator::impact::Impact;
+use crate::model::operator::impact::{BrokerTrouble, Impact, PartitionsAtRisk};
 use crate::model::plan::{Origin, Plan, PlanDigest};
 use crate::model::record::{Inaction, OutcomeStatus};
 use crate::model::ruling::Ruling;
@@ -33,6 +33,8 @@ pub struct StatusView {
     pub now_wall_ms: u64,
     /// What clients feel now, the worst first.
     pub impacts: Vec<Impact>,
+    #[serde(default)]
+    pub at_risk: PartitionsAtRisk,
     /// For how long clients have not noticed the last failure any more. `None` if this is no news.
     #[serde(default, with = "OptionalMillis", rename = "works_again_for_ms", skip_serializing_if = "Option::is_none")]
     pub works_again_for: Option<Duration>,
@@ -66,9 +68,6 @@ pub struct StatusView {
     /// Problems of this node and how to fix them, as complete sentences.
     pub problems: Vec<String>,
 }
-
-/// Kafka fences a broker without heartbeats after 9 s.
-const FENCED_AFTER: Duration = Duration::from_secs(10);
 
 /// Whether the nodes can commit records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -147,6 +146,8 @@ pub struct BrokerView {
     pub state: BrokerState,
     pub partitions_led: u32,
     pub replicas: u32,
+    /// Why it does not serve clients, according to the nodes. Kafka may not have noticed it yet.
+    pub trouble: Option<BrokerTrouble>,
     /// What each node sees. Nodes without a report are missing.
     pub observations: BTreeMap<NodeId, ObservationView>,
     /// `None` if the broker's log directories were not read.
@@ -201,6 +202,17 @@ pub struct FailbackView {
     /// How much of this time is left.
     #[serde(with = "Millis", rename = "remaining_ms")]
     pub remaining: Duration,
+    /// Why it takes longer than it first seemed.
+    pub delay: Option<FailbackDelay>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FailbackDelay {
+    /// The time began again, because the broker answered late.
+    AnsweredLate,
+    /// The broker has paused several times in the last minutes. The time does not count until that is over.
+    KeepsPausing,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -275,22 +287,7 @@ impl StatusView {
         self.brokers.iter().filter(|broker| broker.is_unreachable()).map(|broker| broker.id).collect()
     }
 
-    /// Returns the brokers whose disks hang, and for how long: they answer and send heartbeats, but have stopped to store
-    /// Kafka's metadata. A broker that is only cut off from the controllers has been fenced by now.
-    #[must_use]
-    pub fn stalled_brokers(&self) -> BTreeMap<BrokerId, Duration> {
-        let lags = |incident: &&IncidentView| {
-            let broker = self.brokers.iter().find(|broker| broker.id == incident.broker);
-            incident.kind == FindingKind::MetadataLagging
-                && FENCED_AFTER < incident.open_for
-                && broker.is_some_and(|broker| broker.state == BrokerState::Active && broker.is_lagging())
-        };
-        self.incidents.iter().filter(lags).map(|incident| (incident.broker, incident.open_for)).collect()
-    }
-}
-
-impl StatusView {
-    /// Lets so much time pass for the open incidents.
+    /// Lets this much time pass for the open incidents.
     pub fn advance(&mut self, span: Duration) {
         for incident in &mut self.incidents {
             incident.open_for = incident.open_for.saturating_add(span);
@@ -324,7 +321,8 @@ impl BrokerView {
     }
 
     /// Returns whether more nodes see the broker lag in the metadata log than not.
-    fn is_lagging(&self) -> bool {
+    #[must_use]
+    pub fn is_lagging(&self) -> bool {
         let lagging = self.observations.values().filter(|seen| seen.metadata_lag.is_lagging()).count();
         self.observations.len() < 2 * lagging
     }
@@ -395,6 +393,7 @@ impl BrokerView {
             state: BrokerState::Active,
             partitions_led: 0,
             replicas: 1,
+            trouble: Some(BrokerTrouble::Down),
             observations: (1..=3).map(|node| (NodeId(node), seen)).collect(),
             failed_log_dirs: None,
             detection: None,
@@ -410,6 +409,7 @@ impl StatusView {
             node: NodeId(1),
             now_wall_ms: 0,
             impacts: Vec::new(),
+            at_risk: PartitionsAtRisk::default(),
             works_again_for: None,
             cluster: None,
             leader: Some(NodeId(1)),

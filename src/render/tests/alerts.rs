@@ -238,7 +238,7 @@ fn alert_about_offline_partitions_names_the_last_copy() {
 #[test]
 fn alert_says_why_tanist_does_not_act() {
     let held = Inaction::Held(vec![Objection::Paused]);
-    let partitions = AffectedPartitions { led_by_failed: 1, ..AffectedPartitions::default() };
+    let partitions = AffectedPartitions { leader_unreachable: 1, ..AffectedPartitions::default() };
     check(
         &[CRASHED],
         partitions.clone(),

@@ -11,6 +11,7 @@ use crate::model::ids::{ClusterId, ControllerId, Digest, IncidentId, NodeId, Rac
 use crate::model::maintenance::Maintenances;
 use crate::model::observation::{MetadataLagState, ProbeError, ProbeKind, Reachability};
 use crate::model::operator::OperatorResponse;
+use crate::model::operator::impact::PartitionsAtRisk;
 use crate::model::operator::view::{
     AuditHead, BrokerView, FailbackView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView,
     PlanState, PlanSummary, Quorum, StatusView, UnavailableProbe,
@@ -67,7 +68,7 @@ fn status_says_what_happens_next_for_each_incident() {
     let check = |state: Option<IncidentState>, failed_over, failback: Option<u64>, expected: &str| {
         let mut view = status();
         let stable_time = Duration::from_secs(300);
-        let failback = failback.map(|left| FailbackView { stable_time, remaining: Duration::from_secs(left) });
+        let failback = failback.map(|left| FailbackView { stable_time, remaining: Duration::from_secs(left), delay: None });
         view.incidents = vec![IncidentView { state, failed_over, failback, ..view.incidents.remove(0) }];
         let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
         assert!(text.contains(&format!("  inc-4: {expected} (open for 1 min 1 s")), "{expected:?} is not in\n{text}");
@@ -215,6 +216,7 @@ fn status() -> StatusView {
         state: BrokerState::Active,
         partitions_led: 4,
         replicas: 12,
+        trouble: None,
         observations: seen.into_iter().map(|(node, seen)| (NodeId(node), seen)).collect(),
         failed_log_dirs: Some(0),
         detection: None,
@@ -223,6 +225,7 @@ fn status() -> StatusView {
     StatusView {
         now_wall_ms: 1_795_318_320_000,
         impacts: Vec::new(),
+        at_risk: PartitionsAtRisk::default(),
         works_again_for: None,
         node: NodeId(1),
         cluster: Some(ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned())),

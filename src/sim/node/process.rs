@@ -409,9 +409,9 @@ impl Process {
             return;
         }
         let (Some(mut status), Some(monitor)) = (self.status(context), &self.monitor) else { return };
-        status.impacts = monitor.with(|monitor| monitor.impacts(&status, context.now()));
+        monitor.with(|monitor| monitor.complete_status(&mut status, None, context.now()));
         match answer {
-            OperatorResponse::Status(view) => view.impacts = status.impacts,
+            OperatorResponse::Status(view) => *view = status,
             OperatorResponse::Advice(view) => {
                 monitor.with(|monitor| monitor.complete_advice(view, &status, context.now(), ANSWER_SETTINGS));
             }

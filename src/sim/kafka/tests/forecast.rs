@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::lab::{Lab, secs};
-use crate::decide::forecast::{Availability, FreshFailures, availability};
+use crate::decide::partition_health::FreshFailures;
+use crate::model::operator::impact::Availability;
 use crate::model::ids::{BrokerId, PartitionId, TopicId};
 use crate::sim::kafka::fault::Listener;
 use crate::sim::kafka::protocol::{Acks, ReplicaAssignment};
@@ -54,17 +55,17 @@ fn forecast_matches_what_happens_after_the_failure() {
         lab.run(secs(FENCE_S));
         for (id, partition, topic) in before.partitions_with_topics() {
             let expected = if forecast.offline.contains(id) {
-                Availability::Offline
+                Availability::NoLeader
             } else if forecast.under_min_isr.contains(id) {
-                Availability::UnderMinIsr
+                Availability::RefusesWrites
             } else if forecast.at_min_isr.contains(id) {
                 Availability::AtMinIsr
             } else {
-                availability(&before, partition, topic)
+                FreshFailures::default().outlook(&before, (id, partition, topic)).now
             };
             let actual = actual_availability(&lab, *id);
             // A leader from the ELR begins without followers. They return to the ISR within seconds.
-            let is_from_elr = partition.isr.is_subset(&victims) && expected != Availability::Offline;
+            let is_from_elr = partition.isr.is_subset(&victims) && expected != Availability::NoLeader;
             let matches = if is_from_elr { expected <= actual } else { expected == actual };
             assert!(matches, "seed {seed}, {id}: {partition:?} without {victims:?}: {expected:?}, but {actual:?}");
             seen.insert((expected, is_from_elr));
@@ -78,8 +79,8 @@ fn actual_availability(lab: &Lab, id: PartitionId) -> Availability {
     let truth = lab.kafka.truth();
     let accepts = |acks| truth.accepts_writes(id, acks, Listener::Clients);
     match (accepts(Acks::Leader), accepts(Acks::All)) {
-        (false, _) => Availability::Offline,
-        (true, false) => Availability::UnderMinIsr,
+        (false, _) => Availability::NoLeader,
+        (true, false) => Availability::RefusesWrites,
         (true, true) if truth.isr(id).map(<[BrokerId]>::len) == truth.min_isr(id) => Availability::AtMinIsr,
         (true, true) => Availability::Full,
     }
