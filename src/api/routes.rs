@@ -21,7 +21,7 @@ use super::{mcp, page, rest};
 const BODY_BYTES_MAX: usize = 4 * 1024;
 
 /// The page `Chat` sends the whole conversation each time.
-const LOCAL_BODY_BYTES_MAX: usize = 128 * 1024;
+pub(super) const CONVERSATION_BYTES_MAX: usize = 128 * 1024;
 const KNOWN_BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// How often Tanist checks who may still read an answer without an end.
@@ -46,8 +46,12 @@ pub(super) fn secure(routes: Router, access: Access) -> Router {
     known.merge(public).layer(map_response(protect))
 }
 
-fn body_bytes_max(access: &Access, visitor: &Visitor) -> usize {
-    if access.has_signed_in(visitor) { KNOWN_BODY_BYTES_MAX } else { LOCAL_BODY_BYTES_MAX }
+fn body_bytes_max(access: &Access, visitor: &Visitor, path: &str) -> usize {
+    match path {
+        _ if access.has_signed_in(visitor) => KNOWN_BODY_BYTES_MAX,
+        "/chat" | "/mcp" => CONVERSATION_BYTES_MAX,
+        _ => BODY_BYTES_MAX,
+    }
 }
 
 /// Finds out who asks. Programs get an error, and people can sign in.
@@ -57,9 +61,10 @@ async fn identify(
     request: Request,
     next: Next,
 ) -> Response {
-    let is_program = ["/api/", "/mcp"].iter().any(|start| request.uri().path().starts_with(start));
+    let path = request.uri().path().to_owned();
+    let is_program = ["/api/", "/mcp"].iter().any(|start| path.starts_with(start));
     match access.visitor(&client, request.headers()) {
-        Ok(visitor) => match with_whole_body(request, body_bytes_max(&access, &visitor)).await {
+        Ok(visitor) => match with_whole_body(request, body_bytes_max(&access, &visitor, &path)).await {
             Ok(mut request) => {
                 request.extensions_mut().insert(visitor.clone());
                 let headers = request.headers().clone();

@@ -25,7 +25,6 @@ fn rules_between_sections(settings: &Settings) -> Vec<(String, &'static str)> {
     let addresses: BTreeSet<&HostPort> = peers.iter().map(|peer| &peer.address).collect();
     let is_trio = [peers.len(), ids.len(), addresses.len()] == [3; 3] && !ids.contains(&NodeId(0));
     let api_tls = count_files([&api.tls_cert, &api.tls_key, &api.tls_ca]);
-    let is_api_public = api.listen.is_some_and(|address| !address.ip().is_loopback());
     let llm_url_problem = llm.url.as_deref().and_then(url_problem);
     // The page may have no certificate, because an SSH tunnel can lead to it.
     let public_url_problem = api.public_url.as_deref().and_then(url_problem).filter(|problem| *problem != PLAIN_HTTP);
@@ -38,7 +37,7 @@ fn rules_between_sections(settings: &Settings) -> Vec<(String, &'static str)> {
     let rules = [
         (!is_trio, "peers", "list all three nodes, each with a different address and a different id from 1"),
         (!ids.contains(&node.id), "node.id", "no entry of peers has this id: add this node"),
-        (api_tls == 0 && is_api_public, "api.tls.cert", "must be set, unless api.listen is a loopback address"),
+        (api_tls == 0 && api.listen.is_some(), "api.tls.cert", "must be set for api.listen"),
         (matches!(api_tls, 1 | 2), "api.tls.cert", "set api.tls.cert, api.tls.key and api.tls.ca, or none of them"),
         (http.tls && api_tls == 0, "http.tls", "needs api.tls.cert, api.tls.key and api.tls.ca"),
         (

@@ -189,7 +189,7 @@ listen = "0.0.0.0:7402"
         expect![[r#"
             the settings are not valid:
               t.toml:2: node.id: no entry of peers has this id: add this node
-              t.toml: api.tls.cert: must be set, unless api.listen is a loopback address
+              t.toml: api.tls.cert: must be set for api.listen
               t.toml:16: llm.url: set both llm.url and llm.model, or neither
               t.toml:16: llm.url: http is only allowed on this machine: use https
               t.toml: alerts.slack.token_file: set both alerts.slack.token_file and alerts.slack.channel, or neither

@@ -1,8 +1,10 @@
 //! Returns leadership to a recovered broker, and closes its incident.
 
+use std::time::Duration;
+
 use crate::decide::detect::keeps_pausing;
-use crate::decide::partition_health::is_in_sync;
-use crate::decide::plan::{is_stable, plan_failback, plan_undo};
+use crate::decide::partition_health::{has_only_some_of, is_in_sync};
+use crate::decide::plan::{healthy_for, is_stable, plan_failback, plan_undo};
 use crate::model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use crate::model::plan::OriginalAssignment;
 use crate::model::record::{Body, Inaction, NoPlan, Resolution};
@@ -12,6 +14,8 @@ use super::decision::{DecisionContext, Proposal};
 use super::incident::InactionLog;
 use super::records::IncidentRef;
 use super::state::{Incident, Restored};
+
+const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 
 /// Decides about the open incidents whose broker has no finding any more.
 pub(super) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
@@ -54,7 +58,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
             record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
         }
         Ok(plan) => round.decide(IncidentRef::Open(id), &Proposal::restore(plan, snapshot, policy)),
-        Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) if !is_in_sync => {}
+        Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) if !is_in_sync || awaits_lost_replicas(round, id) => {}
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {
             // Kafka or an operator may have restored the leaders.
             let is_failback = incident.restored == Restored::No && is_restored(&original, snapshot);
@@ -68,6 +72,16 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
             | NoPlan::NotStableYet),
         ) => record_waiting(round, id, Inaction::NoPlan(why)),
     }
+}
+
+/// Returns whether partitions of an incident lack replicas that they had before. The incident then stays open, because only it
+/// remembers them. After a day without them, people are taken to want that.
+fn awaits_lost_replicas(round: &DecisionContext<'_, '_>, id: IncidentId) -> bool {
+    let (state, snapshot) = (round.step.state, round.snapshot);
+    let healthy_for = state.incidents.get(&id).and_then(|incident| healthy_for(incident.finding.broker, snapshot));
+    let mut orders = state.original_orders.iter().filter(|(_, order)| order.incident == id);
+    healthy_for < Some(LOST_REPLICAS_REMEMBERED_FOR)
+        && orders.any(|(partition, order)| has_only_some_of(&order.replicas, partition, &snapshot.topology))
 }
 
 /// Returns the leadership of a partition to the broker that led it before the failback, because the followers do not

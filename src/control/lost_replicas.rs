@@ -32,8 +32,6 @@ pub(super) struct LostReplicas {
 
 impl LostReplicas {
     /// Returns a request for the lost replicas of one topic, once all brokers work. `found` are those with a failure.
-    ///
-    /// It does not wait until the incidents are closed, because Tanist then forgets which replicas the partitions had.
     pub(super) fn request(&mut self, round: &DecisionContext<'_, '_>, found: &[BrokerId]) -> Option<OperatorRequest> {
         let (now, state, snapshot) = (round.step.now.at, round.step.state, round.snapshot);
         if now < self.check_due_at {

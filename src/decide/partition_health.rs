@@ -225,13 +225,8 @@ pub fn partitions_with_lost_replicas<'a>(
     topology: &Topology,
     before: impl IntoIterator<Item = (&'a PartitionId, &'a [BrokerId])>,
 ) -> BTreeMap<PartitionId, usize> {
-    let has_only_some_of = |(id, before): &(&PartitionId, &[BrokerId])| {
-        let partition = topology.partitions.get(id);
-        partition.is_some_and(|partition| {
-            partition.replicas.len() < before.len() && partition.replicas.iter().all(|broker| before.contains(broker))
-        })
-    };
-    let known = before.into_iter().filter(has_only_some_of).map(|(id, before)| (*id, before.len()));
+    let known = before.into_iter().filter(|(id, before)| has_only_some_of(before, id, topology));
+    let known = known.map(|(id, before)| (*id, before.len()));
     let mut lost: BTreeMap<PartitionId, usize> = known.chain(partitions_with_fewer_replicas(topology)).collect();
     if !lost.is_empty() {
         let reassigning = topology.partitions.iter().filter(|(_, partition)| partition.reassigning);
@@ -239,6 +234,14 @@ pub fn partitions_with_lost_replicas<'a>(
         lost.retain(|id, _| !reassigning.contains(&id.topic));
     }
     lost
+}
+
+/// Returns whether a partition lacks some of these replicas, and has no others instead.
+#[must_use]
+pub fn has_only_some_of(replicas: &[BrokerId], id: &PartitionId, topology: &Topology) -> bool {
+    topology.partitions.get(id).is_some_and(|partition| {
+        partition.replicas.len() < replicas.len() && partition.replicas.iter().all(|broker| replicas.contains(broker))
+    })
 }
 
 /// Returns the partitions with fewer replicas than most of their topic, with the number that most have.

@@ -18,11 +18,10 @@ pub const DIGEST_PREFIX: &str = "sha256:";
 /// The longest name of a person.
 pub const NAME_CHARS_MAX: usize = 128;
 
-/// Returns whether a person can have this name. Tanist itself uses names with control characters for people whom it does
-/// not know.
+/// Returns whether a person can have this name. Tanist's own name is taken, because its requests need fewer approvals.
 #[must_use]
 pub fn is_valid_name(name: &str) -> bool {
-    (1..=NAME_CHARS_MAX).contains(&name.chars().count()) && !name.chars().any(char::is_control)
+    (1..=NAME_CHARS_MAX).contains(&name.chars().count()) && !name.chars().any(char::is_control) && name != Person::tanist().0
 }
 
 /// A setting about one person.

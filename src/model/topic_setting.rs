@@ -42,6 +42,8 @@ pub(super) enum Danger {
     AnotherPolicyDeletes,
     TrueAllowsUncleanElections,
     LowerRefusesTimestamps,
+    /// Kafka checks only the timestamps that producers have set.
+    CreateTimeRefusesTimestamps,
     /// Below this value, Kafka writes many small files.
     LowMeansManyFiles(i64),
 }
@@ -140,19 +142,19 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
     setting(
         "delete.retention.ms",
         ValidValues::Time { min_ms: 0 },
-        Danger::None,
+        Danger::LowerDeletes,
         "how long a compacted topic shows that a key was deleted",
     ),
     setting(
         "min.compaction.lag.ms",
         ValidValues::Time { min_ms: 0 },
-        Danger::None,
+        Danger::LowerDeletes,
         "how long each record stays before compaction may remove it",
     ),
     setting(
         "max.compaction.lag.ms",
         ValidValues::Time { min_ms: 1 },
-        Danger::None,
+        Danger::LowMeansManyFiles(600_000),
         "after how long Kafka compacts new records at the latest",
     ),
     setting(
@@ -164,7 +166,7 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
     setting(
         "message.timestamp.type",
         ValidValues::OneOf(&["CreateTime", "LogAppendTime"]),
-        Danger::None,
+        Danger::CreateTimeRefusesTimestamps,
         "whether the producer or the broker sets the timestamp of a record",
     ),
     setting(
@@ -231,6 +233,7 @@ impl KafkaSetting {
             Danger::LowerRefusesBatches => is_lower.then_some(Harm::RefusedBatches),
             Danger::LowerMeansFewerCopies => is_lower.then_some(Harm::FewerCopies),
             Danger::LowerRefusesTimestamps => is_lower.then_some(Harm::RefusedTimestamps),
+            Danger::CreateTimeRefusesTimestamps => (to != Some("LogAppendTime")).then_some(Harm::RefusedTimestamps),
             Danger::LowMeansManyFiles(least) => {
                 (is_lower && to.and_then(amount).is_some_and(|to| to < least)).then_some(Harm::ManyFiles)
             }

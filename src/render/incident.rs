@@ -9,7 +9,7 @@ use crate::model::ids::{BrokerId, NodeId, RecordIndex};
 use crate::model::observation::Reachability;
 use crate::model::operator::AuditEntry;
 use crate::model::operator::incident::{
-    ConsumerGroupsView, IncidentReport, IncidentResponse, IncidentsView, failover_plans, failures_in, finding_of,
+    PageReport, ConsumerGroupsView, IncidentReport, IncidentResponse, IncidentsView, failover_plans, failures_in, finding_of,
     silence_before,
 };
 use crate::model::plan::{CandidateResult, LeaderChoice, PlanDigest};
@@ -17,6 +17,7 @@ use crate::model::record::{Body, Decision, FailoverStage, Inaction, Outcome, Rec
 
 use super::Style;
 use super::alerts::{capitalized, full_sentence};
+use super::events::utc_seconds;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, micros_text, table, table_text, time_text,
     utc_minute_text, utc_text, wrap,
@@ -349,6 +350,7 @@ fn exact_time(wall_ms: u64, now_wall_ms: u64) -> String {
 pub(super) fn incidents(view: &IncidentsView, style: Style) -> String {
     let now = view.now_wall_ms;
     let mut text = wrap(&totals(view), style);
+    text.push_str(&pages(view, style));
     if view.incidents.is_empty() {
         return text;
     }
@@ -376,6 +378,21 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> String {
     );
     text.push_str(&wrap(&basis, style));
     text
+}
+
+/// Lists the pages. They also show refused writes, and outages in which no broker failed.
+fn pages(view: &IncidentsView, style: Style) -> String {
+    let mut table = table(style, &["paged at (UTC)", "lasted", "because"]);
+    for page in &view.pages {
+        let lasted = duration_text(page_time(page, view.now_wall_ms));
+        let lasted = if page.ended_wall_ms.is_some() { lasted } else { format!("{lasted}, not over") };
+        table.add_row([utc_seconds(page.sent_wall_ms), lasted, escape(&page.title)]);
+    }
+    if view.pages.is_empty() { String::new() } else { format!("\n{}\n", table_text(&table)) }
+}
+
+fn page_time(page: &PageReport, now_wall_ms: u64) -> Duration {
+    Duration::from_millis(page.ended_wall_ms.unwrap_or(now_wall_ms).saturating_sub(page.sent_wall_ms))
 }
 
 /// Names the consumer groups that an incident affects.
@@ -419,8 +436,17 @@ pub fn totals(view: &IncidentsView) -> String {
         _ => format!("Since {}", time_text(oldest.unwrap_or(asked), view.now_wall_ms)),
     };
     let failures: Vec<&IncidentReport> = view.incidents.iter().filter(|one| one.kafka_alone.is_some()).collect();
+    let paged_for = view.pages.iter().map(|page| page_time(page, view.now_wall_ms)).sum();
+    let paged = match view.pages.len() {
+        0 => String::new(),
+        count => format!(
+            " Tanist sent {} about problems that then lasted {} in total.",
+            count_text(count, "page"),
+            duration_text(paged_for)
+        ),
+    };
     if failures.is_empty() {
-        return format!("{period}, no failure of a broker has stopped clients.");
+        return format!("{period}, no leader has failed.{paged}");
     }
     let sum = |wait: &dyn Fn(&IncidentReport) -> Option<Duration>| {
         failures.iter().filter_map(|one| wait(one)).fold(Duration::ZERO, Duration::saturating_add)
@@ -442,7 +468,7 @@ pub fn totals(view: &IncidentsView) -> String {
             duration_text(auto)
         ));
     }
-    text
+    text + &paged
 }
 
 /// Returns a report about one incident in Markdown, for a post-mortem.

@@ -209,5 +209,7 @@ pub(crate) async fn failure_right_after_a_topic_was_created(testbed: &Testbed) {
     for controller in testbed.cluster.controller_ids() {
         assert!(testbed.cluster.controller_pid(controller).is_some(), "{controller} has ended");
     }
+    let partitions = testbed.cluster.topic(&topic.name).await.unwrap().partitions;
+    assert!(partitions.iter().all(|partition| partition.replicas.len() == 3), "{partitions:?}");
     testbed.cluster.delete_topic(&topic.name).await.unwrap();
 }

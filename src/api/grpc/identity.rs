@@ -55,7 +55,8 @@ const ANONYMOUS: &str = "anonymous\u{7f}";
 
 fn caller_from_uid(uid: u32) -> Caller {
     let uid = Uid::from_raw(uid);
-    let name = User::from_uid(uid).ok().flatten().map_or_else(|| format!("uid {uid}"), |user| user.name);
+    let name = User::from_uid(uid).ok().flatten().map(|user| user.name).filter(|name| is_valid_name(name));
+    let name = name.unwrap_or_else(|| format!("uid {uid}"));
     // Root and the user that runs the node could replace the program or its data anyway, so a lower role would not
     // protect anything.
     let default_role = if uid.is_root() || uid == Uid::effective() { UserRole::Admin } else { UserRole::Reader };

@@ -1,4 +1,4 @@
-//! The page `Incidents`: the newest one, or the one that a link names, and the list of all earlier ones.
+//! The page `Incidents`: the one that hurts now or that a link names, and the list of all earlier ones.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::api::access::Visitor;
 use crate::model::checkup::{BrokerFailure, Outage};
 use crate::model::ids::{IncidentId, RecordIndex};
 use crate::model::operator::incident::{IncidentReport, IncidentResponse, IncidentsView};
-use crate::model::operator::view::{Mode, StatusView};
+use crate::model::operator::view::{IncidentView, Mode, StatusView};
 use crate::model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody};
 use crate::render::{
     self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text, outage_text,
@@ -30,7 +30,9 @@ const CHOICES_MAX: usize = 5;
 
 pub(super) async fn page(site: &Site, status: &StatusView, id: Option<IncidentId>) -> Result<Page, Problem> {
     let list = list(site).await?;
-    let Some(id) = id.or_else(|| list.incidents.first().map(|newest| newest.id)) else {
+    let hurts = |open: &&IncidentView| status.impacts.iter().any(|impact| impact.down.contains(&open.broker));
+    let open = status.incidents.iter().min_by_key(|open| (!hurts(open), open.open_for)).map(|open| open.id);
+    let Some(id) = id.or(open).or_else(|| list.incidents.first().map(|newest| newest.id)) else {
         return Ok(without_incidents(status, list.session_timeout));
     };
     let story = story(site, id, status.now_wall_ms, list.session_timeout).await?;
@@ -62,11 +64,12 @@ async fn story(
         OperatorResponse::Records(entries) => entries,
         other => return Err(Problem::Unanswered(Box::new(other))),
     };
-    // The last one says whether the incident has ended.
-    let newest = RequestBody::AuditList { limit: 1, incident: Some(id), since: None };
+    // The last ones contain the last failure, and say whether the incident has ended.
+    let newest = RequestBody::AuditList { limit: RECORDS_MAX, incident: Some(id), since: None };
     if let OperatorResponse::Records(newest) = site.ask(newest).await {
         let last = entries.last().map(|entry| entry.index);
         entries.extend(newest.into_iter().filter(|entry| last < Some(entry.index)));
+        entries.sort_by_key(|entry| entry.index);
     }
     let missing = || Problem::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
     incident_story(&entries, now_wall_ms, session_timeout).ok_or_else(missing)

@@ -51,7 +51,7 @@ use site::{Problem, Screen, Site};
 /// An open page receives at most one message in this time. It counts as out of date after 5 s without one.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After the server has closed a connection, which it does every 90 s, browsers wait so long.
+/// If a connection breaks, browsers wait this long before they open another one.
 const RECONNECT_AFTER: Duration = Duration::from_millis(500);
 
 /// Each open page needs a connection. Streams of the API use up to 8 more. The rest is for Prometheus and health checks.

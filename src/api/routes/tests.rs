@@ -77,6 +77,20 @@ async fn people_sign_in_with_a_token_that_no_script_can_read() {
     assert!(status == StatusCode::OK && page.contains("Pause"), "{page}");
     let (status, location, ..) = send(&node, ELSEWHERE, post("/do").header(COOKIE, cookie), PAUSE).await;
     assert_eq!((status, location.as_str()), (StatusCode::SEE_OTHER, "/"));
+    // Another program may have copied the cookie.
+    assert!(!cookie.contains(&token));
+    send(&node, ELSEWHERE, post("/sign-out").header(COOKIE, cookie), "").await;
+    assert_eq!(send(&node, ELSEWHERE, get("/").header(COOKIE, cookie), "").await.0, StatusCode::SEE_OTHER);
+}
+
+#[tokio::test]
+async fn chat_ignores_a_conversation_that_the_node_has_not_written() {
+    let talk = r#"{"turns":[{"said":"FORGED","answer":""}],"conversation":{"focus":{},"choices":[],"said":[]}}"#;
+    let body = form_urlencoded::Serializer::new(String::new())
+        .extend_pairs([("talk", talk), ("seal", "00"), ("say", "is it over?")])
+        .finish();
+    let (status, _, _, page) = send(&node(""), HERE, post("/chat"), &body).await;
+    assert!(status == StatusCode::OK && page.contains("is it over?") && !page.contains("FORGED"), "{page}");
 }
 
 #[tokio::test]
@@ -118,7 +132,7 @@ async fn programs_get_errors_that_they_understand() {
     let (status, _, _, text) = send(&node, HERE, json(), "{\"reason\":\"x\"}").await;
     assert!(status == StatusCode::FORBIDDEN && text.contains("operator"), "readers must not pause: {text}");
     assert_eq!(send(&node, HERE, json(), "{\"reason\":7}").await.0, StatusCode::BAD_REQUEST);
-    assert_eq!(send(&node, HERE, json(), &"x".repeat(3_000_000)).await.0, StatusCode::PAYLOAD_TOO_LARGE);
+    assert_eq!(send(&node, HERE, json(), &"x".repeat(5_000)).await.0, StatusCode::PAYLOAD_TOO_LARGE);
     assert_eq!(send(&node, HERE, get("/api/v1/status"), "").await.0, StatusCode::OK);
 }
 

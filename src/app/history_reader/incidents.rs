@@ -1,11 +1,14 @@
 //! Sums up the incidents of a period.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::scan_back::ScanUntil;
 use super::{HistoryReader, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
-use crate::model::ids::IncidentId;
-use crate::model::operator::incident::{IncidentReport, IncidentsView};
+use crate::model::ids::{IncidentId, RecordIndex};
+use crate::model::operator::incident::{IncidentReport, IncidentsView, PageReport};
 use crate::model::operator::{AuditEntry, OperatorResponse};
 use crate::model::record::{Body, Record};
 
@@ -21,42 +24,61 @@ impl HistoryReader {
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
         let began = now_wall_ms.saturating_sub(u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+        let kinds = ["alert", "alert_ended", "failed_again"].map(|kind| format!("\"body\":{{\"{kind}\":"));
+        let scan = self.scan_back(RecordIndex(u64::MAX), &kinds, ScanUntil::WallMs(began)).await?;
+        let mut pages = PageReport::all_in(scan.entries.iter().rev().map(|entry| &entry.record));
+        pages.retain(|page| page.ended_wall_ms.is_none_or(|ended| began <= ended));
         let incidents_max = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut view = IncidentsView { now_wall_ms, since, session_timeout, incidents: Vec::new(), has_more: false };
+        let mut ids = self.opened_since(began, incidents_max.saturating_add(1)).await?;
+        // An incident from before can have failed again in the period.
+        let again = scan.entries.iter().filter(|entry| matches!(entry.record.body, Body::FailedAgain(_)));
+        ids.extend(again.filter(|entry| began <= entry.record.wall_ms).filter_map(|entry| entry.record.incident));
+        let mut incidents = Vec::new();
+        for id in ids.iter().rev().take(incidents_max) {
+            let records = self.incident_records(*id).await?;
+            let records: Vec<&Record> = records.iter().map(|entry| &entry.record).collect();
+            incidents.extend(IncidentReport::each_failure(&records, session_timeout));
+        }
+        incidents.retain(|failure| failure.end.is_none_or(|end| began <= end.wall_ms));
+        incidents.sort_by_key(|failure| Reverse(failure.began_wall_ms));
+        let has_more = incidents_max < ids.len() || incidents_max < pages.len();
+        pages.truncate(incidents_max);
+        let view = IncidentsView { now_wall_ms, since, session_timeout, incidents, pages, has_more };
+        Ok(OperatorResponse::Incidents(Box::new(view)))
+    }
+
+    /// Returns the newest incidents that were opened after a time.
+    async fn opened_since(&self, wall_ms: u64, count_max: usize) -> Result<BTreeSet<IncidentId>, AuditError> {
+        let mut ids = BTreeSet::new();
         let mut query = AuditQuery::newest_first(RecordFilter::Openings, PageLimit::MAX.records_max);
         loop {
             let page = self.store.find(query).await?;
             let oldest = page.links.last().map(|link| link.index);
             for opening in page.links.into_iter().filter_map(decode_entry) {
-                if opening.record.wall_ms < began {
-                    return Ok(OperatorResponse::Incidents(Box::new(view)));
+                if opening.record.wall_ms < wall_ms || count_max <= ids.len() {
+                    return Ok(ids);
                 }
                 // Changes have IDs of the same kind.
-                if !matches!(opening.record.body, Body::IncidentOpened(_)) {
-                    continue;
+                if matches!(opening.record.body, Body::IncidentOpened(_)) {
+                    ids.insert(IncidentId(opening.index.0));
                 }
-                if incidents_max <= view.incidents.len() {
-                    view.has_more = true;
-                    return Ok(OperatorResponse::Incidents(Box::new(view)));
-                }
-                let records = self.incident_records(IncidentId(opening.index.0)).await?;
-                let records: Vec<&Record> = records.iter().map(|entry| &entry.record).collect();
-                view.incidents.extend(IncidentReport::each_failure(&records, session_timeout));
             }
             match oldest.and_then(|index| index.0.checked_sub(1)).filter(|index| page.more && 0 < *index) {
                 Some(index) => query.to.0 = index,
-                None => return Ok(OperatorResponse::Incidents(Box::new(view))),
+                None => return Ok(ids),
             }
         }
     }
 
-    /// Returns the first records of an incident, and the newest one, which says how it ended.
+    /// Returns the first records of an incident and the newest ones, which contain its last failure and its end.
     pub(crate) async fn incident_records(&self, incident: IncidentId) -> Result<Vec<AuditEntry>, AuditError> {
         let filter = RecordFilter::Incident(incident);
         let limit = PageLimit { records_max: INCIDENT_RECORDS_MAX, ..PageLimit::MAX };
         let mut page = self.store.find(AuditQuery { limit, ..AuditQuery::oldest_first(filter) }).await?;
         if page.more {
-            page.links.extend(self.store.find(AuditQuery::newest_first(filter, 1)).await?.links);
+            let from = page.links.last().map(|link| RecordIndex(link.index.0.saturating_add(1))).unwrap_or_default();
+            let newest = AuditQuery { from, ..AuditQuery::newest_first(filter, INCIDENT_RECORDS_MAX) };
+            page.links.extend(self.store.find(newest).await?.links.into_iter().rev());
         }
         Ok(page.links.into_iter().filter_map(decode_entry).collect())
     }

@@ -14,6 +14,8 @@ pub(super) enum ScanUntil {
     FirstMatch,
     /// Search back to the first record.
     FirstRecord,
+    /// Stop after the page with a record from before this time, in milliseconds since 1970 UTC.
+    WallMs(u64),
 }
 
 /// The matching records, newest first, and the oldest record that was searched.
@@ -39,12 +41,17 @@ impl HistoryReader {
             let page = self.store.find(query).await?;
             let Some(last) = page.links.last().map(|link| link.index) else { break };
             result.read_from = last;
+            let oldest_ms = page.links.last().cloned().and_then(decode_entry).map(|entry| entry.record.wall_ms);
             // Searching for text is much faster than parsing up to 48 KiB of JSON.
             let matching = page.links.into_iter().filter(|link| {
                 std::str::from_utf8(&link.bytes).is_ok_and(|bytes| texts.iter().any(|text| bytes.contains(text)))
             });
             result.entries.extend(matching.filter_map(decode_entry));
-            let found = until == ScanUntil::FirstMatch && !result.entries.is_empty();
+            let found = match until {
+                ScanUntil::FirstMatch => !result.entries.is_empty(),
+                ScanUntil::FirstRecord => false,
+                ScanUntil::WallMs(began) => oldest_ms < Some(began),
+            };
             if !page.more || found {
                 break;
             }

@@ -5,7 +5,7 @@ use super::settings::unknown_setting;
 use crate::model::broker_setting::{BROKER_SETTINGS, BrokerSetting, SettingScope, broker_setting};
 use crate::model::change::{ChangePlan, ChangeRefusal, ChangeRequest, ChangeWarning, SettingChange, SettingOwner};
 use crate::model::ids::BrokerId;
-use crate::model::topic_setting::MIN_ISR;
+use crate::model::topic_setting::{MAX_MESSAGE_BYTES, MIN_ISR};
 
 impl Planner<'_> {
     /// Changes a setting of one broker, or of all brokers.
@@ -67,6 +67,11 @@ impl Planner<'_> {
                     ));
                 }
             }
+        }
+        if name == "message.max.bytes" {
+            let own = &self.cluster.readings.own_topic_settings;
+            let mut with_default = own.iter().filter(|(_, values)| !values.contains_key(MAX_MESSAGE_BYTES));
+            with_default.try_for_each(|(topic, _)| self.check_segment_size(*topic, MAX_MESSAGE_BYTES, to))?;
         }
         if name == MIN_ISR { self.check_min_isr(SettingOwner::AllBrokers, to) } else { Ok(()) }
     }

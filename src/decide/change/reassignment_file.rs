@@ -40,8 +40,8 @@ pub enum ReassignmentFileError {
     #[error("this is not the JSON of kafka-reassign-partitions: {0}")]
     Json(#[from] serde_json::Error),
     #[error(
-        "this file lists topics, but no replicas: give it to `kafka-reassign-partitions --generate` with \
-         `--topics-to-move-json-file`, and save the output"
+        "this file lists topics, but no replicas: save the output of `kafka-reassign-partitions.sh \
+         --bootstrap-server KAFKA:9092 --generate --topics-to-move-json-file FILE --broker-list BROKERS`"
     )]
     OnlyTopics,
     #[error("version {0} of the file format is unknown: Tanist reads version 1")]

@@ -117,7 +117,7 @@ impl Planner<'_> {
 
     /// Refuses batches that fit into no segment, because Kafka would refuse them although `max.message.bytes` allows them.
     /// Errors: the values that are allowed.
-    fn check_segment_size(&self, topic: TopicId, name: &str, to: Option<&str>) -> Result<(), String> {
+    pub(super) fn check_segment_size(&self, topic: TopicId, name: &str, to: Option<&str>) -> Result<(), String> {
         let size = |other: &str| {
             let value = if other == name { to.map(str::to_owned) } else { self.effective_value(topic, other) };
             value.or_else(|| self.default_value(other))?.parse::<u64>().ok()
@@ -144,7 +144,7 @@ impl Planner<'_> {
                 brokers.extend(partition.complete_copies());
             }
         }
-        let applies = change.name == MIN_ISR && !partitions.is_empty();
+        let applies = change.name == MIN_ISR && !brokers.is_empty();
         applies.then_some(ChangeWarning::ForgetsCompleteCopies { partitions, brokers })
     }
 

@@ -1,6 +1,7 @@
 //! Incidents in short: what failed, what Tanist did, and how long clients waited. All of it comes from the records.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -10,6 +11,7 @@ use super::AuditEntry;
 use crate::model::checkup::{BrokerFailure, DEFAULT_SESSION_TIMEOUT, Outage};
 use crate::model::finding::{Ballot, Finding, FindingKind};
 use crate::model::ids::{BrokerId, IncidentId, NodeId};
+use crate::model::notification::AlertLevel;
 use crate::model::observation::Reachability;
 use crate::model::plan::Origin;
 use crate::model::record::{
@@ -29,8 +31,44 @@ pub struct IncidentsView {
     #[serde(with = "Millis", rename = "session_timeout_ms", default = "default_session_timeout")]
     pub session_timeout: Duration,
     pub incidents: Vec<IncidentReport>,
+    /// When people were paged, newest first. This includes outages in which no leader failed.
+    #[serde(default)]
+    pub pages: Vec<PageReport>,
     /// Whether the period has more incidents than one answer can contain.
     pub has_more: bool,
+}
+
+/// A time in which an alert had the level page.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PageReport {
+    /// The title with which people were paged.
+    pub title: String,
+    /// When Tanist sent the page, and when the problem was over, in milliseconds since 1970 UTC.
+    pub sent_wall_ms: u64,
+    pub ended_wall_ms: Option<u64>,
+}
+
+impl PageReport {
+    /// Finds the pages in records, which come oldest first. Returns the newest page first.
+    pub fn all_in<'a>(records: impl IntoIterator<Item = &'a Record>) -> Vec<Self> {
+        let (mut ended, mut open) = (Vec::new(), BTreeMap::new());
+        for record in records {
+            let key = match &record.body {
+                Body::Alert { alert } if alert.level == AlertLevel::Page => {
+                    let page = Self { title: alert.title.clone(), sent_wall_ms: record.wall_ms, ended_wall_ms: None };
+                    open.entry(&alert.key).or_insert(page);
+                    continue;
+                }
+                Body::Alert { alert } => &alert.key,
+                Body::AlertEnded { key } => key,
+                _ => continue,
+            };
+            ended.extend(open.remove(key).map(|page| Self { ended_wall_ms: Some(record.wall_ms), ..page }));
+        }
+        ended.extend(open.into_values());
+        ended.sort_by_key(|page| Reverse(page.sent_wall_ms));
+        ended
+    }
 }
 
 /// For answers of nodes that do not know it yet.
@@ -57,6 +95,9 @@ pub struct IncidentReport {
     pub began_wall_ms: u64,
     /// `None` while the incident is open.
     pub end: Option<IncidentEnd>,
+    /// When Tanist first recorded that the broker works again, if it did before the end.
+    #[serde(default)]
+    pub returned_wall_ms: Option<u64>,
     pub partitions_led: u32,
     pub response: IncidentResponse,
     /// How long clients wait if Kafka is left alone. `None` if they did not notice the failure.
@@ -169,6 +210,7 @@ impl IncidentReport {
             kind: failure.kind,
             began_wall_ms,
             end,
+            returned_wall_ms: records.iter().find(|record| shows_return(record)).map(|record| record.wall_ms),
             partitions_led: opened.partitions_led,
             response,
             in_mode_auto: plan
@@ -189,11 +231,11 @@ impl IncidentReport {
         }
     }
 
-    /// Returns how long it would have been with Kafka alone. If Kafka cannot replace the broker, this is the whole incident.
+    /// Returns how long it would have been with Kafka alone. If Kafka cannot replace the broker, this lasts until it returns.
     #[must_use]
     pub fn outage_without_tanist(&self, now_wall_ms: u64) -> Option<Duration> {
         Some(self.kafka_alone?.time().unwrap_or_else(|| {
-            let end = self.end.map_or(now_wall_ms, |end| end.wall_ms);
+            let end = self.returned_wall_ms.or(self.end.map(|end| end.wall_ms)).unwrap_or(now_wall_ms);
             Duration::from_millis(end.saturating_sub(self.began_wall_ms))
         }))
     }
@@ -289,6 +331,16 @@ fn response(records: &[&Record]) -> IncidentResponse {
         _ => None,
     });
     result.or(no_action).unwrap_or(IncidentResponse::Unfinished)
+}
+
+/// Returns whether a record shows that the broker of its incident works again.
+fn shows_return(record: &Record) -> bool {
+    let waits = |why: &Inaction| *why == Inaction::NoPlan(NoPlan::NotStableYet);
+    match &record.body {
+        Body::InactionRepeated { why, .. } => waits(why),
+        Body::Decided(decision) => matches!(&decision.verdict, DecisionVerdict::DoNothing(why) if waits(why)),
+        _ => false,
+    }
 }
 
 fn decision_of(body: &Body) -> Option<&Decision> {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::model::change::{ChangeId, ChangePlan, ChangeRecord, ChangeStatus};
-use crate::model::finding::{Finding, FindingKind};
+use crate::model::finding::Finding;
 use crate::model::ids::{IncidentId, RecordIndex};
 use crate::model::operator::incident::{IncidentReport, IncidentResponse, failures_in, finding_of};
-use crate::model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Record};
+use crate::model::record::{Body, Decision, DecisionVerdict, Record};
 
 use super::super::change_status::why_stopped;
 use super::super::events::utc_seconds;
@@ -85,11 +85,12 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
     let Some((opened_ms, first)) = opened else { return Vec::new() };
     let last = own.iter().rev().find_map(|record| finding_of(&record.body)).unwrap_or(first);
     let began = opened_ms.saturating_sub(u64::try_from(first.unreachable_for.as_millis()).unwrap_or_default());
-    let mut lines = vec![format!("{id}, since {}: {}", time(began), sentences::problem(last.kind, last.broker))];
+    let report = IncidentReport::from_records(own, session_timeout);
+    let kind = report.as_ref().map_or(last.kind, |report| report.kind);
+    let mut lines = vec![format!("{id}, since {}: {}", time(began), sentences::problem(kind, last.broker))];
     if 1 < failures {
         lines.push(format!("  this is its last failure of {failures}: tanist why {id} --details"));
     }
-    let report = IncidentReport::from_records(own, session_timeout);
     let response = report.as_ref().map(|report| &report.response);
     lines.extend(impact(first, response).map(|impact| format!("  impact: {impact}")));
     if let Some(IncidentResponse::MovedLeadership { new_leaders, .. }) = response
@@ -118,15 +119,8 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
         _ => None,
     });
     lines.extend(decision.and_then(|decision| now(decision, &names)).map(|now| format!("  now: {now}")));
-    let answers_again = |decision: &Decision| {
-        matches!(decision.verdict, DecisionVerdict::DoNothing(Inaction::NoPlan(NoPlan::NotStableYet)))
-    };
-    let is_down = last.kind.has_stopped() && last.kind != FindingKind::BrokerRecovering;
-    if is_down && !decision.is_some_and(answers_again) {
-        lines.push(format!("  not ended yet: start {} if it is down", last.broker));
-    } else {
-        lines.push("  not ended yet".to_owned());
-    }
+    // The records do not show whether the broker answers at this moment.
+    lines.push(format!("  not ended yet; to see how {} is now: tanist status", last.broker));
     lines
 }
 
