@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use alertmanager::Alertmanager;
 use serde_json::json;
-use tanist::adapters::llm_reviewer::install_ring;
+use tanist::adapters::language_model::install_ring;
 
 fn file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("config/monitoring").join(name)

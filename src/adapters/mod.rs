@@ -3,8 +3,8 @@
 
 pub mod clock;
 pub mod kafka;
+pub mod language_model;
 pub mod ledger;
-pub mod llm_reviewer;
 pub mod notifier;
 pub mod peers;
 pub mod planner;

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::model::change::advice::Remedy;
 use crate::model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn, Sentence};
 use crate::model::operator::{OperatorResponse, RequestBody};
-use crate::render::request_command;
+use crate::model::review::NoReview;
+use crate::render::{escape, model_turn, request_command};
 
 use super::cli::{OutputFormat, read_request};
 use super::exit::ExitStatus;
@@ -24,14 +25,13 @@ const PROMPT: &str = "\ntanist> ";
 /// Shows the tools' outputs behind the last answer of the language model.
 const SHOW_SOURCES: &str = "sources";
 
-/// For one answer, the language model may use so many tools.
+/// For one answer, the language model may use this many tools.
 const CALLS_MAX: usize = 8;
-const TOOL_ROUNDS_MAX: usize = 8;
 
 /// After this time, the chat goes on without the model.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// So many messages of a conversation are sent again.
+/// This many messages of a conversation are sent again.
 const REMEMBERED_MAX: usize = 12;
 
 /// Answers a single sentence.
@@ -140,8 +140,7 @@ impl Conversation {
                 OperatorResponse::Interpreted(Box::new(Interpretation { meaning, focus: self.focus.clone() }))
             }
             None => {
-                let answered = tokio::time::timeout(ANSWER_TIME_MAX, self.converse(session, typed, style, out)).await;
-                if answered.unwrap_or(Ok(false))? {
+                if self.converse(session, typed, out).await? {
                     return Ok(());
                 }
                 let request = RequestBody::Interpret { sentence: typed.parse()?, focus: self.focus.clone() };
@@ -161,66 +160,88 @@ impl Conversation {
         }
         Ok(())
     }
-}
 
-impl Conversation {
     /// Returns the tools that the last answer rests on, with their outputs.
     pub(super) fn sources(&self) -> &[(String, String)] {
         &self.sources
     }
 
-    /// Lets the language model answer. It looks things up with the tools of `tanist mcp`. Returns `false` if it gives no
-    /// answer.
+    /// Lets the language model answer. Returns `false` if the chat has to answer without it.
     async fn converse(
         &mut self,
         session: &mut impl Respondent,
         typed: &str,
-        style: OutputStyle,
         out: &mut (impl Write + Send),
     ) -> anyhow::Result<bool> {
-        let mut messages = self.said.clone();
-        messages.push(ChatMessage::Person(typed.to_owned()));
-        let mut sources = Vec::new();
-        for _ in 0..=TOOL_ROUNDS_MAX {
-            let answer = match session.ask(&RequestBody::Converse { messages: messages.clone() }).await {
-                Ok(answer) => answer,
-                Err(error) => OperatorResponse::Said(ModelTurn::Failed(error.to_string())),
-            };
-            let calls = match &answer {
-                OperatorResponse::Said(ModelTurn::Message(ChatMessage::Calls(calls))) => calls.clone(),
-                OperatorResponse::Said(ModelTurn::Message(text)) => {
-                    out.write_all(style.render(&answer)?.as_bytes())?;
-                    if sources.is_empty() {
-                        writeln!(out, "\nThe model used no tool, so nothing in this answer comes from the cluster.")?;
-                    }
-                    self.said.extend([ChatMessage::Person(typed.to_owned()), text.clone()]);
-                    let older = self.said.len().saturating_sub(REMEMBERED_MAX);
-                    self.said.drain(..older);
-                    (self.sources, self.choices) = (sources, Vec::new());
-                    return Ok(true);
+        let turn = tokio::time::timeout(ANSWER_TIME_MAX, self.let_model_use_tools(session, typed, out)).await;
+        match turn.unwrap_or(Ok(ModelTurn::Failed(NoReview::Deadline)))? {
+            ModelTurn::Off => return Ok(false),
+            ModelTurn::Message(text @ ChatMessage::Model(_)) => {
+                if self.sources.is_empty() {
+                    writeln!(out, "\nThe model used no tool, so nothing in this answer comes from the cluster.")?;
                 }
-                OperatorResponse::Said(ModelTurn::Failed(_)) => {
-                    out.write_all(style.render(&answer)?.as_bytes())?;
-                    writeln!(out, "Without it:\n")?;
-                    return Ok(false);
-                }
-                _ => return Ok(false),
+                self.said.extend([ChatMessage::Person(typed.to_owned()), text]);
+                self.said.drain(..self.said.len().saturating_sub(REMEMBERED_MAX));
+                self.choices.clear();
+                return Ok(true);
+            }
+            failed @ ModelTurn::Failed(_) => writeln!(out, "{}", model_turn(&failed))?,
+            _ => writeln!(out, "The language model found no answer with {CALLS_MAX} tools.")?,
+        }
+        // The same sentence would request the change a second time.
+        if let Some((_, output)) = self.sources.iter().rfind(|(call, _)| call.starts_with("suggest_change")) {
+            writeln!(out, "It has suggested a change:\n\n{output}")?;
+            return Ok(true);
+        }
+        self.sources.clear();
+        writeln!(out, "Without it:\n")?;
+        Ok(false)
+    }
+
+    /// Carries out the model's calls of the tools of `tanist mcp`, and returns its last turn.
+    async fn let_model_use_tools(
+        &mut self,
+        session: &mut impl Respondent,
+        typed: &str,
+        out: &mut (impl Write + Send),
+    ) -> anyhow::Result<ModelTurn> {
+        let mut messages = [self.said.as_slice(), &[ChatMessage::Person(typed.to_owned())]].concat();
+        loop {
+            let calls = match next_turn(session, &messages, out).await? {
+                ModelTurn::Message(ChatMessage::Calls(calls)) if self.sources.len() + calls.len() <= CALLS_MAX => calls,
+                last => return Ok(last),
             };
             messages.push(ChatMessage::Calls(calls.clone()));
-            for call in calls.iter().take(CALLS_MAX.saturating_sub(sources.len())) {
-                let name = format!("{}{}", call.tool, call.arguments.replace("{}", ""));
+            for call in calls {
+                let name = escape(&format!("{}{}", call.tool, call.arguments.replace("{}", "")));
                 writeln!(out, "> {name}")?;
-                out.flush()?;
-                let text = use_tool(session, call).await;
-                sources.push((name, text.clone()));
-                messages.push(ChatMessage::Result { call: call.id.clone(), text });
-            }
-            if CALLS_MAX <= sources.len() {
-                break;
+                let text = use_tool(session, &call).await;
+                self.sources.push((name, text.clone()));
+                messages.push(ChatMessage::Result { call: call.id, text });
             }
         }
-        writeln!(out, "The language model found no answer with {} tools. Without it:\n", sources.len())?;
-        Ok(false)
+    }
+}
+
+/// Returns the model's next turn, and shows its text while it arrives.
+async fn next_turn(
+    session: &mut impl Respondent,
+    messages: &[ChatMessage],
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<ModelTurn> {
+    let (request, mut shown_bytes) = (RequestBody::Converse { messages: messages.to_vec() }, 0);
+    loop {
+        out.flush()?;
+        let OperatorResponse::Said(turn) = session.ask(&request).await? else { return Ok(ModelTurn::Off) };
+        if !turn.text().is_empty() {
+            let text = model_turn(&turn);
+            out.write_all(text.get(shown_bytes..).unwrap_or_default().as_bytes())?;
+            shown_bytes = text.len();
+        }
+        if !matches!(turn, ModelTurn::Writing(_)) {
+            out.write_all(if 0 < shown_bytes { b"\n" } else { b"" })?;
+            return Ok(turn);
+        }
     }
 }
 
@@ -309,7 +330,7 @@ mod tests {
     }
 
     /// Types the lines, and returns what the chat writes and the node gets. `script` has one turn of the model on each line:
-    /// `tool {arguments}` after a `>`, a reason after a `!`, or its text.
+    /// `tool {arguments}` after a `>`, the status of a failed request after a `!`, the beginning of its text before `...`, or its text.
     async fn converse(script: &str, typed: &[&str]) -> (String, ScriptedNode) {
         let turn = |line: &str| match (line.strip_prefix('>'), line.strip_prefix('!')) {
             (Some(calls), _) => {
@@ -319,7 +340,9 @@ mod tests {
                 };
                 ModelTurn::Message(ChatMessage::Calls(calls.split('&').map(call).collect()))
             }
-            (_, Some(why)) => ModelTurn::Failed(why.to_owned()),
+            (_, Some("")) => ModelTurn::Failed(NoReview::Unreachable),
+            (_, Some(status)) => ModelTurn::Failed(NoReview::Refused { status: status.parse().unwrap() }),
+            _ if line.ends_with("...") => ModelTurn::Writing(line.replace("...", "")),
             _ => ModelTurn::Message(ChatMessage::Model(line.to_owned())),
         };
         let turns = script.lines().map(turn).collect();
@@ -332,9 +355,9 @@ mod tests {
 
     #[tokio::test]
     async fn model_looks_things_up_and_answers() {
-        let endless = "> status\n".repeat(20);
+        let (endless, thorough) = ("> status\n".repeat(20), "> status\n".repeat(CALLS_MAX) + "Now I know.");
         // What the model does, what the chat must show, and how many requests the node gets.
-        let cases: [(&str, &str, usize); 20] = [
+        let cases: [(&str, &str, usize); 25] = [
             ("> status\nAll 12 partitions work.", "All 12 partitions work.", 1),
             ("> status\n> risks\nb3 is the weak spot.", "> risks\nb3 is the weak spot.", 2),
             ("> status & risks & advise\nBalance the leaders.", "> advise\nBalance the leaders.", 3),
@@ -348,17 +371,18 @@ mod tests {
             ("> suggest_change {\"change\":\"replicas orders 3\"}\nApprove chg-4.", "Approve chg-4.", 1),
             // Mistakes go back to the model.
             ("> restart_check {\"broker\":\"x\"}\nWhich broker?", "Which broker?", 0),
-            ("> restart_check {broken\nWhich broker?", "Which broker?", 0),
+            ("> risks {broken\nWhich broker?", "Which broker?", 0),
             ("> approve {\"change\":\"chg-4\"}\nI cannot do that.", "I cannot do that.", 0),
             ("> suggest_change {\"change\":\"approve chg-4\"}\nI cannot do that.", "I cannot do that.", 0),
             // The chat goes on without the model.
             ("It is fine.", "The model used no tool", 0),
-            (
-                "!The server cannot be reached: check llm.url.",
-                "check llm.url.\nWithout it:\n\n> tanist maintenance list",
-                1,
-            ),
-            ("> status\n!The language model did not answer in time.", "Without it:", 2),
+            ("!", "check llm.url.\nWithout it:\n\n> tanist maintenance list", 1),
+            ("> status\n!401", "llm.key_file.\nWithout it:", 2),
+            ("!400", "supports tools.\nWithout it:", 1),
+            ("> suggest_change {\"change\":\"replicas orders 3\"}\n!", "It has suggested a change", 1),
+            ("> status\nb2 is...\nb2 is do...\nb2 is down.", "> status\nb2 is down.\n", 1),
+            ("> status\u{1b}[2J\nAll\u{1b}[2J", "> status\\u{1b}[2J\nAll\\u{1b}[2J", 0),
+            (&thorough, "Now I know.", 8),
             (&endless, "found no answer with 8 tools", 9),
             ("", "> tanist maintenance list\n\nno broker is in maintenance", 1),
         ];

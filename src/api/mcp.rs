@@ -125,29 +125,27 @@ impl AssistantServer {
         if let OperatorResponse::Events(view) = &mut answer {
             view.keep_newest(EVENTS_MAX);
         }
-        let text = answer_text(&answer);
+        let text = answer_text(&answer, ANSWER_BYTES_MAX);
         if is_refusal(&answer) { Err(text) } else { Ok(text) }
     }
 }
 
 /// Returns an answer as an assistant reads it.
-fn answer_text(answer: &OperatorResponse) -> String {
-    shorten(name_tools(&render::answer(answer, Style::plain(WIDTH_COLUMNS))))
+fn answer_text(answer: &OperatorResponse, bytes_max: usize) -> String {
+    shorten(name_tools(&render::answer(answer, Style::plain(WIDTH_COLUMNS))), bytes_max)
 }
 
 /// Carries out a tool call of the chat's language model. Errors are answers, too, so that the model can correct them.
 pub(super) async fn use_tool(session: &mut impl Respondent, call: &ToolCall) -> String {
-    let arguments = serde_json::from_str(&call.arguments).unwrap_or_default();
-    let request = match tools::request(&call.tool, arguments) {
+    let arguments = if call.arguments.is_empty() { "{}" } else { &call.arguments };
+    let arguments =
+        serde_json::from_str(arguments).map_err(|error| format!("The arguments are no JSON object: {error}"));
+    let request = match arguments.and_then(|arguments| tools::request(&call.tool, arguments)) {
         Ok(request) => request,
         Err(mistake) => return mistake,
     };
     match session.ask_or_preview(&request).await {
-        Ok(answer) => {
-            let mut text = answer_text(&answer);
-            text.truncate(text.floor_char_boundary(CHAT_OUTPUT_BYTES_MAX));
-            text
-        }
+        Ok(answer) => answer_text(&answer, CHAT_OUTPUT_BYTES_MAX),
         Err(error) => format!("{:#}", anyhow::Error::new(error)),
     }
 }
@@ -175,9 +173,8 @@ fn is_refusal(answer: &OperatorResponse) -> bool {
 }
 
 /// Cuts a long text after a line, and says so.
-fn shorten(mut text: String) -> String {
-    if let Some(start) = text.get(..text.floor_char_boundary(ANSWER_BYTES_MAX)).filter(|start| start.len() < text.len())
-    {
+fn shorten(mut text: String, bytes_max: usize) -> String {
+    if let Some(start) = text.get(..text.floor_char_boundary(bytes_max)).filter(|start| start.len() < text.len()) {
         let end = start.rfind('\n').map_or(start.len(), |end| end + 1);
         text.truncate(end);
         text.push_str(
@@ -193,8 +190,8 @@ mod tests {
 
     #[test]
     fn long_answers_end_after_a_line() {
-        assert_eq!(shorten("all good\n".to_owned()), "all good\n");
-        let text = shorten("é is a letter with two bytes\n".repeat(ANSWER_BYTES_MAX / 10));
+        assert_eq!(shorten("all good\n".to_owned(), ANSWER_BYTES_MAX), "all good\n");
+        let text = shorten("é is a letter with two bytes\n".repeat(ANSWER_BYTES_MAX / 10), ANSWER_BYTES_MAX);
         assert!(text.len() < ANSWER_BYTES_MAX + 200, "{}", text.len());
         assert!(text.contains("two bytes\nThe rest is left out"), "{}", &text[text.len() - 200..]);
     }

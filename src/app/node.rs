@@ -19,12 +19,12 @@ use super::history::{History, open_audit_log};
 use super::history_reader::{HistoryReader, NodeContext};
 use super::identity_provider::OpenIdConnect;
 use super::kafka_access::{KafkaAccess, watch_logins};
+use super::language_model::{check_model, language_model};
 use super::monitor::{MonitoredProbe, monitor, monitor_records};
 use super::monitoring_pages::MonitoringPages;
 use super::node_clock::NodeClock;
 use super::permissions::spawn_permission_checks;
 use super::request_handler::RequestHandler;
-use super::reviewer::{build_reviewer, spawn_format_probe};
 use super::servers::{RunningServers, Servers, WebOptions};
 use super::{audit_dir, logging, pause_file, raft_dir, read_cluster_id};
 use crate::adapters::clock;
@@ -32,8 +32,8 @@ use crate::adapters::kafka::actuator::KafkaActuator;
 use crate::adapters::kafka::client::ClientOptions;
 use crate::adapters::kafka::probe::{BrokerAddresses, KafkaProbe, PollIntervals, ProbeOptions};
 use crate::adapters::kafka::wire::Rights;
+use crate::adapters::language_model::LanguageModel;
 use crate::adapters::ledger::{self, LedgerHandle, LedgerOptions};
-use crate::adapters::llm_reviewer::ConfiguredReviewer;
 use crate::adapters::notifier::Notifier;
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks, Refusal, TlsFiles};
 use crate::adapters::planner::Planners;
@@ -112,7 +112,7 @@ pub(super) fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
     })
 }
 
-type NodeDriver = Driver<MonitoredProbe<KafkaProbe>, KafkaActuator, ledger::RaftLedger, ConfiguredReviewer>;
+type NodeDriver = Driver<MonitoredProbe<KafkaProbe>, KafkaActuator, ledger::RaftLedger, Option<Arc<LanguageModel>>>;
 
 struct RunningNode {
     driver: NodeDriver,
@@ -135,7 +135,7 @@ struct RunningNode {
     settings: Settings,
     broker_addresses: BrokerAddresses,
     events: EventFiles,
-    chat_model: Option<Arc<ConfiguredReviewer>>,
+    chat_model: Option<Arc<LanguageModel>>,
     ledger: LedgerHandle,
     me: NodeId,
     role: watch::Receiver<NodeRole>,
@@ -164,8 +164,8 @@ impl RunningNode {
         let (mode, modes) = watch::channel(settings.policy.mode);
         let kafka = KafkaAccess::from_settings(settings);
         let actuator = Arc::new(KafkaActuator::new(client_options(settings, kafka.clone()), role.clone()));
-        let reviewer = Arc::new(build_reviewer(&settings.llm)?);
-        let review = llm_review(&reviewer, settings.llm.timeout);
+        let model = language_model(&settings.llm)?;
+        let review = if model.is_some() { LlmReview::On { timeout: settings.llm.timeout } } else { LlmReview::Off };
         let pause_path = settings.node.data_dir.join("PAUSE");
         let pause_seen = pause_file::check(&pause_path).await;
         let options = controller_options(settings, review, pause_seen);
@@ -180,8 +180,9 @@ impl RunningNode {
         let (probe, monitor, monitoring) = monitor(probe);
         let events = EventFiles::new(settings.node.data_dir.join("events"), settings.events.size_max.0);
         let recording = tokio::spawn(record_events(monitor.clone(), events.clone(), NodeClock::Machine));
-        let (format_probe, reviewer_problem) = spawn_format_probe(&reviewer);
-        let chat_model = settings.llm.chat.then(|| Arc::clone(&reviewer));
+        let (model_problem, reviewer_problem) = watch::channel(None);
+        let model_check = tokio::spawn(check_model(model.clone(), model_problem));
+        let (chat_model, reviewer) = (if settings.llm.chat { model.clone() } else { None }, Arc::new(model));
         let (permission_checks, permission_problem) = spawn_permission_checks(settings, &kafka, modes.clone());
         let ports = Ports { probe, actuator: Arc::clone(&actuator), roles, ledger: started.ledger, reviewer };
         let (on_rebuilt, rebuilt) = mpsc::channel(1);
@@ -244,7 +245,7 @@ impl RunningNode {
             me,
             role,
             notifier,
-            background: [monitoring, recording, format_probe, permission_checks, logins, rights],
+            background: [monitoring, recording, model_check, permission_checks, logins, rights],
         })
     }
 
@@ -319,13 +320,6 @@ async fn keep_connected(actuator: Arc<KafkaActuator>) {
     loop {
         ticks.tick().await;
         actuator.warm().await;
-    }
-}
-
-fn llm_review(reviewer: &ConfiguredReviewer, timeout: Duration) -> LlmReview {
-    match reviewer {
-        ConfiguredReviewer::Llm(_) => LlmReview::On { timeout },
-        ConfiguredReviewer::Disabled(_) => LlmReview::Off,
     }
 }
 

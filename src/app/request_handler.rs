@@ -14,7 +14,7 @@ use super::init::query_cluster_id;
 use super::kafka_access::KafkaAccess;
 use super::node_clock::NodeClock;
 use super::{alerts, doctor};
-use crate::adapters::llm_reviewer::ConfiguredReviewer;
+use crate::adapters::language_model::LanguageModel;
 use crate::adapters::store::audit::AuditError;
 use crate::adapters::store::events::EventFiles;
 use crate::api::mcp::chat_tools;
@@ -27,7 +27,7 @@ use crate::model::change::ChangeCommand;
 use crate::model::checkup::{CheckupSettings, ModeSource};
 use crate::model::ids::{IncidentId, NodeId};
 use crate::model::observation::ProbeError;
-use crate::model::operator::chat::{ChatMessage, Focus, ModelTurn, Sentence};
+use crate::model::operator::chat::{Focus, ModelTurn, Sentence};
 use crate::model::operator::event::{PastPartition, PastState};
 use crate::model::operator::impact::Impact;
 use crate::model::operator::incident::affected_topics;
@@ -39,7 +39,7 @@ use crate::model::operator::{
 use crate::model::time::Timestamp;
 use crate::monitor::risks::expiring_certificates;
 use crate::monitor::{AnswerSettings, SharedMonitor};
-use crate::render::{add_leadership, consumer_groups, no_review, past_partition};
+use crate::render::{add_leadership, consumer_groups, past_partition};
 
 /// Limit for the answer of the leader's monitor, which needs a few milliseconds.
 const LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
@@ -67,7 +67,7 @@ pub(super) struct RequestHandler {
     pub(super) people: People,
     pub(super) events: EventFiles,
     /// `None` if `llm.chat` is off.
-    pub(super) chat_model: Option<Arc<ConfiguredReviewer>>,
+    pub(super) chat_model: Option<Arc<LanguageModel>>,
 }
 
 impl RequestHandler {
@@ -111,7 +111,10 @@ impl RequestHandler {
             }
             RequestBody::People => OperatorResponse::People(self.people.view()),
             RequestBody::Interpret { sentence, focus } => self.interpret(sentence, focus).await,
-            RequestBody::Converse { messages } => OperatorResponse::Said(self.converse(messages).await),
+            RequestBody::Converse { messages } => OperatorResponse::Said(match &self.chat_model {
+                Some(model) => model.converse(messages, chat_tools()).await,
+                None => ModelTurn::Off,
+            }),
             RequestBody::Incidents { since, limit } => {
                 let incidents = self.history_reader.incidents(*since, *limit, self.clock.wall_ms(), session_timeout);
                 incidents.await.unwrap_or_else(history_unavailable)
@@ -135,15 +138,6 @@ impl RequestHandler {
 
     async fn past_partition(&self, past: PastPartition) -> OperatorResponse {
         find_past_partition(&self.events, &self.monitor, past, self.clock.wall_ms()).await
-    }
-
-    /// Asks the language model for the next message of a conversation.
-    async fn converse(&self, messages: &[ChatMessage]) -> ModelTurn {
-        let Some(ConfiguredReviewer::Llm(model)) = self.chat_model.as_deref() else { return ModelTurn::Off };
-        match model.converse(messages, &chat_tools()).await {
-            Ok(message) => ModelTurn::Message(message),
-            Err(why) => ModelTurn::Failed(no_review(why)),
-        }
     }
 
     /// Finds out what a sentence means. This has a thread of its own, because a cluster can have many topics, and a slow

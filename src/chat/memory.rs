@@ -41,6 +41,8 @@ pub(super) struct Entry {
     pub(super) say: Option<String>,
     #[serde(default)]
     exact: bool,
+    #[serde(default)]
+    deletes: bool,
     sentences: String,
 }
 
@@ -216,7 +218,9 @@ impl Memory {
             // What the sentence names must play a part.
             let similarity = (0..unused(known, items)).fold(similarity, |rest, _| rest * 3 / 4);
             let filled = |text: &String| fill(text, &assign(text, items));
-            let commands = entry.run.iter().chain(&entry.choose).filter_map(filled).map(GuessedMeaning::Command);
+            let harmless = |command: String| if entry.deletes { command + " --dry-run" } else { command };
+            let commands =
+                entry.run.iter().chain(&entry.choose).filter_map(filled).map(harmless).map(GuessedMeaning::Command);
             let explanation = entry.say.iter().filter_map(filled).map(GuessedMeaning::Explanation);
             for (place, meaning) in (0..).zip(commands.chain(explanation)) {
                 let similarity = similarity.saturating_sub(place);

@@ -18,10 +18,10 @@ use crate::model::operator::chat::{Clarification, Focus, Interpretation, Meaning
 use memory::{Guess, GuessedMeaning, Memory, fill, memory};
 use things::{Item, Kind, Reading, Thing, items, tokens};
 
-/// So many commands are offered.
+/// This many commands are offered.
 const CHOICES_MAX: usize = 3;
 
-/// A question is answered at once if it is so similar to a known one, and so much more than to others, in thousandths.
+/// A question is answered at once if it is this similar to a known one, and this much more than to others, in thousandths.
 const CLEAR_SIMILARITY: u32 = 700;
 const CLEAR_LEAD: u32 = 100;
 
@@ -50,7 +50,7 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     readings.extend([Kind::Topic, Kind::Broker, Kind::Change].map(Reading::It));
     let read = |reading| items(&tokens, reading, memory, context);
     let mut readings: Vec<Vec<Item>> = readings.into_iter().map(read).collect();
-    let is_wish = !asks_permission(&tokens);
+    let is_wish = is_order(sentence, &tokens);
     let known = readings.iter().find_map(|items| Some((exact_meaning(memory, items, is_wish)?, items)));
     if let Some((meaning, items)) = known {
         return Interpretation { meaning, focus: focus(items, context.focus) };
@@ -78,11 +78,14 @@ fn command(command: &str) -> String {
     format!("tanist {command}")
 }
 
-/// Returns whether somebody asks "can I ...?" or "should we ...?". That is no order.
-fn asks_permission(tokens: &[String]) -> bool {
-    let mut first = tokens.iter().map(|word| word.to_lowercase());
-    let (verb, who) = (first.next().unwrap_or_default(), first.next().unwrap_or_default());
-    ["can", "could", "may", "should", "shall", "would"].contains(&verb.as_str()) && ["i", "we"].contains(&who.as_str())
+/// Returns whether a sentence gives an order. "Can you ...?" does, but "can I ...?" and other questions do not.
+fn is_order(sentence: &Sentence, tokens: &[String]) -> bool {
+    let words: Vec<String> = tokens.iter().map(|word| word.to_lowercase()).collect();
+    let asks = |people: &[&str]| {
+        let verbs = ["can", "could", "may", "should", "shall", "would"];
+        words.array_windows().any(|[verb, who]| verbs.contains(&verb.as_str()) && people.contains(&who.as_str()))
+    };
+    !asks(&["i", "we"]) && (!sentence.text().ends_with('?') || asks(&["you"]))
 }
 
 fn exact_meaning(memory: &Memory, items: &[Item], is_wish: bool) -> Option<Meaning> {

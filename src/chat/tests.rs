@@ -143,6 +143,18 @@ fn similar_sentences_start_no_change() {
     }
 }
 
+#[test]
+fn guesses_cannot_lose_records() {
+    for sentence in
+        ["is orders compacted?", "is the retention of orders 1 day?", "orders may hold 5 GB at most, I guess"]
+    {
+        let found = shown(sentence);
+        let deletes = |choice: &&str| choice.contains("retention.") || choice.contains("cleanup.policy");
+        assert!(found.split(" | ").filter(deletes).all(|choice| choice.ends_with("--dry-run")), "{sentence}: {found}");
+    }
+    assert!(!shown("run a preferred leader election").contains("=true"));
+}
+
 /// An SRE wrote these sentences without a look at the known ones. They show how the chat does on new sentences, so never
 /// add them to `sentences.toml`.
 #[test]
@@ -171,7 +183,7 @@ fn comparable(command: &str) -> String {
         Some(id) if !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit()) => id.to_owned(),
         _ => word.to_lowercase(),
     };
-    let mut words: Vec<String> = words.map(bare).filter(|word| word != "partition").collect();
+    let mut words: Vec<String> = words.map(bare).filter(|word| word != "partition" && word != "--dry-run").collect();
     words.sort();
     words.join(" ").replace("--since 1d", "").replace("1d --since", "").trim().to_owned()
 }

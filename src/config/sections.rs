@@ -304,7 +304,7 @@ settings! {
     /// The language model that reviews plans.
     pub struct LlmSection {
         /// Address of an OpenAI-compatible server, up to and including /v1. Its language model reviews plans. If it doubts
-        /// one that Tanist would carry out by itself, a person decides. It gets no names of topics, racks or hosts.
+        /// one that Tanist would carry out by itself, a person decides. Reviews contain no names of topics, racks or hosts.
         /// Without this address, Tanist uses no model.
         url: Option<String>, optional "http://127.0.0.1:8080/v1";
         /// Name of the model.

@@ -10,9 +10,7 @@ use std::time::Duration;
 use crate::decide::detect::{
     answers, detect_broker, has_paused, is_unreachable, keeps_pausing, new_connection_error, slow_answers,
 };
-use crate::decide::partition_health::{
-    FreshFailures, UnhealthyPartition, is_in_sync, partitions_with_lost_replicas,
-};
+use crate::decide::partition_health::{FreshFailures, UnhealthyPartition, is_in_sync, partitions_with_lost_replicas};
 use crate::decide::policy::{Mode, Policy};
 use crate::decide::readings::Readings;
 use crate::decide::throttled_copies::throttled_copies;
@@ -548,7 +546,11 @@ fn cluster_problem(
 
 /// Returns the followers that run but do not copy, so that partitions refuse writes, and their leaders. If either are the
 /// reason, returns only these.
-fn stuck_followers(unexplained: &[&UnhealthyPartition], failures: &FreshFailures, situation: Situation<'_>) -> StuckFollowers {
+fn stuck_followers(
+    unexplained: &[&UnhealthyPartition],
+    failures: &FreshFailures,
+    situation: Situation<'_>,
+) -> StuckFollowers {
     let mut stuck = StuckFollowers::default();
     for partition in unexplained.iter().filter(|partition| partition.availability == Availability::RefusesWrites) {
         stuck.followers.extend(stuck_followers_of(partition, situation));
@@ -847,7 +849,8 @@ impl AlertTracker {
         self.check_due_at = now.at.plus(CHECK_INTERVAL);
         let topology = &situation.snapshot.topology;
         let failures = confirmed_failures(situation);
-        let is_current = |judged: &JudgedTopology| Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures;
+        let is_current =
+            |judged: &JudgedTopology| Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures;
         let judged = self.judged.take().filter(is_current).unwrap_or_else(|| JudgedTopology {
             topology: Arc::clone(topology),
             unhealthy: failures.unhealthy_partitions(topology),

@@ -109,7 +109,8 @@ fn reassign(
     stage: ChangeStage,
     partitions: Vec<ReplicaChange>,
 ) -> Progress {
-    let broker_down = |change: &ReplicaChange| change.added().find(|broker| !round.snapshot.topology.is_active(*broker));
+    let broker_down =
+        |change: &ReplicaChange| change.added().find(|broker| !round.snapshot.topology.is_active(*broker));
     let (waiting, possible): (Vec<ReplicaChange>, _) =
         partitions.into_iter().partition(|change| broker_down(change).is_some());
     let Some(broker) = waiting.first().and_then(broker_down).filter(|_| possible.is_empty()) else {

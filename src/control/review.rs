@@ -9,7 +9,7 @@ use crate::model::finding::Finding;
 use crate::model::ids::IncidentId;
 use crate::model::plan::{Plan, PlanDigest};
 use crate::model::record::Body;
-use crate::model::review::{HoldReason, ProceedReason, Review, ReviewOutcome};
+use crate::model::review::{HoldReason, NoReview, ProceedReason, Review, ReviewOutcome};
 use crate::model::snapshot::Snapshot;
 
 use super::context::{LlmReview, StepContext};
@@ -30,9 +30,7 @@ pub(super) struct PlanContext<'a> {
     pub(super) incident: Option<IncidentId>,
     /// The finding that the plan answers, if any.
     pub(super) finding: Option<&'a Finding>,
-    /// The plan.
     pub(super) plan: &'a Plan,
-    /// Its digest.
     pub(super) digest: PlanDigest,
     /// The snapshot on which it is based.
     pub(super) snapshot: &'a Snapshot,
@@ -82,20 +80,22 @@ pub(super) fn awaited_outcome(
     request_review_once(context, incidents, subject);
     let (now, state) = (context.now.at, context.state);
     let change = state.changes.get(&ChangeId(incident)).and_then(|change| change.review.as_deref());
-    let recorded = state.incidents.get(&incident).is_some_and(|incident| incident.doubted);
-    let memory = incidents.entry(incident).or_default();
-    let reviews = memory.reviews.values().filter_map(|request| request.review.as_ref()).chain(change);
-    let mut outcomes = reviews.map(apply_review);
-    let doubt = outcomes.find(|outcome| matches!(outcome, ReviewOutcome::Hold(_)));
-    if let Some(doubt) = doubt.or(recorded.then_some(ReviewOutcome::Hold(HoldReason::Vetoed))) {
+    let is_doubted = state.incidents.get(&incident).is_some_and(|incident| incident.doubted);
+    let doubt = change.map(apply_review).filter(|outcome| matches!(outcome, ReviewOutcome::Hold(_)));
+    if let Some(doubt) = doubt.or(is_doubted.then_some(ReviewOutcome::Hold(HoldReason::Vetoed))) {
         return Some(doubt);
     }
+    let memory = incidents.entry(incident).or_default();
     // If the plan was not possible for a while, it waits again.
     let since =
         memory.awaits_review.filter(|(_, last)| now.since(*last) < WAIT_GAP_MAX).map_or(now, |(since, _)| since);
     memory.awaits_review = Some((since, now));
     let waits = memory.reviews.get(&subject.digest).is_some_and(|request| request.review.is_none());
-    if waits && now.since(since) < timeout { None } else { Some(review_outcome(context, incidents, subject)) }
+    match waits {
+        true if now.since(since) < timeout => None,
+        true => Some(ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline))),
+        false => Some(review_outcome(context, incidents, subject)),
+    }
 }
 
 fn request_review(context: &mut StepContext<'_>, incidents: &mut IncidentMemories, subject: PlanContext<'_>) {

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use crate::decide::detect::keeps_pausing;
 use crate::decide::plan::healthy_for;
-use crate::model::finding::FindingKind;
-use crate::model::operator::impact::{BrokerTrouble, PartitionsAtRisk};
 use crate::model::canonical_json::{CanonicalError, to_canonical_bytes};
+use crate::model::finding::FindingKind;
 use crate::model::ids::{BrokerId, IncidentId, NodeId, TopicId};
 use crate::model::maintenance::{Maintenance, Maintenances};
 use crate::model::observation::{ProbeError, ProbeKind, Reachability};
+use crate::model::operator::impact::{BrokerTrouble, PartitionsAtRisk};
 use crate::model::operator::view::{
-    AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView, ObservationView, PauseView,
-    PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView, UnavailableProbe,
+    AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView, ObservationView,
+    PauseView, PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView, UnavailableProbe,
 };
 use crate::model::operator::{DigestPrefix, NotFound, OperatorResponse};
 use crate::model::plan::{Plan, PlanDigest};
@@ -222,6 +222,7 @@ pub(super) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
         topics: topics(plan, &snapshot),
         plan: plan.clone(),
         ruling: None,
+        review: None,
     };
     let pending = context.state.pending_approvals.iter().map(|(digest, pending)| {
         view(digest, pending.incident, pending.record, approval_state(pending, &snapshot), &pending.plan)

@@ -113,7 +113,9 @@ pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
 impl Forecast {
     fn add(&mut self, partition: PartitionId, consequence: Consequence) {
         match consequence {
-            Consequence::Worse(Availability::NoLeader | Availability::LeaderUnreachable) => self.offline.push(partition),
+            Consequence::Worse(Availability::NoLeader | Availability::LeaderUnreachable) => {
+                self.offline.push(partition)
+            }
             Consequence::Worse(Availability::RefusesWrites) => self.under_min_isr.push(partition),
             Consequence::Worse(Availability::AtMinIsr) => self.at_min_isr.push(partition),
             Consequence::Relief => self.relieved.push(partition),

@@ -127,7 +127,13 @@ impl FreshFailures {
             let missing: Vec<BrokerId> =
                 partition.replicas.iter().copied().filter(|broker| !self.is_in_sync(id, partition, *broker)).collect();
             let blame = self.blame(topology, partition, &missing);
-            Some(UnhealthyPartition { id: *id, availability, missing, copies: partition.complete_copies().clone(), blame })
+            Some(UnhealthyPartition {
+                id: *id,
+                availability,
+                missing,
+                copies: partition.complete_copies().clone(),
+                blame,
+            })
         };
         topology.partitions_with_topics().filter_map(judge).collect()
     }
@@ -163,7 +169,13 @@ impl FreshFailures {
         let copies = |broker: &BrokerId| *broker != leader && self.is_in_sync(id, partition, *broker);
         let in_sync = if works(&&leader) {
             copying()
-        } else if partition.replicas.iter().filter(works).find(|next| partition.isr.contains(next)).is_some_and(is_culprit) {
+        } else if partition
+            .replicas
+            .iter()
+            .filter(works)
+            .find(|next| partition.isr.contains(next))
+            .is_some_and(is_culprit)
+        {
             1
         } else if is_culprit(&leader) {
             left().chain(eligible()).collect::<BTreeSet<_>>().len()
@@ -185,7 +197,11 @@ impl FreshFailures {
 
     /// Returns whether writes with `acks=all` wait for a follower that does not copy, also if the brokers fail for which
     /// `fails` is true. Kafka removes it from the ISR after 30 to 45 s.
-    pub(super) fn writes_wait(&self, (id, partition, _): PartitionWithTopic<'_>, fails: impl Fn(BrokerId) -> bool) -> bool {
+    pub(super) fn writes_wait(
+        &self,
+        (id, partition, _): PartitionWithTopic<'_>,
+        fails: impl Fn(BrokerId) -> bool,
+    ) -> bool {
         let works = |broker: &BrokerId| !fails(*broker) && !self.is_down(*broker);
         partition.leader.as_ref().is_some_and(works) && self.not_copying.get(id).into_iter().flatten().any(works)
     }
@@ -283,7 +299,10 @@ mod tests {
     fn partition_health_depends_on_leader_and_isr() {
         let health = |line: &str| {
             let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\n{line}\n"));
-            FreshFailures::default().unhealthy_partitions(&snapshot.topology).first().map(|found| (found.availability, found.missing.clone()))
+            FreshFailures::default()
+                .unhealthy_partitions(&snapshot.topology)
+                .first()
+                .map(|found| (found.availability, found.missing.clone()))
         };
         let b = BrokerId;
         assert_eq!(health("p0 led b1 of 1,2,3 isr 1,2,3 min 2"), None);

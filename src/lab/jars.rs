@@ -28,7 +28,7 @@ impl Jars {
     pub fn ensure(version: &str, cache: Option<&Path>) -> Result<Self, LabError> {
         let cache = match cache {
             Some(given) => given.to_owned(),
-            None => default_cache()?,
+            None => cache_folder()?.join("kafka"),
         };
         check_program("java", "-version", "openjdk-17-jre-headless")?;
         fs::create_dir_all(&cache).map_err(LabError::file("make", &cache))?;
@@ -111,7 +111,7 @@ fn check_program(program: &'static str, argument: &str, package: &'static str) -
 }
 
 #[expect(clippy::disallowed_methods, reason = "the user's cache folder depends on environment variables")]
-fn default_cache() -> Result<PathBuf, LabError> {
+pub(super) fn cache_folder() -> Result<PathBuf, LabError> {
     let base = std::env::var("XDG_CACHE_HOME")
         .map(PathBuf::from)
         .or_else(|_| std::env::var("HOME").map(|home| Path::new(&home).join(".cache")))
@@ -120,5 +120,5 @@ fn default_cache() -> Result<PathBuf, LabError> {
             path: PathBuf::from("the user's cache folder (neither XDG_CACHE_HOME nor HOME is set)"),
             source: io::Error::new(io::ErrorKind::NotFound, source),
         })?;
-    Ok(base.join("tanist").join("kafka"))
+    Ok(base.join("tanist"))
 }

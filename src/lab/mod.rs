@@ -29,6 +29,7 @@ mod format;
 mod forward;
 mod frame_counter;
 mod links;
+mod model_server;
 mod process;
 mod reserved_port;
 mod settings;
@@ -41,4 +42,5 @@ pub use crate::sim::kafka::fault::{
 pub use admin::{AdminClient, TopicPlan};
 pub use cluster::Cluster;
 pub use error::LabError;
+pub use model_server::ModelServer;
 pub use options::{Authorization, ClusterOptions, DiskKind, KafkaTimeouts, KraftMode, Login};

@@ -147,7 +147,8 @@ pub enum RequestBody {
         /// What the previous sentence was about.
         focus: Focus,
     },
-    /// Asks the language model for the next message of a conversation. The sender carries out its tool calls.
+    /// Asks the language model for the next message of a conversation. The sender carries out its tool calls. While the
+    /// model is writing, the answer is the text so far, and the sender repeats the request.
     Converse {
         messages: Vec<ChatMessage>,
     },
@@ -385,9 +386,6 @@ pub enum RequestRefusal {
     EventsUnreadable,
 }
 
-/// A language model can take long for one message of a conversation.
-const MODEL_TIMEOUT: Duration = Duration::from_secs(100);
-
 /// Tanist needs up to 10 s to plan the replicas of a large cluster, and other plans may come first.
 const PLANNING_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -407,7 +405,7 @@ pub enum AnsweredBy {
     AuditLog,
     /// This node's record of the changes in the Kafka cluster.
     RecordedEvents,
-    /// The grammar of the chat, or the language model.
+    /// The known sentences of the chat, or the language model.
     Chat,
 }
 
@@ -503,11 +501,7 @@ impl RequestBody {
                 }
             },
         };
-        let within = match self {
-            Self::Converse { .. } => MODEL_TIMEOUT,
-            _ if self.needs_plan() => PLANNING_TIMEOUT,
-            _ => ANSWER_TIMEOUT,
-        };
+        let within = if self.needs_plan() { PLANNING_TIMEOUT } else { ANSWER_TIMEOUT };
         RequestRule { answered_by, role, within }
     }
 }

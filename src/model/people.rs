@@ -21,7 +21,9 @@ pub const NAME_CHARS_MAX: usize = 128;
 /// Returns whether a person can have this name. Tanist's own name is taken, because its requests need fewer approvals.
 #[must_use]
 pub fn is_valid_name(name: &str) -> bool {
-    (1..=NAME_CHARS_MAX).contains(&name.chars().count()) && !name.chars().any(char::is_control) && name != Person::tanist().0
+    (1..=NAME_CHARS_MAX).contains(&name.chars().count())
+        && !name.chars().any(char::is_control)
+        && name != Person::tanist().0
 }
 
 /// A setting about one person.

@@ -46,7 +46,8 @@ impl StoppedPartitions {
         self.waiting = waiting.keys().copied().collect();
         let began = self.checked.is_some().then_some(now);
         let failures = FreshFailures::of([], readings);
-        let stopped = topology.partitions_with_topics().filter(|row| !failures.outlook(topology, *row).now.accepts_writes());
+        let stopped =
+            topology.partitions_with_topics().filter(|row| !failures.outlook(topology, *row).now.accepts_writes());
         let stopped = stopped.map(|(id, ..)| *id);
         let since = |id: PartitionId| {
             let began = waiting.get(&id).copied().or(began);
@@ -146,7 +147,9 @@ impl Monitor {
 fn trouble_time(broker: &BrokerView, status: &StatusView) -> Option<Duration> {
     match broker.trouble? {
         BrokerTrouble::Down | BrokerTrouble::CutOff => Some(broker.unreachable_for()),
-        BrokerTrouble::DiskHangs => Some(status.incidents.iter().find(|incident| incident.broker == broker.id)?.open_for),
+        BrokerTrouble::DiskHangs => {
+            Some(status.incidents.iter().find(|incident| incident.broker == broker.id)?.open_for)
+        }
     }
 }
 

@@ -92,7 +92,13 @@ impl Monitor {
 
     /// Lists partitions. Log ends that are older than `log_end_age_max` do not count.
     #[must_use]
-    pub fn partitions(&self, query: &PartitionQuery, status: &StatusView, now: Timestamp, log_end_age_max: Duration) -> OperatorResponse {
+    pub fn partitions(
+        &self,
+        query: &PartitionQuery,
+        status: &StatusView,
+        now: Timestamp,
+        log_end_age_max: Duration,
+    ) -> OperatorResponse {
         let Some(current) = &self.readings.topology else {
             return OperatorResponse::Refused(RequestRefusal::NoMetadata);
         };
@@ -109,7 +115,9 @@ impl Monitor {
             PartitionPage::Worst { limit } => {
                 worst(lags.rows(current, &failures, None).filter(of_topic), query.problem, &lags, limit)
             }
-            PartitionPage::After(last) => page(lags.rows(current, &failures, last).filter(of_topic), query, &lags, last),
+            PartitionPage::After(last) => {
+                page(lags.rows(current, &failures, last).filter(of_topic), query, &lags, last)
+            }
         };
         (view.metadata_age, view.problem) = (now.since(current.confirmed_at), query.problem);
         OperatorResponse::Partitions(view)
@@ -208,7 +216,13 @@ impl LagReader<'_> {
             let topic = current.topology.topics.get(&id.topic);
             let lags = partition.replicas.iter().filter_map(|replica| self.of(id, partition, *replica));
             let lag = lags.max().unwrap_or_default();
-            PartitionRow { id, partition, topic, lag, problems: problems(&current.topology, (id, partition, topic), failures, lag) }
+            PartitionRow {
+                id,
+                partition,
+                topic,
+                lag,
+                problems: problems(&current.topology, (id, partition, topic), failures, lag),
+            }
         })
     }
 

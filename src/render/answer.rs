@@ -55,7 +55,7 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
         OperatorResponse::Events(view) => events(view, style),
         OperatorResponse::PastPartition(view) => line(past_partition(view)),
         OperatorResponse::Interpreted(view) => meaning(&view.meaning, style),
-        OperatorResponse::Said(turn) => model_turn(turn, style),
+        OperatorResponse::Said(turn) => model_turn(turn) + "\n",
         OperatorResponse::Change(view) => change(view, style),
         OperatorResponse::Changes(views) => changes(views, style),
         OperatorResponse::Advice(view) => advice(view, style),

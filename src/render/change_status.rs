@@ -67,7 +67,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> String {
     if let Some(effect) = view.effect.as_ref().filter(|effect| !effect.worse.is_empty()) {
         lines.push(format!("It has made things worse: {}.", worse_text(effect)));
     }
-    lines.extend(view.review.iter().flat_map(|review| review_lines(review, &|broker| broker.to_string())));
+    lines.extend(view.review.iter().flat_map(|review| review_lines(review)));
     let names = Topology { topics: view.topics.clone(), ..Topology::default() };
     let mut text: String = lines.iter().map(|line| wrap(line, style)).collect();
     if let Some((_, old)) = &view.replaces {

@@ -99,6 +99,7 @@ pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, String)> {
     let names = Topology { topics: view.topics.clone(), ..Topology::default() };
     let mut lines = plan_lines(&view.plan, view.summary.id, &names);
     lines.retain(|(_, line)| !line.starts_with("tanist "));
+    lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)).map(|line| ("review", line)));
     lines
 }
 

@@ -1,9 +1,11 @@
 //! What `tanist ask` and `tanist chat` have understood.
 
-use crate::model::operator::chat::{ChatMessage, Meaning, ModelTurn};
+use crate::model::operator::chat::{Meaning, ModelTurn};
+use crate::model::review::NoReview;
 
 use super::Style;
 use super::formatting::{escape, wrap};
+use super::no_review;
 
 /// What people can type, for a sentence that was not understood.
 const EXAMPLES: [&str; 5] = [
@@ -30,10 +32,15 @@ pub(super) fn meaning(meaning: &Meaning, style: Style) -> String {
     }
 }
 
-pub(super) fn model_turn(turn: &ModelTurn, style: Style) -> String {
+/// Returns the model's text without characters that control a terminal, or why there is none. The text arrives in parts, so
+/// its lines are not wrapped.
+pub(crate) fn model_turn(turn: &ModelTurn) -> String {
     match turn {
-        ModelTurn::Message(ChatMessage::Model(text)) => text.lines().map(|line| wrap(&escape(line), style)).collect(),
-        ModelTurn::Failed(why) => wrap(why, style),
-        ModelTurn::Message(_) | ModelTurn::Off => String::new(),
+        ModelTurn::Failed(NoReview::Refused { status: 400 } | NoReview::ServerFailed { status: 500 }) => {
+            "The language model's server refused the conversation: check that llm.model supports tools.".to_owned()
+        }
+        ModelTurn::Failed(NoReview::Truncated) => "The language model's answer was too long.".to_owned(),
+        ModelTurn::Failed(why) => no_review(*why),
+        turn => turn.text().split('\n').map(escape).collect::<Vec<_>>().join("\n"),
     }
 }

@@ -19,7 +19,7 @@ use super::Style;
 const PARTITION_RANGES_MAX: usize = 8;
 
 /// Escapes characters that could control a terminal, or that hide or reorder text.
-pub(super) fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     let hidden = |letter: char| {
         letter.is_control()
             || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')

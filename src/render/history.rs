@@ -101,7 +101,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> String {
             )
         }
         Body::Outcome(outcome) => format!("{}: {}", plan_name(&outcome.plan), sentences::outcome(outcome.status)),
-        Body::Review(review) => review_lines(review, &|broker| broker.to_string()).join(" "),
+        Body::Review(review) => review_lines(review).join(" "),
         Body::Approved { plan, by, .. } => format!("{} approved {}", escape(&by.0), plan_name(plan)),
         Body::Rejected { plan, by, reason, .. } => {
             format!("{} rejected {}: {}", escape(&by.0), plan_name(plan), quoted(reason))
@@ -156,7 +156,7 @@ pub(super) fn record(entry: &AuditEntry, style: Style) -> String {
         }
         Body::Decided(decision) => lines.extend(decision_lines(decision, &names)),
         Body::Outcome(outcome) => lines.extend(outcome_lines(outcome, &names)),
-        Body::Review(review) => lines.extend(question_lines(review, &|broker| broker.to_string())),
+        Body::Review(review) => lines.extend(question_lines(review)),
         Body::PolicyChanged { settings } => {
             lines.extend(settings.iter().map(|(key, value)| format!("  {} = {}", escape(key), escape(value))));
         }

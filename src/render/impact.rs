@@ -1,6 +1,6 @@
 //! What clients feel now, as one sentence: what, since when, why, and what to do.
 
-use crate::model::operator::impact::{BrokerTrouble, Availability, Impact};
+use crate::model::operator::impact::{Availability, BrokerTrouble, Impact};
 use crate::model::operator::leadership::LeadershipView;
 use crate::model::operator::{AnswerFound, Explanation};
 

@@ -9,8 +9,8 @@ use crate::model::ids::{BrokerId, NodeId, RecordIndex};
 use crate::model::observation::Reachability;
 use crate::model::operator::AuditEntry;
 use crate::model::operator::incident::{
-    PageReport, ConsumerGroupsView, IncidentReport, IncidentResponse, IncidentsView, failover_plans, failures_in, finding_of,
-    silence_before,
+    ConsumerGroupsView, IncidentReport, IncidentResponse, IncidentsView, PageReport, failover_plans, failures_in,
+    finding_of, silence_before,
 };
 use crate::model::plan::{CandidateResult, LeaderChoice, PlanDigest};
 use crate::model::record::{Body, Decision, FailoverStage, Inaction, Outcome, Record, TimelineEntry};
@@ -274,7 +274,7 @@ fn votes(finding: &Finding) -> Vec<VoteText> {
 fn plan_facts(decision: &Decision, entries: &[AuditEntry], names: &TopicNames) -> Option<PlanFacts> {
     let (plan, digest) = (decision.plan.as_ref()?, decision.plan_digest?);
     let review = entries.iter().find_map(|entry| match &entry.record.body {
-        Body::Review(review) => Some(review_lines(review, &|broker| broker.to_string())),
+        Body::Review(review) => Some(review_lines(review)),
         _ => None,
     });
     let guard = decision.ruling.as_ref().map_or_else(

@@ -40,10 +40,11 @@ pub use capacity::{headline as capacity_headline, kept_for};
 pub use change_status::{change_effect, requester, status as change_status};
 pub(crate) use change_status::{line as change_line, record_text as change_record};
 pub use changes::{change_facts, refusal_text, request_command};
+pub(crate) use chat::model_turn;
 pub use doctor::{checkup, verdict as checkup_verdict};
 pub use events::{event_rows, past_partition};
-pub(crate) use formatting::count_text as count;
 pub use formatting::{bytes_text as bytes, duration_text as duration};
+pub(crate) use formatting::{count_text as count, escape};
 #[cfg(test)]
 pub(crate) use impact::leadership_text;
 pub use impact::{add_leadership, impact_text};

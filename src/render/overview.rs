@@ -217,7 +217,7 @@ mod tests {
 
     use super::*;
     use crate::model::ids::BrokerId;
-    use crate::model::operator::impact::{BrokerTrouble, Availability, Impact};
+    use crate::model::operator::impact::{Availability, BrokerTrouble, Impact};
 
     fn lines(overview: &Overview) -> String {
         [&overview.headline, &overview.more].into_iter().chain(&overview.to_do).cloned().collect::<Vec<_>>().join("|")

@@ -66,6 +66,7 @@ pub(super) fn plan(view: &PlanView, style: Style) -> String {
     }
     lines.push(String::new());
     lines.extend(view.ruling.iter().flat_map(|ruling| ruling_lines(ruling, &names)));
+    lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)));
     lines.extend(plan_lines(&view.plan, &names));
     lines.push(String::new());
     lines.push(format!("{}, decided in record {}, digest {}", view.incident, view.decision_record, view.digest));

@@ -2,15 +2,16 @@
 
 use crate::model::ids::BrokerId;
 use crate::model::review::{
-    BreakerCause, HoldReason, ModelReply, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome, ReviewVerdict,
-    Sign, StatementId,
+    HoldReason, ModelReply, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome, ReviewVerdict, Sign,
+    StatementId,
 };
 
 use super::formatting::{escape, join_and, micros_text};
 
 /// Returns the model's verdict with its reasons, or one sentence that says why there is none.
 #[must_use]
-pub fn review_lines(review: &Review, name: &dyn Fn(BrokerId) -> String) -> Vec<String> {
+pub fn review_lines(review: &Review) -> Vec<String> {
+    let name = &|broker: BrokerId| broker.to_string();
     let reply = match &review.answer {
         ReviewAnswer::Valid(reply) => reply,
         ReviewAnswer::NoReview(why) => return vec![no_review(*why)],
@@ -24,13 +25,14 @@ pub fn review_lines(review: &Review, name: &dyn Fn(BrokerId) -> String) -> Vec<S
     let reasons: String = reasons.map(|statement| format!(" \"{}\"", statement.text(name))).collect();
     let mut lines = vec![format!("Language model: {verdict}.{reasons}")];
     if !reply.comment.trim().is_empty() {
-        lines.push(format!("Its comment: \"{}\"", comment(reply, &review.brief.brokers, name)));
+        lines.push(format!("Its comment: \"{}\"", comment(reply, &review.brief.brokers)));
     }
     lines
 }
 
 /// Returns what the model was asked, with the sign of each statement.
-pub(super) fn question_lines(review: &Review, name: &dyn Fn(BrokerId) -> String) -> Vec<String> {
+pub(super) fn question_lines(review: &Review) -> Vec<String> {
+    let name = &|broker: BrokerId| broker.to_string();
     let changes = join_and(review.brief.changes.iter().map(|change| change.text(name)));
     let asked = match &review.model {
         Some(model) => {
@@ -53,31 +55,21 @@ pub(super) fn question_lines(review: &Review, name: &dyn Fn(BrokerId) -> String)
 /// Returns what followed from a review.
 pub(super) fn outcome(outcome: ReviewOutcome) -> String {
     match outcome {
-        ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview) => {
-            "Review: the plan did not wait for it, because its risk is low".to_owned()
-        }
+        ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview) => "Review: the plan did not wait for it".to_owned(),
         ReviewOutcome::Proceed(ProceedReason::RequestedByPerson) => {
-            "Review: none, because people decide about changes".to_owned()
+            "Review: none of this step, because changes are reviewed as a whole".to_owned()
         }
         ReviewOutcome::Proceed(ProceedReason::Approved) => "Review: the language model approved".to_owned(),
         ReviewOutcome::Proceed(ProceedReason::NoReviewer) => {
             "Review: none, because no language model is configured".to_owned()
         }
         ReviewOutcome::Proceed(ProceedReason::NoAnswer(why)) => format!("Review: none. {}", no_review(why)),
-        ReviewOutcome::Proceed(ProceedReason::NoReviewDuringOutage(why)) => {
-            format!("Review: none, and writes were failing. {}", no_review(why))
-        }
-        ReviewOutcome::Proceed(ProceedReason::Overridden(verdict)) => {
-            format!("Review: {verdict}, overruled because writes still failed and the rules confirmed the plan again")
-        }
         ReviewOutcome::Hold(HoldReason::Vetoed) => {
             "Review: the language model vetoed the plan; people decide".to_owned()
         }
         ReviewOutcome::Hold(HoldReason::Escalated) => {
             "Review: the language model asked for a person; people decide".to_owned()
         }
-        ReviewOutcome::Hold(HoldReason::NoReview(why)) => format!("Review: none; people decide. {}", no_review(why)),
-        ReviewOutcome::Hold(HoldReason::NeedsApproval) => "Review: people always decide about this risk".to_owned(),
     }
 }
 
@@ -85,15 +77,8 @@ pub(super) fn outcome(outcome: ReviewOutcome) -> String {
 pub(crate) fn no_review(why: NoReview) -> String {
     match why {
         NoReview::Off => "No language model is configured.".to_owned(),
-        NoReview::BreakerOpen(BreakerCause::Transport) => {
-            "The language model was not asked, because its server failed several times in a row.".to_owned()
-        }
-        NoReview::BreakerOpen(BreakerCause::TooManyVetoes) => {
-            "The language model was not asked, because it had vetoed too many plans.".to_owned()
-        }
         NoReview::Busy => "The language model was busy with another question.".to_owned(),
         NoReview::Deadline => "The language model did not answer in time.".to_owned(),
-        NoReview::NotAwaited => "A person decided before the language model answered.".to_owned(),
         NoReview::Unreachable => "The language model's server cannot be reached: check llm.url.".to_owned(),
         NoReview::Redirected { status } => {
             format!("The language model's server redirected the request (HTTP {status}): correct llm.url.")
@@ -122,10 +107,10 @@ pub(crate) fn no_review(why: NoReview) -> String {
 }
 
 /// Returns the model's comment with broker names in place of the tokens B1, B2 and so on.
-fn comment(reply: &ModelReply, brokers: &[BrokerId], name: &dyn Fn(BrokerId) -> String) -> String {
+fn comment(reply: &ModelReply, brokers: &[BrokerId]) -> String {
     let named = |word: &str| {
         let place: usize = word.strip_prefix('B')?.parse().ok()?;
-        brokers.get(place.checked_sub(1)?).map(|broker| name(*broker))
+        brokers.get(place.checked_sub(1)?).map(ToString::to_string)
     };
     let comment = escape(reply.comment.trim());
     let mut text = String::new();
@@ -144,7 +129,7 @@ mod tests {
 
     use super::*;
     use crate::model::ids::Digest;
-    use crate::model::review::{PlannedChange, ReviewBrief, Statement, Urgency};
+    use crate::model::review::{PlannedChange, ReviewBrief, Statement};
 
     /// Returns the review of a failover from b1 to b3.
     fn review(answer: ReviewAnswer) -> Review {
@@ -157,22 +142,12 @@ mod tests {
                 Statement::SameRack { brokers: vec![leader], failed },
             ],
             brokers: vec![failed, leader],
-            urgency: Urgency::WritesFailing,
         };
-        Review {
-            brief,
-            prompt: Digest([0; 32]),
-            model: Some("small".to_owned()),
-            response_format: None,
-            dialect: None,
-            answer,
-            latency_ms: 2_300,
-            token_usage: None,
-        }
+        Review { brief, prompt: Digest([0; 32]), model: Some("small".to_owned()), answer, latency_ms: 2_300 }
     }
 
     fn check(answer: ReviewAnswer, expected: Expect) {
-        expected.assert_eq(&review_lines(&review(answer), &|broker| broker.to_string()).join("\n"));
+        expected.assert_eq(&review_lines(&review(answer)).join("\n"));
     }
 
     fn reply(because: &[&str], verdict: ReviewVerdict, comment: &str) -> ReviewAnswer {
@@ -207,7 +182,7 @@ mod tests {
 
     #[test]
     fn review_shows_which_statements_speak_for_the_plan() {
-        let lines = question_lines(&review(ReviewAnswer::NoReview(NoReview::Deadline)), &|broker| broker.to_string());
+        let lines = question_lines(&review(ReviewAnswer::NoReview(NoReview::Deadline)));
         expect![[r#"
               small took 2.30 s for this plan: replace leader b1 with b3
               S1 (for the plan) 3 of 3 nodes cannot reach b1.

@@ -11,7 +11,8 @@ use crate::model::notification::{AlertLevel, Notification};
 use crate::model::observation::{ProbeKind, Reachability};
 use crate::model::operator::impact::PartitionsAtRisk;
 use crate::model::operator::view::{
-    BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView, Quorum, StatusView,
+    BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView,
+    Quorum, StatusView,
 };
 use crate::model::people::PersonSetting;
 use crate::model::record::{Inaction, OutcomeStatus};
@@ -94,7 +95,9 @@ fn summary(view: &StatusView) -> String {
         && !view.unavailable_probes.iter().any(|probe| probe.probe == ProbeKind::Metadata);
     let clients = match view.works_again_for {
         _ if !view.impacts.is_empty() || !knows_all => String::new(),
-        Some(calm) => format!("clients can use all partitions again, but noticed a failure until {} ago; ", duration_text(calm)),
+        Some(calm) => {
+            format!("clients can use all partitions again, but noticed a failure until {} ago; ", duration_text(calm))
+        }
         None => "clients can use all partitions; ".to_owned(),
     };
     format!(

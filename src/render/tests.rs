@@ -270,7 +270,7 @@ fn short_answers_have_at_most_ten_lines() {
           impact: 4 partitions had no working leader
           Kafka alone: about 8.90 s (calculated)
           now: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1: check the network first
-          not ended yet: start b3 if it is down
+          not ended yet; to see how b3 is now: tanist status
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
         Details: tanist why b3 --details
 

@@ -26,23 +26,30 @@ pub(crate) enum Manner {
     Closes,
 }
 
-/// Gives a completion whose model said this.
+/// Returns a completion whose model said this.
 pub(crate) fn said(content: &str) -> Manner {
     completion(json!([{"index": 0, "finish_reason": "stop", "message": {"role": "assistant", "content": content}}]))
 }
 
-/// Gives a completion with these choices.
+/// Returns a completion with these choices.
 pub(crate) fn completion(choices: Value) -> Manner {
     let usage = json!({"prompt_tokens": 700, "completion_tokens": 90, "total_tokens": 790});
     body(&json!({"id": "x", "object": "chat.completion", "choices": choices, "usage": usage}).to_string())
 }
 
-/// Gives a 200 with this body.
+/// Returns a streamed completion with these parts of a message.
+pub(crate) fn streamed(parts: &[Value]) -> Manner {
+    let events: String =
+        parts.iter().map(|part| format!("data: {}\n\n", json!({"choices": [{"delta": part}]}))).collect();
+    Manner::Says("200 OK", "content-type: text/event-stream\r\n".to_owned(), events + "data: [DONE]\n\n")
+}
+
+/// Returns a 200 with this body.
 pub(crate) fn body(text: &str) -> Manner {
     Manner::Says("200 OK", String::new(), text.to_owned())
 }
 
-/// Gives an error status with a body that must never be repeated anywhere.
+/// Returns an error status with a body that must never be repeated anywhere.
 pub(crate) fn status(line: &'static str, headers: &str) -> Manner {
     Manner::Says(line, headers.to_owned(), json!({"error": {"message": "SERVER-WORDS", "code": 7}}).to_string())
 }
@@ -79,17 +86,17 @@ impl Mock {
         Self { base_url, seen }
     }
 
-    /// Gives the requests so far: head and body.
+    /// Returns the requests so far: head and body.
     pub(crate) fn requests(&self) -> Vec<(String, Value)> {
         self.seen.requests.lock().unwrap().clone()
     }
 
-    /// Gives how many requests came.
+    /// Returns how many requests came.
     pub(crate) fn hits(&self) -> usize {
         self.requests().len()
     }
 
-    /// Gives how many bytes of floods were taken.
+    /// Returns how many bytes of floods were taken.
     pub(crate) fn bytes_sent(&self) -> usize {
         self.seen.bytes_sent.load(Ordering::SeqCst)
     }

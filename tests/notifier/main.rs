@@ -14,7 +14,7 @@ mod skip;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tanist::adapters::llm_reviewer::install_ring;
+use tanist::adapters::language_model::install_ring;
 use tanist::adapters::notifier::{Notifier, NotifierInputs, NotifierOptions, NotifierTiming, Receiver, ReceiverKind};
 use tanist::model::ids::{IncidentId, NodeId};
 use tanist::model::maintenance::Maintenances;

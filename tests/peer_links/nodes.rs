@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tanist::adapters::clock;
+use tanist::adapters::language_model::LanguageModel;
 use tanist::adapters::ledger::{self, LedgerHandle, LedgerOptions};
-use tanist::adapters::llm_reviewer::{ConfiguredReviewer, DisabledReviewer};
 use tanist::adapters::peers::PeerLinks;
 use tanist::adapters::store::redb_log::{RaftStore, StoreOwner};
 use tanist::consensus::{PeerOptions, PeerStatus, RaftRole, RecoveredState};
@@ -90,7 +90,7 @@ impl Node {
             },
             State::default(),
         );
-        let reviewer = Arc::new(ConfiguredReviewer::Disabled(DisabledReviewer));
+        let reviewer = Arc::new(None::<Arc<LanguageModel>>);
         let (roles, role) = watch::channel(NodeRole::Leaderless(Term(0)));
         let ports = Ports { probe: NoKafka, actuator: Arc::new(NoKafka), roles, ledger: started.ledger, reviewer };
         let (requests, request_receiver) = mpsc::channel(8);

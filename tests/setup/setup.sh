@@ -31,7 +31,7 @@ has_java() { # Kafka 4 needs Java 17
   [[ "$version" =~ ^[0-9]+$ ]] && ((17 <= version))
 }
 
-find_python() { # the model server needs Python 3.10
+find_python() { # the packages of the tests need Python 3.10
   local python
   for python in /usr/bin/python3 python3; do
     "$python" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 10))' 2>/dev/null && echo "$python" && return 0
@@ -85,9 +85,9 @@ install_packages() {
   ((${#optional[@]} == 0)) || apt_install "${optional[@]}" || say "some packages could not be installed; tests that need them are skipped"
 }
 
-install_model() {
+install_python_packages() {
   cmp -s tests/setup/python.txt "$python_home/installed.txt" && return 0
-  say "installing a small language model, a solver, an MCP client and a browser driver for tests from PyPI (200 MB)"
+  say "installing a solver, an MCP client and a browser driver for tests from PyPI (200 MB)"
   rm -rf "$python_home"
   if "$(find_python)" -m venv "$python_home" &&
     "$python_home/bin/python3" -m pip install --quiet --no-input --disable-pip-version-check --no-deps --only-binary :all: -r tests/setup/python.txt; then
@@ -97,11 +97,31 @@ install_model() {
   fi
 }
 
+install_model() {
+  [[ -e "$cache/llama/bin/llama-server" && -e "$cache/model.gguf" ]] && return 0
+  mkdir -p "$cache/llama/bin"
+  if command -v llama-server >/dev/null; then
+    ln -sf "$(command -v llama-server)" "$cache/llama/bin/llama-server"
+  elif command -v micromamba >/dev/null; then
+    say "installing llama.cpp from conda-forge (1 GB)"
+    rm -rf "$cache/llama"
+    micromamba create --quiet --yes --prefix "$cache/llama" --override-channels --channel conda-forge 'llama.cpp=*=cpu*' >/dev/null || true
+  fi
+  if [[ ! -e "$cache/llama/bin/llama-server" ]]; then
+    say "llama-server is missing: install llama.cpp or micromamba; until then, tests with a real language model are skipped"
+  elif [[ ! -e "$cache/model.gguf" ]]; then
+    say "downloading a small language model from Hugging Face (270 MB)"
+    HF_HUB_DISABLE_PROGRESS_BARS=1 "$python_home/bin/python3" tests/setup/model.py "$cache/model.gguf" ||
+      say "the language model could not be downloaded; tests that need it are skipped"
+  fi
+}
+
 list_packages
 install_packages
 command -v cargo >/dev/null || { say "Rust is missing: install it with rustup"; exit 1; }
 mkdir -p "$cache"
 exec {lock}>"$cache/setup.lock"
 flock "$lock"
+[[ "$purpose" == demo && "${LLM:-on}" == off ]] || install_python_packages
 [[ "${LLM:-on}" == off ]] || install_model
 say "ready"

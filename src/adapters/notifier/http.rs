@@ -226,7 +226,7 @@ mod tests {
 
     #[tokio::test]
     async fn secrets_need_https_except_on_this_machine() {
-        crate::adapters::llm_reviewer::install_ring();
+        crate::adapters::language_model::install_ring();
         for url in ["http://alerts.example/", "http://10.0.0.7:9093", "ftp://127.0.0.1/", "alerts"] {
             assert!(matches!(connect(url, true, None).await, Err(DeliveryError::Url)), "{url}");
         }

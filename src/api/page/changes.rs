@@ -92,13 +92,13 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
     Ok(Page { title: id.to_string(), tab: Tab::Changes, parts })
 }
 
-/// A failover that waits for a person.
+/// A failover or failback that waits for a person.
 fn plan(view: &PlanView, visitor: &Visitor) -> Markup {
     let text = render::answer(&OperatorResponse::Plan(Box::new(view.clone())), Style::plain(PLAN_COLUMNS));
     html! {
         article.change id={ "plan-" (view.digest.short()) } {
             div.part {
-                header { div { h2 { "Failover of " (view.incident) } " " p { "Plan " (view.digest.short()) } } }
+                header { div { h2 { "Plan for " (view.incident) } " " p { "Plan " (view.digest.short()) } } }
                 (parts::text(&text))
             }
             aside.part { (parts::decide(visitor, &view.digest)) }

@@ -1,10 +1,17 @@
 //! The page `Chat`: the conversation of `tanist chat`. The form itself remembers it, so the node needs no sessions.
 
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+
 use axum::Extension;
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::{Html, IntoResponse, Response};
-use maud::{Markup, html};
+use futures::channel::mpsc;
+use futures::{StreamExt as _, stream};
+use maud::{Markup, PreEscaped, html};
 use ring::hmac::{self, Key};
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +22,7 @@ use crate::api::chat::{Conversation, Respondent};
 use crate::api::cli::OutputFormat;
 use crate::api::grpc::client::AskError;
 use crate::api::query::OutputStyle;
+use crate::api::routes::CONVERSATION_BYTES_MAX;
 use crate::model::operator::view::StatusView;
 use crate::model::operator::{OperatorResponse, RequestBody};
 use crate::render::Style;
@@ -25,8 +33,11 @@ const ANSWER_COLUMNS: u16 = 90;
 /// Longer texts are no sentences, and each page would send them again.
 const SAID_CHARS_MAX: usize = 1000;
 
-/// The form sends the whole conversation each time, so older parts are left out.
-const TURNS_MAX: usize = 20;
+/// The form sends the whole conversation each time, with up to three bytes for each of these.
+const TALK_BYTES_MAX: usize = CONVERSATION_BYTES_MAX / 4;
+
+/// Marks the place of the newest answer in the page. No text can contain it, because `<` is escaped.
+const ANSWER_PLACE: &str = "<!-- answer -->";
 
 const EXAMPLES: [&str; 4] = [
     "what happened in the last hour?",
@@ -65,22 +76,66 @@ pub(super) async fn say(
     }
     let mut talk = Talk::open(&body, &server.seal).unwrap_or_default();
     let said: String = forms::field(&body, "say").unwrap_or_default().chars().take(SAID_CHARS_MAX).collect();
-    if !said.is_empty() {
-        let answer = talk.conversation.reply(&site, &said).await;
-        talk.turns.push(Turn { said, answer });
-        let older = talk.turns.len().saturating_sub(TURNS_MAX);
-        talk.turns.drain(..older);
-    }
     let status = match site.ask(RequestBody::Status).await {
-        OperatorResponse::Status(status) => std::sync::Arc::<StatusView>::from(status),
+        OperatorResponse::Status(status) => Arc::<StatusView>::from(status),
         other => return Problem::Unanswered(Box::new(other)).into_response(),
     };
-    let page = Page {
-        title: "Chat".to_owned(),
-        tab: Tab::Chat,
-        parts: vec![intro(), turns(&talk), composer(&talk, Some(&server.seal))],
+    // Browsers show a page while it arrives. So the answer follows the part before it word by word, also without JavaScript.
+    let (sender, parts) = mpsc::unbounded();
+    let answer = async move {
+        let halves = |talk: &Talk| {
+            let parts = vec![intro(), turns(talk, &said), composer(talk, Some(&server.seal))];
+            let html =
+                site.frame(Page { title: "Chat".to_owned(), tab: Tab::Chat, parts }, Arc::clone(&status)).html(None);
+            html.split_once(ANSWER_PLACE)
+                .map(|(before, after)| (before.to_owned(), after.to_owned()))
+                .unwrap_or_default()
+        };
+        let mut out = GrowingAnswer { page: sender, text: String::new(), sent_bytes: 0 };
+        out.send(halves(&talk).0);
+        let style =
+            OutputStyle { format: OutputFormat::Table, style: Style::plain(ANSWER_COLUMNS), terminal_lines: None };
+        if let Err(error) = talk.conversation.answer(&mut &site, &said, style, &mut out).await {
+            out.text.push_str(&format!("{error:#}"));
+        }
+        out.send_text();
+        talk.remember(Turn { said: said.clone(), answer: std::mem::take(&mut out.text) });
+        out.send(halves(&talk).1);
     };
-    Html(site.frame(page, status).html(None)).into_response()
+    // If the reader leaves, the answer stops.
+    let answer = stream::once(answer).filter_map(|()| async { None });
+    Html(Body::from_stream(stream::select(parts, answer).map(Ok::<String, Infallible>))).into_response()
+}
+
+/// Sends an answer to the browser while it is written.
+struct GrowingAnswer {
+    page: mpsc::UnboundedSender<String>,
+    text: String,
+    sent_bytes: usize,
+}
+
+impl GrowingAnswer {
+    fn send(&self, html: String) {
+        // This fails only if the reader has left.
+        let _ = self.page.unbounded_send(html);
+    }
+
+    fn send_text(&mut self) {
+        self.send(parts::linked(self.text.get(self.sent_bytes..).unwrap_or_default()).into_string());
+        self.sent_bytes = self.text.len();
+    }
+}
+
+impl io::Write for GrowingAnswer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.text.push_str(&String::from_utf8_lossy(bytes));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.send_text();
+        Ok(())
+    }
 }
 
 impl Talk {
@@ -90,19 +145,15 @@ impl Talk {
         hmac::verify(seal, talk.as_bytes(), &tag).ok()?;
         serde_json::from_str(&talk).ok()
     }
-}
 
-impl Conversation {
-    /// Returns the answer as the text of the command line.
-    async fn reply(&mut self, site: &Site, said: &str) -> String {
-        let style =
-            OutputStyle { format: OutputFormat::Table, style: Style::plain(ANSWER_COLUMNS), terminal_lines: None };
-        let mut text = Vec::new();
-        let answered = self.answer(&mut &*site, said, style, &mut text).await;
-        let text = String::from_utf8_lossy(&text).into_owned();
-        match answered {
-            Ok(()) => text,
-            Err(error) => format!("{text}{error:#}"),
+    /// Adds a turn, and forgets the oldest ones that no longer fit into the form.
+    fn remember(&mut self, turn: Turn) {
+        self.turns.push(turn);
+        while TALK_BYTES_MAX < serde_json::to_string(self).unwrap_or_default().len() {
+            if self.turns.is_empty() {
+                return *self = Self::default();
+            }
+            self.turns.remove(0);
         }
     }
 }
@@ -126,13 +177,16 @@ fn intro() -> Markup {
     }
 }
 
-fn turns(talk: &Talk) -> Markup {
+/// Shows the conversation, and `said` with the place for its answer.
+fn turns(talk: &Talk, said: &str) -> Markup {
     html! {
         ol.talk id="talk" aria-live="polite" {
             @for turn in &talk.turns {
                 li { b { "You" } " " div { p { (turn.said) } } }
                 li.answer { b { "Tanist" } " " div { (parts::text(&turn.answer)) } }
             }
+            li { b { "You" } " " div { p { (said) } } }
+            li.answer { b { "Tanist" } " " div { pre.text { (PreEscaped(ANSWER_PLACE)) } } }
             @for (call, output) in talk.conversation.sources() {
                 li { details { summary { (call) } (parts::text(output)) } }
             }
@@ -158,7 +212,7 @@ fn composer(talk: &Talk, seal: Option<&Key>) -> Markup {
             (hidden)
             div.composer {
                 input name="say" aria-label="Question or request" placeholder="Ask a question, or say what to change"
-                    autocomplete="off" autofocus;
+                    autocomplete="off" autofocus required;
                 button.button.main { "Send" }
             }
         }

@@ -3,18 +3,20 @@
 use super::scan_back::ScanUntil;
 use super::{HistoryReader, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
+use crate::decide::review::apply_review;
 use crate::model::chain::ChainedRecord;
 use crate::model::ids::{IncidentId, RecordIndex};
 use crate::model::operator::view::{IncidentState, IncidentView, PlanState, PlanView};
 use crate::model::operator::{AuditEntry, DigestPrefix, NotFound, OperatorResponse};
 use crate::model::record::{Body, Decision, Inaction};
+use crate::model::review::{Review, ReviewOutcome};
 
 /// How many records of an incident are searched for its newest plan. While a plan is held, the incident gets one record
 /// a minute.
 const INCIDENT_RECORDS_MAX: usize = 200;
 
 impl HistoryReader {
-    /// Adds the guard's ruling to the `active` plans. Also returns the plans that open incidents would have run in
+    /// Adds the guard's ruling and the review to the `active` plans. Also returns the plans that open incidents would have run in
     /// `observe` mode, and those that the guard holds.
     pub(crate) async fn plans(
         &self,
@@ -24,6 +26,7 @@ impl HistoryReader {
         for view in &mut active {
             let link = self.store.get(view.decision_record).await?;
             view.ruling = link.and_then(decode_decision).and_then(|(_, decision)| decision.ruling);
+            view.review = self.deciding_review(view.incident).await?;
         }
         for incident in incidents {
             let state = match &incident.state {
@@ -43,6 +46,16 @@ impl HistoryReader {
             active.extend(newest_plan.filter(|new| active.iter().all(|known| known.digest != new.digest)));
         }
         Ok(active)
+    }
+
+    /// Returns the newest doubt of the language model since the last failure, or else its newest review.
+    async fn deciding_review(&self, incident: IncidentId) -> Result<Option<Box<Review>>, AuditError> {
+        let page =
+            self.store.find(AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX)).await?;
+        let bodies = page.links.into_iter().filter_map(decode_entry).map(|entry| entry.record.body);
+        let reviews = bodies.take_while(|body| !matches!(body, Body::FailedAgain(_)));
+        let reviews = reviews.filter_map(|body| if let Body::Review(review) = body { Some(review) } else { None });
+        Ok(reviews.min_by_key(|review| matches!(apply_review(review), ReviewOutcome::Proceed(_))))
     }
 
     async fn newest_plan(&self, incident: IncidentId, state: PlanState) -> Result<Option<PlanView>, AuditError> {
@@ -103,6 +116,7 @@ fn plan_view(entry: &AuditEntry, decision: &Decision, state: PlanState) -> Optio
         state,
         plan,
         ruling: decision.ruling.clone(),
+        review: None,
         topics: topics.map(|(id, topic)| (*id, topic.name.clone())).collect(),
     })
 }

@@ -106,6 +106,10 @@ impl State {
                     }
                     // There is nothing left to remove.
                     change.needs_cleanup &= *status != ChangeStatus::Done;
+                    // The language model has doubts about a change that needed no approval.
+                    if matches!(status, ChangeStatus::AwaitingApproval { .. }) {
+                        change.approvals_needed = change.approvals_needed.max(1);
+                    }
                     change.status = status.clone();
                     if change.has_ended() {
                         change.ended_at = Some(record.at);

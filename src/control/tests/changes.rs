@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use super::world::World;
+use crate::control::LlmReview;
 use crate::control::event::{Event, NodeRole};
+use crate::decide::fixture::PLAIN;
 use crate::decide::policy::{Mode, Policy};
 use crate::model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeStatus};
 use crate::model::ids::{NodeId, Term};
 use crate::model::operator::{OperatorResponse, RequestBody, RequestRefusal};
+use crate::model::review::{ModelReply, ReviewAnswer, ReviewVerdict};
 
 impl World {
     fn ask_about_change(&mut self, id: u64, command: ChangeCommand) {
@@ -56,6 +59,24 @@ fn change_is_recorded_once_its_plan_is_made() {
     world.commit();
     assert_eq!(world.change(), (id, ChangeStatus::Running));
     assert!(world.answers.iter().all(|(_, answer)| matches!(answer, OperatorResponse::Change(_))));
+}
+
+#[test]
+fn automatic_change_waits_for_a_person_if_the_model_doubts_it() {
+    for (verdict, waits) in [(ReviewVerdict::Approve, false), (ReviewVerdict::Veto, true)] {
+        let review = LlmReview::On { timeout: Duration::from_secs(10) };
+        let mut world = World::leading_of(PLAIN, Policy { mode: Mode::Auto, ..Policy::default() }, review);
+        let (topic, name, value) = ("t1".parse().unwrap(), "compression.type".to_owned(), Some("zstd".to_owned()));
+        let request = ChangeRequest::Setting { topic, name, value, internal: false };
+        world.ask_about_change(1, ChangeCommand::Propose { request });
+        world.live(Duration::from_secs(2));
+        assert!(world.decisions().is_empty(), "{:?}", world.kinds());
+        world.review(ReviewAnswer::Valid(ModelReply { because: Vec::new(), verdict, comment: String::new() }));
+        world.live(Duration::from_secs(2));
+        assert_eq!(world.decisions().is_empty(), waits, "{:?}", world.kinds());
+        let change = &world.controller.state().changes[&world.change().0];
+        assert_eq!(change.approvals_needed, u8::from(waits));
+    }
 }
 
 #[test]

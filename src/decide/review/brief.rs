@@ -6,44 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::change::{ChangePlan, ChangeRequest, ChangeWarning};
-use crate::model::finding::{Ballot, Finding, FindingKind};
+use crate::model::finding::{Ballot, Finding};
 use crate::model::ids::{BrokerId, PartitionId};
 use crate::model::observation::{ClientTraffic, LogEnd, MetadataLagState, Reachability};
 use crate::model::plan::{Action, Origin, Plan};
-use crate::model::review::{
-    Concern, PlannedChange, RequestedChange, ReviewBrief, STATEMENTS_MAX, Sign, Statement, Urgency,
-};
+use crate::model::review::{Concern, PlannedChange, RequestedChange, ReviewBrief, STATEMENTS_MAX, Sign, Statement};
 use crate::model::snapshot::Snapshot;
 
 /// Which partitions each new leader gets.
 type NewLeaders = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
-
-/// Returns how urgent the plan for a finding is. Plans without a finding are planned work.
-///
-/// A dead broker that leads nothing still delays writes with acks=all in every ISR that it belongs to.
-#[must_use]
-fn urgency(finding: Option<&Finding>, snapshot: &Snapshot) -> Urgency {
-    use FindingKind as K;
-    let Some(finding) = finding else { return Urgency::Planned };
-    match finding.kind {
-        K::BrokerCrashed | K::BrokerUnresponsive
-            if 0 < finding.partitions_led || 0 < shared_isrs(finding.broker, snapshot) =>
-        {
-            Urgency::WritesFailing
-        }
-        K::LeaderUnreachable | K::ClientListenerUnreachable if 0 < finding.partitions_led => Urgency::WritesFailing,
-        K::LeaderUnreachable
-        | K::BrokerCrashed
-        | K::BrokerUnresponsive
-        | K::ClientListenerUnreachable
-        | K::BrokerRecovering
-        | K::BrokerShutDown
-        | K::MetadataLagging
-        | K::UnregisteredButRunning
-        | K::ConflictingViews
-        | K::Unknown => Urgency::Degraded,
-    }
-}
 
 /// Returns what the language model is asked about a plan.
 #[must_use]
@@ -67,7 +38,6 @@ pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) 
         changes: changes(failed, plan, &leaders),
         statements: prioritize(statements),
         brokers: failed.into_iter().chain(others).collect(),
-        urgency: urgency(finding, snapshot),
     }
 }
 
@@ -108,7 +78,6 @@ pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
         changes: vec![PlannedChange::Requested(requested)],
         statements: prioritize(statements),
         brokers: Vec::new(),
-        urgency: Urgency::Planned,
     }
 }
 

@@ -2,21 +2,17 @@
 //!
 //! A review can hold back a plan that the guard allows. It can never allow more than the guard.
 
-mod apply;
 mod brief;
 mod reply;
-mod schema;
 
 pub use crate::model::review::{HoldReason, ProceedReason, ReviewOutcome};
-pub use apply::apply_review;
 pub use brief::{build_brief, build_change_brief};
-pub use reply::{REPLY_BYTES_MAX, evaluate_reply};
-pub use schema::{ReplySchema, reply_schema};
+pub use reply::{REPLY_BYTES_MAX, evaluate_reply, reply_schema};
 
 use sha2::{Digest as _, Sha256};
 
 use crate::model::ids::{BrokerId, Digest};
-use crate::model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, StatementId};
+use crate::model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, StatementId};
 
 /// The system message. It is the same for every plan, so that servers can cache it.
 pub const PROMPT: &str = include_str!("prompt.txt");
@@ -47,11 +43,20 @@ pub fn skipped_review(brief: &ReviewBrief, why: NoReview) -> Review {
         brief: brief.clone(),
         prompt: Digest(prompt.finalize().into()),
         model: None,
-        response_format: None,
-        dialect: None,
         answer: ReviewAnswer::NoReview(why),
         latency_ms: 0,
-        token_usage: None,
+    }
+}
+
+/// Returns what follows from a review. Only a well-founded doubt holds a plan back, and nothing allows more than the guard.
+pub fn apply_review(review: &Review) -> ReviewOutcome {
+    match &review.answer {
+        ReviewAnswer::Valid(said) => match said.verdict {
+            ReviewVerdict::Approve => ReviewOutcome::Proceed(ProceedReason::Approved),
+            ReviewVerdict::Veto => ReviewOutcome::Hold(HoldReason::Vetoed),
+            ReviewVerdict::Escalate => ReviewOutcome::Hold(HoldReason::Escalated),
+        },
+        ReviewAnswer::NoReview(why) => ReviewOutcome::Proceed(ProceedReason::NoAnswer(*why)),
     }
 }
 

@@ -2,9 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::review::{ModelReply, NoReview, ReviewAnswer, ReviewBrief, ReviewVerdict, Sign, Statement};
+use serde_json::{Value, json};
+use strum::VariantArray;
 
-use super::schema::CITED_MAX;
+use crate::model::review::{
+    ModelReply, NoReview, ReviewAnswer, ReviewBrief, ReviewVerdict, Sign, Statement, StatementId,
+};
+
 use super::token;
 
 /// Longer texts are not read. A reply has about 100 bytes, but reasoning models put their thoughts before it.
@@ -15,6 +19,26 @@ const COMMENT_BYTES_MAX: usize = 200;
 
 /// Reasoning models end their thoughts with this tag.
 const THOUGHTS_END: &str = "</think>";
+
+/// How many statements a reply may cite.
+const CITED_MAX: usize = 3;
+
+/// Returns the JSON schema of a reply about this many statements. It fits OpenAI's strict mode.
+#[must_use]
+pub fn reply_schema(statements: usize) -> Value {
+    let ids: Vec<StatementId> = StatementId::first(statements).collect();
+    let because =
+        json!({ "type": "array", "items": { "type": "string", "enum": ids }, "minItems": 1, "maxItems": CITED_MAX });
+    let verdict = json!({ "type": "string", "enum": ReviewVerdict::VARIANTS });
+    // A short, plain sentence keeps small models fast.
+    let comment = json!({ "type": "string", "pattern": "^[A-Za-z0-9 .,'-]{0,60}$" });
+    json!({
+        "type": "object",
+        "properties": { "because": because, "verdict": verdict, "comment": comment },
+        "required": ["because", "verdict", "comment"],
+        "additionalProperties": false,
+    })
+}
 
 /// Returns the model's reply if it is usable, whatever format the server promised.
 #[must_use]

@@ -3,7 +3,6 @@
 //! The output is short. It comes from the audit log, from a client that measures when writes work again, and from a final read.
 
 mod failover_report;
-mod model_server;
 mod settings;
 mod testbed;
 

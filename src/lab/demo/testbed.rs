@@ -8,9 +8,9 @@ use futures::future::try_join_all;
 use tokio::{task, time};
 
 use super::failover_report::{self, CompletedPlan, ObservedFailover, failover_lines, timed};
-use super::model_server::ModelServer;
 use super::{DemoArgs, Llm, PARTITIONS, settings};
 use crate::adapters::clock;
+use crate::lab::ModelServer;
 use crate::lab::admin::TopicPlan;
 use crate::lab::audit_records::{self, parse_entries};
 use crate::lab::bench::failover::kafka_baseline;
@@ -68,12 +68,15 @@ impl DemoTestbed {
             cluster_id: None,
         };
         let (model, model_text) = match model {
-            Some(Ok(model)) => {
+            Some(Ok(Some(model))) => {
                 options = options.with_setting("llm.url", &format!("{:?}", model.url));
-                options = options.with_setting("llm.model", &format!("{:?}", model.name));
+                options = options.with_setting("llm.model", "\"smollm2\"");
                 let text = "A tiny language model reviews each decision. It is a toy for tests.\n\
                             To use a real model, set llm.url and llm.model in the settings.";
                 (Some(model), text.to_owned())
+            }
+            Some(Ok(None)) => {
+                (None, "No language model reviews the plans, because llama-server is missing.".to_owned())
             }
             Some(Err(why)) => (None, format!("No language model reviews the plans: {why}")),
             None => (None, "No language model reviews the plans (--llm off).".to_owned()),
@@ -203,7 +206,7 @@ impl DemoTestbed {
                 _ => None,
             });
             if let Some(review) = review {
-                let lines = review_lines(review, &|broker| broker.to_string());
+                let lines = review_lines(review);
                 return match review.answer {
                     ReviewAnswer::Valid(_) => {
                         lines.iter().for_each(|line| println!("   {line}"));

@@ -1,20 +1,20 @@
 //! Sentences of operators, for `tanist ask` and `tanist chat`, and what they mean.
 
-use std::fmt;
 use std::str::FromStr;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::model::change::ChangeId;
 use crate::model::ids::{BrokerId, IdError};
-use crate::model::schema::schema_as;
+use crate::model::review::NoReview;
 
 /// The longest sentence, in characters. Two names of topics fit into it.
 const SENTENCE_CHARS_MAX: usize = 600;
 
 /// What an operator types, in one line.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(try_from = "String")]
 pub struct Sentence(String);
 
 /// What the previous sentence was about. The words "it" and "its" mean this.
@@ -67,7 +67,7 @@ pub enum ChatMessage {
 }
 
 /// A tool that the language model wants to use.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ToolCall {
     pub id: String,
     pub tool: String,
@@ -81,10 +81,22 @@ pub struct ToolCall {
 pub enum ModelTurn {
     /// [`ChatMessage::Model`] or [`ChatMessage::Calls`].
     Message(ChatMessage),
-    /// Why there is no answer.
-    Failed(String),
+    /// The beginning of its text.
+    Writing(String),
+    Failed(NoReview),
     /// `llm.chat` is off.
     Off,
+}
+
+impl ModelTurn {
+    /// Returns what the model has written for people so far.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        match self {
+            Self::Writing(text) | Self::Message(ChatMessage::Model(text)) => text,
+            Self::Message(_) | Self::Failed(_) | Self::Off => "",
+        }
+    }
 }
 
 impl Sentence {
@@ -113,22 +125,10 @@ impl FromStr for Sentence {
     }
 }
 
-impl fmt::Display for Sentence {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+impl TryFrom<String> for Sentence {
+    type Error = IdError;
+
+    fn try_from(text: String) -> Result<Self, IdError> {
+        text.parse()
     }
 }
-
-impl Serialize for Sentence {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(&self.0)
-    }
-}
-
-impl<'de> Deserialize<'de> for Sentence {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
-    }
-}
-
-schema_as!(String: Sentence);

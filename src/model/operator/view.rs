@@ -19,6 +19,7 @@ use crate::model::observation::{MetadataLagState, ProbeError, ProbeKind, Reachab
 use crate::model::operator::impact::{BrokerTrouble, Impact, PartitionsAtRisk};
 use crate::model::plan::{Origin, Plan, PlanDigest};
 use crate::model::record::{Inaction, OutcomeStatus};
+use crate::model::review::Review;
 use crate::model::ruling::Ruling;
 use crate::model::snapshot::MissingData;
 use crate::model::tanist_setting::ChangedSettings;
@@ -261,6 +262,9 @@ pub struct PlanView {
     pub state: PlanState,
     pub plan: Plan,
     pub ruling: Option<Ruling>,
+    /// What the language model said about it, or its doubt about an earlier plan of the incident.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub review: Option<Box<Review>>,
     pub topics: BTreeMap<TopicId, String>,
 }
 

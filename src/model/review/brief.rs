@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use strum::Display;
 
 use crate::model::ids::BrokerId;
 
@@ -26,20 +27,6 @@ pub struct ReviewBrief {
     pub statements: Vec<Statement>,
     /// The brokers that the prompt calls B1, B2 and so on, in this order.
     pub brokers: Vec<BrokerId>,
-    /// How long the plan can wait for the review.
-    pub urgency: Urgency,
-}
-
-closed_words! {
-    /// How urgent a plan is.
-    Urgency {
-        /// Writes are failing now.
-        WritesFailing = "writes_failing",
-        /// Clients are served, but with less safety or speed.
-        Degraded = "degraded",
-        /// Planned work.
-        Planned = "planned",
-    }
 }
 
 /// One thing that a plan does.
@@ -47,59 +34,63 @@ closed_words! {
 #[serde(rename_all = "snake_case")]
 pub enum PlannedChange {
     /// Other brokers lead the partitions of `from`.
-    ReplaceLeader {
-        /// The leader at the time of the plan.
-        from: BrokerId,
-        /// The leaders afterwards.
-        to: Vec<BrokerId>,
-    },
+    ReplaceLeader { from: BrokerId, to: Vec<BrokerId> },
     /// Brokers lead the partitions that they led before.
-    RestoreLeaders {
-        /// The leaders afterwards.
-        to: Vec<BrokerId>,
-    },
+    RestoreLeaders { to: Vec<BrokerId> },
     /// Writes with acks=all no longer wait for the broker.
-    RemoveFromIsr {
-        /// The broker.
-        broker: BrokerId,
-    },
+    RemoveFromIsr { broker: BrokerId },
     /// Kafka forgets the broker until it restarts.
-    Unregister {
-        /// The broker.
-        broker: BrokerId,
-    },
+    Unregister { broker: BrokerId },
     /// What a person or an assistant has requested.
     Requested(RequestedChange),
 }
 
-closed_words! {
-    /// What a requested change does, without names.
-    RequestedChange {
-        Replicas = "change how many replicas a topic has",
-        Partitions = "add partitions to a topic",
-        Setting = "change a setting",
-        Drain = "move all replicas away from a broker",
-        Return = "move replicas back to a broker",
-        Balance = "spread the load over the brokers",
-        Create = "create a topic",
-        Reassign = "move partitions to other brokers",
-        Undo = "undo an earlier change",
-    }
+/// What a requested change does, without names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
+#[serde(rename_all = "snake_case")]
+pub enum RequestedChange {
+    #[strum(to_string = "change how many replicas a topic has")]
+    Replicas,
+    #[strum(to_string = "add partitions to a topic")]
+    Partitions,
+    #[strum(to_string = "change a setting")]
+    Setting,
+    #[strum(to_string = "move all replicas away from a broker")]
+    Drain,
+    #[strum(to_string = "move replicas back to a broker")]
+    Return,
+    #[strum(to_string = "spread the load over the brokers")]
+    Balance,
+    #[strum(to_string = "create a topic")]
+    Create,
+    #[strum(to_string = "move partitions to other brokers")]
+    Reassign,
+    #[strum(to_string = "undo an earlier change")]
+    Undo,
 }
 
-closed_words! {
-    /// What can go wrong with a requested change.
-    Concern {
-        Deletes = "Kafka deletes records that cannot be restored",
-        LosesRecords = "records can be lost when a leader fails",
-        NoSpareCopy = "writes fail as soon as one replica is lost",
-        FewerCopies = "fewer replicas have each acknowledged record",
-        FullDisk = "a disk fills up",
-        RefusedRecords = "some producers get errors",
-        ManyFiles = "brokers can run out of open files",
-        MovedKeys = "records with the same key go to another partition",
-        NoFailover = "failed leaders are no longer replaced",
-    }
+/// What can go wrong with a requested change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
+#[serde(rename_all = "snake_case")]
+pub enum Concern {
+    #[strum(to_string = "Kafka deletes records that cannot be restored")]
+    Deletes,
+    #[strum(to_string = "records can be lost when a leader fails")]
+    LosesRecords,
+    #[strum(to_string = "writes fail as soon as one replica is lost")]
+    NoSpareCopy,
+    #[strum(to_string = "fewer replicas have each acknowledged record")]
+    FewerCopies,
+    #[strum(to_string = "a disk fills up")]
+    FullDisk,
+    #[strum(to_string = "some producers get errors")]
+    RefusedRecords,
+    #[strum(to_string = "brokers can run out of open files")]
+    ManyFiles,
+    #[strum(to_string = "records with the same key go to another partition")]
+    MovedKeys,
+    #[strum(to_string = "failed leaders are no longer replaced")]
+    NoFailover,
 }
 
 /// Whether a statement supports the plan. The model does not see this.
@@ -117,19 +108,19 @@ pub enum Sign {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Statement {
-    /// So many Tanist nodes cannot reach the broker.
+    /// This many Tanist nodes cannot reach the broker.
     Unreachable {
         broker: BrokerId,
         nodes: u32,
         voters: u32,
     },
-    /// So many Tanist nodes reach a broker that is to be replaced.
+    /// This many Tanist nodes reach a broker that is to be replaced.
     StillReachable {
         broker: BrokerId,
         nodes: u32,
         voters: u32,
     },
-    /// So many Tanist nodes reach a broker that is to lead again.
+    /// This many Tanist nodes reach a broker that is to lead again.
     ReachableAgain {
         broker: BrokerId,
         nodes: u32,
@@ -221,7 +212,7 @@ impl PlannedChange {
             Self::RestoreLeaders { to } => format!("make {} lead again", list(to, name)),
             Self::RemoveFromIsr { broker } => format!("remove {} from the ISR", name(*broker)),
             Self::Unregister { broker } => format!("unregister {}", name(*broker)),
-            Self::Requested(change) => change.word().to_owned(),
+            Self::Requested(change) => change.to_string(),
         }
     }
 }
@@ -316,7 +307,7 @@ impl Statement {
             Self::CanBeUndone => "The change can be undone".to_owned(),
             Self::CannotBeUndone => "The change cannot be undone".to_owned(),
             Self::CopiesData { gigabytes } => format!("Kafka copies about {gigabytes} GB"),
-            Self::Concern(concern) => format!("After the change, {}", concern.word()),
+            Self::Concern(concern) => format!("After the change, {concern}"),
         };
         format!("{text}.")
     }

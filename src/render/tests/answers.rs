@@ -263,6 +263,7 @@ fn plan_view() -> PlanView {
             expires_in: Duration::from_secs(540),
         },
         plan: plan(),
+        review: None,
         ruling: Some(Ruling::Allowed),
         topics: BTreeMap::from([(ORDERS, "orders".to_owned())]),
     }

@@ -68,7 +68,8 @@ fn status_says_what_happens_next_for_each_incident() {
     let check = |state: Option<IncidentState>, failed_over, failback: Option<u64>, expected: &str| {
         let mut view = status();
         let stable_time = Duration::from_secs(300);
-        let failback = failback.map(|left| FailbackView { stable_time, remaining: Duration::from_secs(left), delay: None });
+        let failback =
+            failback.map(|left| FailbackView { stable_time, remaining: Duration::from_secs(left), delay: None });
         view.incidents = vec![IncidentView { state, failed_over, failback, ..view.incidents.remove(0) }];
         let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
         assert!(text.contains(&format!("  inc-4: {expected} (open for 1 min 1 s")), "{expected:?} is not in\n{text}");

@@ -174,7 +174,6 @@ impl Checks {
         let invalid = match decision.review {
             Some(ReviewOutcome::Hold(_)) => have == 0 && !asked_for,
             Some(ReviewOutcome::Proceed(ProceedReason::Approved)) => not_given(review::ReviewVerdict::Approve),
-            Some(ReviewOutcome::Proceed(ProceedReason::Overridden(verdict))) => not_given(verdict),
             Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson)) => {
                 !matches!(plan.origin, Origin::Change { .. })
             }

@@ -6,7 +6,7 @@ mod replies;
 
 use super::{evaluate_reply, skipped_review};
 use crate::model::ids::BrokerId;
-use crate::model::review::{NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, Statement, Urgency};
+use crate::model::review::{NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, Statement};
 
 /// Returns a question with two statements for the plan (S1, S2), a neutral one (S3) and one against it (S4).
 fn fixture() -> ReviewBrief {
@@ -20,7 +20,6 @@ fn fixture() -> ReviewBrief {
             Statement::SameRack { brokers: vec![candidate], failed },
         ],
         brokers: vec![failed, candidate],
-        urgency: Urgency::WritesFailing,
     }
 }
 

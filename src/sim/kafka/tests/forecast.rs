@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use super::lab::{Lab, secs};
 use crate::decide::partition_health::FreshFailures;
-use crate::model::operator::impact::Availability;
 use crate::model::ids::{BrokerId, PartitionId, TopicId};
+use crate::model::operator::impact::Availability;
 use crate::sim::kafka::fault::Listener;
 use crate::sim::kafka::protocol::{Acks, ReplicaAssignment};
 use crate::sim::kafka::spec::{ClusterSpec, Switch, TopicSpec, Version, WriteRate};
