@@ -79,7 +79,7 @@ pub(super) struct Guess {
     pub(super) is_clear: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum GuessedMeaning {
     Command(String),
     /// The chat does not do this, and says why.
@@ -216,25 +216,42 @@ impl Memory {
         for (similarity, known) in rated.into_iter().take(COMPARED_MAX).take_while(|(one, _)| SIMILAR_MIN <= *one) {
             let Some(entry) = self.entries.get(known.entry).filter(|entry| !entry.exact) else { continue };
             // What the sentence names must play a part.
-            let similarity = (0..unused(known, items)).fold(similarity, |rest, _| rest * 3 / 4);
+            let similarity = (0..unused(known, items)).fold(similarity, |rest, _| rest * 2 / 3);
             let filled = |text: &String| fill(text, &assign(text, items));
-            let harmless = |command: String| if entry.deletes { command + " --dry-run" } else { command };
-            let commands =
-                entry.run.iter().chain(&entry.choose).filter_map(filled).map(harmless).map(GuessedMeaning::Command);
+            let commands = entry.run.iter().chain(&entry.choose).filter_map(filled).map(GuessedMeaning::Command);
             let explanation = entry.say.iter().filter_map(filled).map(GuessedMeaning::Explanation);
-            for (place, meaning) in (0..).zip(commands.chain(explanation)) {
-                let similarity = similarity.saturating_sub(place);
-                let guess = Guess { meaning, similarity, is_clear: entry.run.is_some() };
-                match guesses.iter_mut().find(|known| known.meaning == guess.meaning) {
-                    Some(known) if known.similarity < guess.similarity => *known = guess,
-                    Some(_) => {}
-                    None => guesses.push(guess),
+            for (place, mut meaning) in (0..).zip(commands.chain(explanation)) {
+                if entry.deletes {
+                    meaning.preview_only();
                 }
+                guesses.push(Guess {
+                    meaning,
+                    similarity: similarity.saturating_sub(place),
+                    is_clear: entry.run.is_some(),
+                });
             }
         }
-        guesses.sort_by_key(|guess| std::cmp::Reverse(guess.similarity));
-        guesses
+        best_first(guesses)
     }
+}
+
+impl GuessedMeaning {
+    /// Turns a change into its preview.
+    pub(super) fn preview_only(&mut self) {
+        if let Self::Command(command) = self
+            && !command.ends_with("--dry-run")
+        {
+            command.push_str(" --dry-run");
+        }
+    }
+}
+
+/// Sorts guesses, and keeps the best one of each meaning.
+pub(super) fn best_first(mut guesses: Vec<Guess>) -> Vec<Guess> {
+    guesses.sort_by_key(|guess| std::cmp::Reverse(guess.similarity));
+    let mut seen = BTreeSet::new();
+    guesses.retain(|guess| seen.insert(guess.meaning.clone()));
+    guesses
 }
 
 fn things(items: &[Item]) -> impl Iterator<Item = &Thing> {

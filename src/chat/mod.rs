@@ -15,7 +15,7 @@ pub use names::Names;
 use jiff::civil::DateTime;
 
 use crate::model::operator::chat::{Clarification, Focus, Interpretation, Meaning, Sentence};
-use memory::{Guess, GuessedMeaning, Memory, fill, memory};
+use memory::{Guess, GuessedMeaning, Memory, best_first, fill, memory};
 use things::{Item, Kind, Reading, Thing, items, tokens};
 
 /// This many commands are offered.
@@ -25,7 +25,10 @@ const CHOICES_MAX: usize = 3;
 const CLEAR_SIMILARITY: u32 = 700;
 const CLEAR_LEAD: u32 = 100;
 
-/// A sentence with one of these words may ask for the opposite of a change.
+/// A sentence that begins with one of these words seldom asks for a change.
+const QUESTION_WORDS: [&str; 11] = ["which", "what", "who", "why", "when", "where", "is", "are", "did", "does", "has"];
+
+/// A sentence with one of these words may ask for the opposite of a change, so it gets only previews.
 const DOUBTS: [&str; 10] =
     ["not", "don't", "dont", "never", "except", "unless", "if", "nobody", "shouldn't", "without"];
 
@@ -56,18 +59,39 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
         return Interpretation { meaning, focus: focus(items, context.focus) };
     }
     readings.push(read(Reading::Corrected));
-    let doubts = tokens.iter().any(|word| DOUBTS.contains(&word.to_lowercase().as_str()));
-    let guesses = readings.iter().map(|items| {
-        let mut guesses = memory.similar(items);
-        guesses.retain(|guess| !(doubts && is_change(guess)));
-        (guesses, items)
-    });
+    let guesses = readings.iter().map(|items| (memory.similar(items), items));
     // Of equally good ones, the first counts.
     let best = guesses.reduce(|best, other| if similarity(&best.0) < similarity(&other.0) { other } else { best });
-    let Some((guesses, items)) = best else {
+    let Some((mut guesses, whole)) = best else {
         return Interpretation { meaning: Meaning::NotUnderstood, focus: context.focus.clone() };
     };
-    Interpretation { meaning: guessed_meaning(&guesses), focus: focus(items, context.focus) }
+    // People often tell their situation before or after their wish. It may name what the wish is about.
+    for clause in clauses(sentence.text()) {
+        let mut clause = items(&things::tokens(clause), Reading::Plain, memory, context);
+        let others: Vec<Item> =
+            whole.iter().filter(|item| matches!(item, Item::Thing(_)) && !clause.contains(item)).cloned().collect();
+        clause.extend(others);
+        let weaker = |guess: Guess| Guess { similarity: guess.similarity * 3 / 4, is_clear: false, ..guess };
+        guesses.extend(memory.similar(&clause).into_iter().map(weaker));
+    }
+    let words: Vec<String> = tokens.iter().map(|word| word.to_lowercase()).collect();
+    for guess in guesses.iter_mut().filter(|guess| is_change(guess)) {
+        if words.first().is_some_and(|first| QUESTION_WORDS.contains(&first.as_str())) {
+            guess.similarity /= 2;
+        }
+        if words.iter().any(|word| DOUBTS.contains(&word.as_str())) {
+            guess.meaning.preview_only();
+        }
+    }
+    Interpretation { meaning: guessed_meaning(&best_first(guesses)), focus: focus(whole, context.focus) }
+}
+
+/// Returns the parts between punctuation, if there are several.
+fn clauses(sentence: &str) -> Vec<&str> {
+    let clauses =
+        sentence.split([',', ';', '?', '!']).flat_map(|part| part.split(". ")).flat_map(|part| part.split(": "));
+    let clauses: Vec<&str> = clauses.filter(|clause| !clause.trim().is_empty()).collect();
+    if clauses.len() == 1 { Vec::new() } else { clauses }
 }
 
 fn similarity(guesses: &[Guess]) -> u32 {

@@ -132,7 +132,7 @@ impl Reader<'_> {
         {
             return self.last_named(kind).map(|text| (1, kind, text));
         }
-        self.broker_or_rack(&small, &next)
+        self.broker_or_rack(small.trim_end_matches("'s"), &next)
             .or_else(|| self.topic(at, token))
             .or_else(|| self.setting(&small))
             .or_else(|| time(&small, &next, self.context.now.date()))
@@ -295,6 +295,7 @@ fn period_text(seconds: u64) -> String {
 }
 
 fn size_unit(unit: &str) -> Option<&str> {
+    let unit = unit.trim_end_matches("/s");
     Some(match unit {
         "kb" | "mb" | "gb" | "tb" | "kib" | "mib" | "gib" | "tib" => unit,
         "megabyte" | "megabytes" => "mb",

@@ -80,8 +80,8 @@ async fn ask_while_healthy(nodes: &TestTrio, follower: u8, name: &str) {
     )
     .await;
     for (question, word) in [
-        ("protect TOPIC against the loss of a zone", "replicas of each partition"),
-        ("three times the traffic on Monday", "when are the disks full with 3 times the traffic?"),
+        ("protect TOPIC against the loss of a zone", "With three replicas"),
+        ("three times the traffic on Monday", "tanist capacity --times 3"),
         ("delete topic TOPIC", "kafka-topics.sh"),
     ] {
         let answer = nodes.run_command(follower, &["ask", &ask(question)]).await.stdout;
