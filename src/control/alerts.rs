@@ -410,7 +410,11 @@ fn response<'a>(
     if incidents.iter().any(|(_, incident)| has_failed(incident)) {
         return Response::PlanFailed;
     }
-    let waits_for_failback = |id: &IncidentId| state.original_orders.values().any(|order| order.incident == *id);
+    // If partitions have lost replicas, the failback waits for those, and they have an alert of their own.
+    let waits_for_failback = |id: &IncidentId| {
+        state.original_orders.values().any(|order| order.incident == *id)
+            && !state.has_lost_replicas_in(*id, &situation.snapshot.topology)
+    };
     if brokers.iter().all(|broker| broker.recovery != Recovery::Down)
         && incidents.iter().any(|(id, _)| waits_for_failback(id))
     {
@@ -871,8 +875,26 @@ impl AlertTracker {
         self.lasting.retain(|_, (_, last)| now.at.since(*last) < GAP_MAX);
         self.alerts.retain(|key, _| known.contains_key(key));
         let mut active = BTreeMap::new();
-        for problem in problems {
-            let level = self.level(now.at, &problem);
+        let problems: Vec<_> = problems.into_iter().map(|problem| (self.level(now.at, &problem), problem)).collect();
+        // If the reason for an outage changes, its page stays until the alert about the new reason has become one.
+        let is_no_page_yet = |(level, problem): &(Option<AlertLevel>, Problem)| {
+            let is_page = |alert: &Notification| alert.level == AlertLevel::Page;
+            problem.levels.iter().any(|(level, _)| *level == AlertLevel::Page)
+                && *level != Some(AlertLevel::Page)
+                && !known.get(&problem.key).is_some_and(is_page)
+        };
+        if problems.iter().any(is_no_page_yet) {
+            active.extend(
+                known
+                    .iter()
+                    .filter(|(_, alert)| alert.level == AlertLevel::Page)
+                    .map(|(key, alert)| (key.clone(), alert.clone())),
+            );
+        }
+        for (level, problem) in problems {
+            if active.contains_key(&problem.key) && level != Some(AlertLevel::Page) {
+                continue;
+            }
             let alert = match (known.get(&problem.key), level) {
                 (None, None) => continue,
                 (None, Some(level)) => {

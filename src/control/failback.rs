@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::decide::detect::keeps_pausing;
-use crate::decide::partition_health::{has_only_some_of, is_in_sync};
+use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_stable, plan_failback, plan_undo};
 use crate::model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use crate::model::plan::OriginalAssignment;
@@ -79,9 +79,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
 fn awaits_lost_replicas(round: &DecisionContext<'_, '_>, id: IncidentId) -> bool {
     let (state, snapshot) = (round.step.state, round.snapshot);
     let healthy_for = state.incidents.get(&id).and_then(|incident| healthy_for(incident.finding.broker, snapshot));
-    let mut orders = state.original_orders.iter().filter(|(_, order)| order.incident == id);
-    healthy_for < Some(LOST_REPLICAS_REMEMBERED_FOR)
-        && orders.any(|(partition, order)| has_only_some_of(&order.replicas, partition, &snapshot.topology))
+    healthy_for < Some(LOST_REPLICAS_REMEMBERED_FOR) && state.has_lost_replicas_in(id, &snapshot.topology)
 }
 
 /// Returns the leadership of a partition to the broker that led it before the failback, because the followers do not

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::decide::partition_health::has_only_some_of;
 use crate::decide::review::apply_review;
 use crate::model::canonical_json::from_canonical_bytes;
 use crate::model::chain::ChainHead;
@@ -30,6 +31,7 @@ use crate::model::review::ReviewOutcome;
 use crate::model::snapshot::{ActiveConstraints, CoolDown, OpenIncident};
 use crate::model::tanist_setting::ChangedSettings;
 use crate::model::time::LogTime;
+use crate::model::topology::Topology;
 
 use super::event::CommittedRecord;
 pub use parts::{
@@ -236,6 +238,12 @@ impl State {
     /// Returns the replicas that partitions had before the open incidents.
     pub(super) fn replicas_before_incidents(&self) -> impl Iterator<Item = (&PartitionId, &[BrokerId])> {
         self.original_orders.iter().map(|(partition, order)| (partition, order.replicas.as_slice()))
+    }
+
+    /// Returns whether partitions lack replicas that they had before an incident.
+    pub(super) fn has_lost_replicas_in(&self, incident: IncidentId, topology: &Topology) -> bool {
+        let mut orders = self.original_orders.iter().filter(|(_, order)| order.incident == incident);
+        orders.any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
     }
 
     /// Returns whether a request was already carried out.

@@ -59,7 +59,7 @@ fn problem_raises_an_alert_if_it_lasts() {
     let split = "n2 sees b1 timed-out 4s sent 5s\n";
     check(split, 8, 15, "Ticket inc-4: the Tanist nodes disagree about b1");
     let behind = "n2 metadata b1 lagging 99 records 99\nn3 metadata b1 lagging 99 records 99\n";
-    check(behind, 8, 15, "Ticket inc-4: b1 lags in the metadata log");
+    check(behind, 8, 15, "Ticket inc-4: 6 partitions refuse acks=all writes: b1 lags in the metadata log");
 }
 
 #[test]

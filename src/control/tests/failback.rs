@@ -67,6 +67,7 @@ fn failed_failback_ends_if_the_partitions_have_moved_to_other_brokers() {
     assert_eq!(endings(&world), []);
     for partition in world.topology.partitions.values_mut() {
         partition.replicas.retain(|replica| *replica != VICTIM);
+        partition.replicas.push(BrokerId(4));
         partition.isr.remove(&VICTIM);
     }
     world.live(Duration::from_secs(15));

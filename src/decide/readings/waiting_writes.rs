@@ -52,7 +52,10 @@ impl WaitingWrites {
             let known = self.0.get(id).filter(|known| known.high_watermark == *offset);
             let since = known.map_or(reading.sent_at, |known| known.since);
             let has_stopped = STOPPED_AFTER <= reading.sent_at.since(since);
-            let partition = topology.partitions.get(id).filter(|_| has_stopped);
+            // With too few replicas in sync, the high watermark stands still although all of them copy (KIP-966).
+            let has_enough =
+                |partition: &&Partition| partition.min_isr(topology.topics.get(&id.topic)) <= Some(partition.isr.len());
+            let partition = topology.partitions.get(id).filter(|partition| has_stopped && has_enough(partition));
             let isr = partition.map(|partition| partition.isr.clone()).unwrap_or_default();
             (*id, WaitingWrite { high_watermark: *offset, since, confirmed_at: reading.sent_at, isr })
         });

@@ -81,7 +81,9 @@ fn comment_with_unknown_numbers_or_brokers_is_dropped() {
 
 #[test]
 fn schema_lists_the_statements_in_field_order() {
-    let expected = expect![[r#"{"additionalProperties":false,"properties":{"because":{"items":{"enum":["S1","S2"],"type":"string"},"maxItems":3,"minItems":1,"type":"array"},"comment":{"pattern":"^[A-Za-z0-9 .,'-]{0,60}$","type":"string"},"verdict":{"enum":["approve","veto","escalate"],"type":"string"}},"required":["because","verdict","comment"],"type":"object"}"#]];
+    let expected = expect![[
+        r#"{"additionalProperties":false,"properties":{"because":{"items":{"enum":["S1","S2"],"type":"string"},"maxItems":3,"minItems":1,"type":"array"},"comment":{"pattern":"^[A-Za-z0-9 .,'-]{0,60}$","type":"string"},"verdict":{"enum":["approve","veto","escalate"],"type":"string"}},"required":["because","verdict","comment"],"type":"object"}"#
+    ]];
     expected.assert_eq(&serde_json::to_string(&reply_schema(2)).unwrap());
 }
 
