@@ -36,7 +36,8 @@ test: setup ## runs every check and test, with a few cases on real Kafka cluster
 check: ## checks format, lints, unit tests and scenarios; needs no cluster
 	cargo fmt --all --check
 	$(COMPILE_TESTS)
-	cargo test --locked --features lab --lib --test layers
+	cargo test --locked --features lab --lib
+	cargo test --locked --features lab --test logic layers
 	$(MAKE) --no-print-directory scenarios
 
 soak: setup deny ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours
@@ -69,7 +70,7 @@ injected-bugs: release ## finds out which check reports which injected bug, and 
 
 differential: setup ## records how real Kafka 4.4.0, 4.3.1, 4.1.0 and 3.9.1 behave, for the simulated one; can be continued
 	cargo build --locked --features lab
-	$(TARGET)/debug/tanist-lab differential --kafka 4.4.0,4.3.1,4.1.0,3.9.1 --record tests/differential
+	$(TARGET)/debug/tanist-lab differential --kafka 4.4.0,4.3.1,4.1.0,3.9.1 --record tests/fixtures/kafka_behaviour
 
 deny: ## checks licences and sources of the dependencies
 	@command -v cargo-deny >/dev/null || cargo install --quiet --locked cargo-deny

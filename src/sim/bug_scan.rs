@@ -1,6 +1,6 @@
 //! Finds out which check detects each injected bug, where, and whether another check would have detected it too.
 //!
-//! The result is the page `docs/injected-bugs.md`. `tests/injected_bugs.rs` reads it and plays every row again.
+//! The result is the page `docs/injected-bugs.md`. `tests/logic/injected_bugs.rs` reads it and plays every row again.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -163,7 +163,7 @@ fn settings_for(setting: WorldSettings, bug: InjectedBug) -> WorldSettings {
 pub fn render_page(rows: &[DetectedBug]) -> String {
     let mut text = String::from(
         "# Injected bugs: which check finds which bug\n\n\
-         `make injected-bugs` writes this page; do not edit it. `tests/injected_bugs.rs` plays every row again, with and without the bug. \
+         `make injected-bugs` writes this page; do not edit it. `tests/logic/injected_bugs.rs` plays every row again, with and without the bug. \
          An injected bug proves that a check works: the simulation runs with the bug, and the check must report it. Each invariant has at \
          least one bug that only its own check detects.\n\n\
          | injected bug | what it does | detected by | in | only by this check | first random seed |\n\

@@ -32,7 +32,7 @@ pub struct DifferentialArgs {
     #[arg(long, value_delimiter = ',', default_value = KAFKA_DEFAULT)]
     kafka: Vec<String>,
     /// Folder of the recordings, which has one file for each release
-    #[arg(long, default_value = "tests/differential")]
+    #[arg(long, default_value = "tests/fixtures/kafka_behaviour")]
     record: PathBuf,
     /// States to record [default: all]
     #[arg(long, value_delimiter = ',')]

@@ -1,6 +1,6 @@
 //! Defines which actions are tested in which state, and why the other cells are empty.
 //!
-//! The expected results are recorded from real Kafka (`tests/differential/*.ndjson`).
+//! The expected results are recorded from real Kafka (`tests/fixtures/kafka_behaviour/*.ndjson`).
 
 use super::action::Action;
 use super::state::InitialState;

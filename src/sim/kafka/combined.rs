@@ -1,7 +1,7 @@
 //! Combined nodes: a broker and a controller with the same ID share a process, a disk and a metadata log.
 //!
 //! The rules come from Kafka's code (`KafkaRaftServer`, `SharedServer`, `KafkaRaftClient`) and from the recordings in
-//! `tests/differential`, except for stalled devices, which are not recorded. The model leaves out two details: a voter
+//! `tests/fixtures/kafka_behaviour`, except for stalled devices, which are not recorded. The model leaves out two details: a voter
 //! without a connection does not become a candidate, and a hung controller steps down as soon as another one is active.
 
 use std::time::Duration;

@@ -20,9 +20,9 @@ const RUNS: [&str; 2] = [
     include_str!("../../../../benches/results/matrix.ndjson"),
 ];
 const RELEASES: [(&str, &str); 3] = [
-    ("4.3.1", include_str!("../../../../tests/differential/kafka-4.3.1.ndjson")),
-    ("4.1.0", include_str!("../../../../tests/differential/kafka-4.1.0.ndjson")),
-    ("3.9.1", include_str!("../../../../tests/differential/kafka-3.9.1.ndjson")),
+    ("4.3.1", include_str!("../../../../tests/fixtures/kafka_behaviour/kafka-4.3.1.ndjson")),
+    ("4.1.0", include_str!("../../../../tests/fixtures/kafka_behaviour/kafka-4.1.0.ndjson")),
+    ("3.9.1", include_str!("../../../../tests/fixtures/kafka_behaviour/kafka-3.9.1.ndjson")),
 ];
 /// The smaller number of partitions in the benchmarks. The work for each partition hardly matters.
 const FEW: u32 = 6;

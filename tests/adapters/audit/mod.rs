@@ -1,0 +1,9 @@
+//! Tests the audit log with killed processes, damaged files and full disks, and checks its export with a second
+//! verifier in Python.
+
+mod damage;
+mod export;
+mod faults;
+mod fixture;
+mod kill;
+mod store;

@@ -1,0 +1,71 @@
+//! Checks the files in `config/monitoring/` with the tools of Prometheus and a real Alertmanager.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::alertmanager::Alertmanager;
+use serde_json::json;
+use tanist::adapters::language_model::install_ring;
+
+use crate::skip;
+
+fn file(name: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("config/monitoring").join(name)
+}
+
+/// Runs a tool. Skips the test if this machine does not have it.
+fn succeeds(test: &str, tool: &str, arguments: &[&str], name: &str) {
+    match Command::new(tool).args(arguments).arg(file(name)).output() {
+        Ok(result) => {
+            let text = [result.stdout, result.stderr].concat();
+            assert!(result.status.success(), "{}", String::from_utf8_lossy(&text));
+        }
+        Err(error) => skip::skip(test, &format!("{tool}: {error}")),
+    }
+}
+
+#[test]
+fn alert_rules_pass_their_tests() {
+    let test = "alert_rules_pass_their_tests";
+    succeeds(test, "promtool", &["check", "rules"], "tanist-rules.yml");
+    succeeds(test, "promtool", &["test", "rules"], "tanist-rules-test.yml");
+}
+
+/// Returns the names of all alerts that are muted.
+async fn muted(alertmanager: &Alertmanager) -> Vec<String> {
+    let alerts = alertmanager.get("alerts").await;
+    let muted = alerts.as_array().unwrap().iter().filter(|alert| alert["status"]["state"] == "suppressed");
+    let mut names: Vec<String> = muted.map(|alert| alert["labels"]["alertname"].to_string()).collect();
+    names.sort();
+    names
+}
+
+#[tokio::test]
+async fn outage_that_tanist_has_reported_pages_only_once() {
+    install_ring();
+    let alertmanager = match Alertmanager::start(&file("alertmanager.yml")).await {
+        Ok(alertmanager) => alertmanager,
+        Err(error) => {
+            return skip::skip("outage_that_tanist_has_reported_pages_only_once", &format!("Alertmanager: {error}"));
+        }
+    };
+    let alert = |name: &str, cluster: &str, severity: &str| json!({ "labels": { "alertname": name, "cluster": cluster, "severity": severity } });
+    let alerts = json!([
+        alert("TanistIncident", "eu", "critical"),
+        alert("KafkaPartitionsOffline", "eu", "critical"),
+        alert("KafkaUncleanElection", "eu", "critical"),
+        alert("TanistDown", "eu", "critical"),
+        alert("KafkaNoActiveController", "us", "critical"),
+    ]);
+    let request = reqwest::Client::new().post(format!("{}/api/v2/alerts", alertmanager.url));
+    let answer = request.header("Content-Type", "application/json").body(alerts.to_string()).send().await.unwrap();
+    assert!(answer.status().is_success(), "{answer:?}");
+    for _ in 0..300 {
+        if !muted(&alertmanager).await.is_empty() {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(muted(&alertmanager).await, ["\"KafkaPartitionsOffline\""]);
+}

@@ -1,0 +1,464 @@
+//! Logs in to a real cluster in every supported way. The brokers limit each session to 5 s, and certificates and
+//! passwords change while the nodes run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::protocol::StrBytes;
+use serde_json::Value;
+use tanist::adapters::clock;
+use tanist::adapters::kafka::wire::{
+    Connection, Endpoint, Endpoints, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
+    TlsOptions, TopicFilter, WireError,
+};
+#[cfg(feature = "soak")]
+use tanist::lab::trio::ControllerAccess;
+use tanist::lab::trio::{NODE_IDS, Trio, TrioOptions};
+use tanist::lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, Login, NodeId, secrets};
+#[cfg(feature = "soak")]
+use tanist::lab::{BrokerId, Fault, TopicPlan};
+use tanist::model::login::{LoginFailure, SaslMechanism};
+use tokio::task::JoinHandle;
+
+use crate::acls;
+use crate::alone;
+
+const PATIENCE: Duration = Duration::from_secs(90);
+/// How long nothing may happen while the sessions end again and again.
+const CALM: Duration = Duration::from_secs(if cfg!(feature = "soak") { 600 } else { 30 });
+
+const SCRAM: NodeId = NodeId(1);
+const CERTIFICATE: NodeId = NodeId(2);
+const TOKEN: NodeId = NodeId(3);
+const NEW_PASSWORD: &str = "a new one";
+/// How long the tokens of the identity provider are valid.
+const TOKEN_LIFETIME: Duration = Duration::from_secs(12);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn logins_survive_short_sessions_and_changed_secrets() {
+    let _turn = alone::alone();
+    let (token_url, identity_provider) = start_identity_provider(0).await;
+    let logins = BTreeMap::from([
+        (SCRAM, Login::Sasl(SaslMechanism::ScramSha512)),
+        (CERTIFICATE, Login::Certificate),
+        (TOKEN, Login::Sasl(SaslMechanism::OauthBearer)),
+    ]);
+    let options = ClusterOptions {
+        kraft_mode: KraftMode::Combined,
+        logins,
+        token_url: Some(token_url.clone()),
+        authorization: Authorization::Acls,
+        // The brokers, which have no login of their own, keep their rights.
+        settings: ["connections.max.reauth.ms=5000", "super.users=User:ANONYMOUS"].map(str::to_owned).into(),
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start(options).await.unwrap();
+    every_mechanism_works(&cluster).await;
+    wrong_settings_are_explained(&cluster).await;
+    imported_client_properties_log_in(&cluster);
+
+    let folder = tempfile::tempdir().unwrap();
+    let options = TrioOptions::auto(env!("CARGO_BIN_EXE_tanist"));
+    let trio = Trio::start(&cluster, folder.path(), options).await.unwrap();
+    trio.await_leader(PATIENCE).await.unwrap();
+    for id in NODE_IDS {
+        await_status(&trio, id, "reach every broker", |status| reaches_all_brokers(status, id)).await;
+    }
+    doctor_shows_the_mode_in_force(&trio);
+    short_sessions_are_not_noticed(&cluster, &trio).await;
+    changed_password_is_used(&cluster, &trio).await;
+    renewed_certificate_is_used(&cluster, &trio).await;
+    stopped_identity_provider_is_not_a_failure(&trio, &token_url, identity_provider).await;
+    drop(trio);
+    printed_acls_lock_out_nobody(&cluster).await;
+}
+
+/// Starts a small identity provider on this port, or on any port. Returns its address.
+async fn start_identity_provider(port: u16) -> (String, JoinHandle<()>) {
+    let listener = tokio::net::TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+    let url = format!("http://{}/token", listener.local_addr().unwrap());
+    let router = axum::Router::new().route("/token", axum::routing::post(issue_token));
+    let server = tokio::spawn(async move { axum::serve(listener, router).await.unwrap() });
+    (url, server)
+}
+
+/// Issues a token without a signature, which the brokers of the lab accept.
+async fn issue_token(headers: axum::http::HeaderMap, form: String) -> (axum::http::StatusCode, String) {
+    let basic = |secret| format!("Basic {}", base64(format!("{}:{secret}", secrets::USER).as_bytes(), b"+/"));
+    // The nodes share the file with the password, which the test changes.
+    let is_client = [secrets::PASSWORD, NEW_PASSWORD].iter().any(|secret| headers["authorization"] == basic(secret));
+    if !is_client || form != "grant_type=client_credentials" {
+        return (axum::http::StatusCode::UNAUTHORIZED, r#"{"error":"invalid_client"}"#.to_owned());
+    }
+    let (now, lifetime) = (clock::wall_ms() / 1_000, TOKEN_LIFETIME.as_secs());
+    let claims = format!(r#"{{"sub":"tanist","iat":{now},"exp":{}}}"#, now + lifetime);
+    let part = |json: &str| base64(json.as_bytes(), b"-_").trim_end_matches('=').to_owned();
+    let token = format!("{}.{}.", part(r#"{"alg":"none"}"#), part(&claims));
+    (axum::http::StatusCode::OK, format!(r#"{{"access_token":"{token}","expires_in":{lifetime}}}"#))
+}
+
+fn base64(bytes: &[u8], last_two: &[u8; 2]) -> String {
+    let alphabet: Vec<u8> = (b'A'..=b'Z').chain(b'a'..=b'z').chain(b'0'..=b'9').chain(*last_two).collect();
+    let mut text = String::new();
+    for chunk in bytes.chunks(3) {
+        let group = (0..3).fold(0, |group, at| group << 8 | usize::from(chunk.get(at).copied().unwrap_or(0)));
+        for digit in 0..4 {
+            let letter = char::from(alphabet[group >> (18 - 6 * digit) & 63]);
+            text.push(if digit <= chunk.len() { letter } else { '=' });
+        }
+    }
+    text
+}
+
+fn address(cluster: &Cluster, listener: Listener) -> Endpoint {
+    let address = cluster.bootstrap(listener)[0];
+    Endpoint::new(address.ip().to_string(), address.port())
+}
+
+fn tls(cluster: &Cluster) -> TlsOptions {
+    TlsOptions { ca: Some(cluster.secrets().path("ca.crt")), certificate: None, host_name_check: HostNameCheck::On }
+}
+
+fn sasl(cluster: &Cluster, mechanism: SaslMechanism) -> SaslOptions {
+    let password_file = cluster.secrets().path("tanist.password");
+    let user = secrets::USER.to_owned();
+    SaslOptions { mechanism, user, password_file, token: None, extensions: BTreeMap::new() }
+}
+
+async fn connect(peer: &Endpoint, tls: Option<TlsOptions>, sasl: Option<SaslOptions>) -> Result<Connection, WireError> {
+    let options = SecurityOptions { listener: Endpoints::Brokers, section: "kafka.brokers_security", tls, sasl };
+    let security = Security::new(options);
+    let connect_within = Duration::from_secs(5);
+    let options = Options { security, connect_within, ..Options::new(Rights::ReadOnly) };
+    let connection = Connection::open(peer, &options).await?;
+    // A listener with SASL answers the first request without a login.
+    connection.topology(TopicFilter::Brokers, PATIENCE).await.map(|_answer| connection)
+}
+
+async fn every_mechanism_works(cluster: &Cluster) {
+    let peer = address(cluster, Listener::Tanist(SCRAM));
+    for mechanism in [SaslMechanism::ScramSha512, SaslMechanism::ScramSha256, SaslMechanism::Plain] {
+        let connection = connect(&peer, Some(tls(cluster)), Some(sasl(cluster, mechanism))).await.unwrap();
+        let topology = connection.topology(TopicFilter::Brokers, PATIENCE).await.unwrap();
+        assert_eq!(topology.body.cluster_id.as_deref(), Some(cluster.cluster_id()), "{mechanism:?}");
+    }
+}
+
+async fn wrong_settings_are_explained(cluster: &Cluster) {
+    let [plain, with_sasl, with_certificate] =
+        [Listener::Clients, Listener::Tanist(SCRAM), Listener::Tanist(CERTIFICATE)].map(|one| address(cluster, one));
+    let wrong_password = cluster.secrets().path("wrong.password");
+    std::fs::write(&wrong_password, "guess").unwrap();
+    let scram = || sasl(cluster, SaslMechanism::ScramSha512);
+    let wrong = |mechanism| SaslOptions { password_file: wrong_password.clone(), ..sasl(cluster, mechanism) };
+    let public = TlsOptions { ca: None, ..tls(cluster) };
+    let own = |name: &str| -> PathBuf { cluster.secrets().path(name) };
+    let certified = TlsOptions { certificate: Some((own("tanist.crt"), own("tanist.key"))), ..tls(cluster) };
+    let cases = [
+        (
+            &with_sasl,
+            Some(tls(cluster)),
+            Some(wrong(SaslMechanism::ScramSha512)),
+            Some(LoginFailure::CredentialsRefused),
+        ),
+        (&with_sasl, Some(tls(cluster)), Some(wrong(SaslMechanism::Plain)), Some(LoginFailure::CredentialsRefused)),
+        (&with_sasl, Some(public), Some(scram()), Some(LoginFailure::UnknownAuthority)),
+        (&with_certificate, Some(tls(cluster)), None, Some(LoginFailure::ClientCertificateRefused)),
+        (&with_certificate, Some(certified), Some(scram()), Some(LoginFailure::NoSasl)),
+        (&plain, None, Some(scram()), Some(LoginFailure::NoSasl)),
+        (&with_sasl, Some(tls(cluster)), None, Some(LoginFailure::SaslRequired)),
+        (&with_sasl, None, None, Some(LoginFailure::TlsRequired)),
+        (&plain, Some(tls(cluster)), None, None),
+    ];
+    for (peer, tls, sasl, expected) in cases {
+        let case = format!("tls {}, sasl {:?}", tls.is_some(), sasl.as_ref().map(|sasl| sasl.mechanism));
+        let result = connect(peer, tls, sasl).await;
+        let error = result.map(drop).expect_err(&case);
+        println!("{case}: {error}");
+        let failure = if let WireError::LoginFailed { error, .. } = &error { Some(error.failure) } else { None };
+        assert_eq!(failure, expected, "{case}: {error}");
+        assert!(error.to_string().contains("kafka.brokers_security") || expected.is_some(), "{case}: {error}");
+    }
+}
+
+/// Runs `tanist` to its end.
+fn run_tanist(arguments: &[&str]) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_tanist")).args(arguments).output().unwrap()
+}
+
+/// What `tanist config import` prints for the file of a Java client must be enough for `tanist doctor`.
+fn imported_client_properties_log_in(cluster: &Cluster) {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let peer = address(cluster, Listener::Tanist(SCRAM));
+    // Java needs a backslash before a quotation mark, and another one in a properties file.
+    let password = secrets::PASSWORD.replace('"', "\\\\\"");
+    let properties = format!(
+        "bootstrap.servers={peer}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n\
+         sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \\\n  \
+         username=\"{}\" password=\"{password}\";\n\
+         ssl.truststore.type=PEM\nssl.truststore.location={}\n",
+        secrets::USER,
+        cluster.secrets().path("ca.crt").display()
+    );
+    std::fs::write(path("client.properties"), properties).unwrap();
+    let imported = run_tanist(&["config", "import", &path("client.properties"), "--secrets", &path("secrets")]);
+    assert!(imported.status.success(), "{imported:?}");
+    std::fs::write(path("kafka.toml"), &imported.stdout).unwrap();
+    let checkup = run_tanist(&["doctor", "--config", &path("kafka.toml")]);
+    let text = String::from_utf8_lossy(&checkup.stdout);
+    assert!(checkup.status.success() && text.contains(cluster.cluster_id()), "{checkup:?}");
+    let accepts_isr_removal =
+        |line: &str| line.starts_with("take a failed broker out of the ISR") && line.ends_with("yes");
+    assert!(text.lines().any(accepts_isr_removal), "{text}");
+
+    // The second broker is down. The cause is still the password.
+    let settings = String::from_utf8(imported.stdout).unwrap();
+    let address = peer.to_string();
+    std::fs::write(path("kafka.toml"), settings.replace(&address, &format!("{address},127.0.0.1:1"))).unwrap();
+    std::fs::write(path("secrets/kafka.password"), "guess").unwrap();
+    let refused = run_tanist(&["doctor", "--config", &path("kafka.toml")]);
+    let text = String::from_utf8_lossy(&refused.stderr);
+    assert!(refused.status.code() == Some(3) && text.contains("kafka.brokers_security.sasl.user"), "{refused:?}");
+}
+
+/// Waits until the status of a node meets a condition.
+async fn await_status(trio: &Trio, id: u8, awaited: &str, is_met: impl Fn(&Value) -> bool) -> Value {
+    let deadline = clock::now() + PATIENCE;
+    loop {
+        let status = trio.status(id).await.map(|mut answer| answer["status"].take()).unwrap_or_default();
+        if is_met(&status) {
+            return status;
+        }
+        assert!(clock::now() < deadline, "n{id} did not {awaited}: {status:#}\n{}", trio.log_tail(id));
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+fn reachability(status: &Value, id: u8) -> Vec<&Value> {
+    let brokers = status["brokers"].as_array().map(Vec::as_slice).unwrap_or_default();
+    brokers.iter().map(|broker| &broker["observations"][id.to_string()]["reachability"]).collect()
+}
+
+fn reaches_all_brokers(status: &Value, id: u8) -> bool {
+    let all = reachability(status, id);
+    all.len() == 3 && all.iter().all(|one| *one == "reachable") && status["problems"] == serde_json::json!([])
+}
+
+/// Each node has more than 15 connections. If each session of 5 s ended with a closed connection, a node would open at
+/// least 90 new ones within 30 s. A busy machine also replaces some connections that answer late.
+const NEW_CONNECTIONS_MAX: u64 = 2 * CALM.as_secs();
+
+/// No node may report a finding or lose its connections, although each session ends after 5 s.
+async fn short_sessions_are_not_noticed(cluster: &Cluster, trio: &Trio) {
+    // Each kind of connection is open once all regular requests were sent.
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    let connections = || [SCRAM, CERTIFICATE, TOKEN].map(|node| cluster.connection_count(node));
+    let (before, end) = (connections(), clock::now() + CALM);
+    while clock::now() < end {
+        for id in NODE_IDS {
+            let status = trio.status(id).await.unwrap();
+            let status = &status["status"];
+            assert!(reaches_all_brokers(status, id), "{status:#}");
+            assert_eq!(status["incidents"], serde_json::json!([]), "{status:#}");
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    let opened = [0, 1, 2].map(|node| connections()[node] - before[node]);
+    println!("new connections within {CALM:?}: {opened:?}");
+    assert!(opened.iter().all(|count| *count < NEW_CONNECTIONS_MAX), "{opened:?}: {}", trio.log_tail(1));
+}
+
+fn login_failed(status: &Value, id: u8, failure: &str) -> bool {
+    let expected = serde_json::json!({ "unknown": { "login_failed": failure } });
+    let all = reachability(status, id);
+    all.len() == 3 && all.iter().all(|one| **one == expected)
+}
+
+async fn changed_password_is_used(cluster: &Cluster, trio: &Trio) {
+    cluster.set_password(SaslMechanism::ScramSha512, None).await.unwrap();
+    let revoked = |status: &Value| login_failed(status, 1, "credentials_refused");
+    let status = await_status(trio, 1, "notice the revoked password", revoked).await;
+    println!("{:#}", status["problems"]);
+    assert_eq!(status["incidents"], serde_json::json!([]), "a refused login is not a failed broker: {status:#}");
+    assert!(status["problems"].to_string().contains("sasl.user"), "{status:#}");
+    let is_alerted = |status: &Value| status["alerts"].to_string().contains("sasl.user");
+    await_status(trio, 1, "raise an alert that says what to correct", is_alerted).await;
+    cluster.set_password(SaslMechanism::ScramSha512, Some(NEW_PASSWORD)).await.unwrap();
+    cluster.secrets().write_password(NEW_PASSWORD).unwrap();
+    await_status(trio, 1, "use the new password", |status| reaches_all_brokers(status, 1)).await;
+}
+
+async fn renewed_certificate_is_used(cluster: &Cluster, trio: &Trio) {
+    cluster.secrets().renew_client_certificate(Some(Duration::ZERO)).unwrap();
+    trio.kill_node(2).unwrap();
+    trio.start_node(2).unwrap();
+    let expired = |status: &Value| status["problems"].to_string().contains("tanist.crt");
+    let status = await_status(trio, 2, "notice the expired certificate", expired).await;
+    println!("{:#}", status["problems"]);
+    assert_eq!(status["incidents"], serde_json::json!([]), "a refused login is not a failed broker: {status:#}");
+    cluster.secrets().renew_client_certificate(None).unwrap();
+    await_status(trio, 2, "use the renewed certificate", |status| reaches_all_brokers(status, 2)).await;
+}
+
+async fn stopped_identity_provider_is_not_a_failure(trio: &Trio, url: &str, provider: JoinHandle<()>) {
+    provider.abort();
+    let stopped_at = clock::now();
+    let status = await_status(trio, 3, "run out of tokens", |status| login_failed(status, 3, "no_token")).await;
+    println!("without an identity provider for {:?}: {:#}", stopped_at.elapsed(), status["problems"]);
+    assert_eq!(status["incidents"], serde_json::json!([]), "a missing token is not a failed broker: {status:#}");
+    assert!(status["problems"].to_string().contains("identity provider"), "{status:#}");
+    let port = url.rsplit(':').next().and_then(|rest| rest.split('/').next()?.parse().ok()).unwrap();
+    let _provider = start_identity_provider(port).await;
+    await_status(trio, 3, "get a new token", |status| reaches_all_brokers(status, 3)).await;
+}
+
+/// People can change the mode of a running node, so the settings may name an old one.
+fn doctor_shows_the_mode_in_force(trio: &Trio) {
+    let mut doctor = Command::new(trio.program());
+    doctor.arg("doctor").arg("--config").arg(trio.config(1).unwrap()).env("TANIST__ACT__MODE", "observe");
+    let output = doctor.output().unwrap();
+    let words: Vec<_> = std::str::from_utf8(&output.stdout).unwrap().split_whitespace().collect();
+    assert!(words.join(" ").contains("act.mode is \"auto\" on the running node"), "{output:?}");
+}
+
+/// Creates an ACL for another user than Tanist's.
+async fn create_foreign_acl(cluster: &Cluster, (kind, name): (i8, &'static str), (pattern, operation): (i8, i8)) {
+    let acl = AclCreation::default()
+        .with_resource_type(kind)
+        .with_resource_name(StrBytes::from_static_str(name))
+        .with_resource_pattern_type(pattern)
+        .with_principal(StrBytes::from_static_str("User:somebody-else"))
+        .with_host(StrBytes::from_static_str("*"))
+        .with_operation(operation)
+        .with_permission_type(3);
+    acls::create_acls(cluster.bootstrap(Listener::Clients)[0], vec![acl]).await;
+}
+
+/// On this cluster, everybody may use a resource until it has its first ACL.
+async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
+    // Kafka's numbers.
+    let (topic, cluster_kind) = (2, 4);
+    let (literal, prefixed) = (3, 4);
+    let (alter, describe) = (7, 8);
+    let folder = tempfile::tempdir().unwrap();
+    let config = folder.path().join("kafka.toml").display().to_string();
+    let settings = format!(
+        "act.mode = \"auto\"\nkafka.bootstrap.servers = \"{}\"\n[kafka.brokers_security]\nprotocol = \"SASL_SSL\"\n\
+         tls.ca = {:?}\nsasl.mechanism = \"SCRAM-SHA-512\"\nsasl.user = \"{}\"\nsasl.password_file = {:?}\n",
+        address(cluster, Listener::Tanist(SCRAM)),
+        cluster.secrets().path("ca.crt"),
+        secrets::USER,
+        cluster.secrets().path("tanist.password")
+    );
+    std::fs::write(&config, settings).unwrap();
+    // The brokers need a moment to learn a new ACL.
+    let await_resources = async |expected: &[&str]| {
+        let deadline = clock::now() + PATIENCE;
+        loop {
+            let output = run_tanist(&["doctor", "--acls", "--config", &config]);
+            let text = String::from_utf8(output.stdout.clone()).unwrap();
+            let commands =
+                text.lines().filter_map(|line| line.trim().strip_prefix("--add --allow-principal User:tanist "));
+            let resources: BTreeSet<&str> = commands.filter_map(|line| line.split(" --operation").next()).collect();
+            if output.status.success() && resources == BTreeSet::from_iter(expected.iter().copied()) {
+                return text;
+            }
+            assert!(clock::now() < deadline, "expected {expected:?}: {output:?}");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    println!("{}", await_resources(&[]).await);
+    create_foreign_acl(cluster, (topic, "audit-"), (prefixed, describe)).await;
+    println!("{}", await_resources(&["--topic audit- --resource-pattern-type prefixed"]).await);
+    // Now Tanist has no rights on the cluster.
+    create_foreign_acl(cluster, (cluster_kind, "kafka-cluster"), (literal, alter)).await;
+    println!("{}", await_resources(&["--cluster"]).await);
+    create_foreign_acl(cluster, (topic, "*"), (literal, describe)).await;
+    await_resources(&["--cluster", "--topic '*'"]).await;
+}
+
+/// A user with the rights that `tanist doctor --acls` prints, and without access to the controllers, must be enough.
+#[cfg(feature = "soak")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn printed_acls_are_enough_for_a_failover() {
+    let _turn = alone::alone();
+    for kafka in ["3.9.1", "4.1.0", "4.3.1", "4.4.0"] {
+        let login = Login::Sasl(SaslMechanism::ScramSha512);
+        let cluster = Cluster::start(ClusterOptions {
+            kafka: kafka.to_owned(),
+            logins: NODE_IDS.map(|id| (NodeId(id.into()), login)).into(),
+            authorization: Authorization::Acls,
+            settings: ["allow.everyone.if.no.acl.found=false", "super.users=User:ANONYMOUS"].map(str::to_owned).into(),
+            ..ClusterOptions::default()
+        });
+        let cluster = cluster.await.unwrap();
+        let topic =
+            cluster.create_topic(&TopicPlan::led_by("orders", BrokerId(1), 6, &cluster.brokers())).await.unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let options = TrioOptions {
+            controller_access: ControllerAccess::BrokersOnly,
+            ..TrioOptions::auto(env!("CARGO_BIN_EXE_tanist"))
+        };
+        let trio = Trio::prepare(&cluster, folder.path(), options).unwrap();
+        let config = trio.config(1).unwrap().display().to_string();
+        let printed = run_tanist(&["doctor", "--acls", "--config", &config]);
+        let acls = printed_acls(std::str::from_utf8(&printed.stdout).unwrap());
+        assert!(!acls.is_empty(), "{printed:?}");
+        acls::create_acls(cluster.bootstrap(Listener::Clients)[0], acls).await;
+        trio.init().await.unwrap();
+        NODE_IDS.iter().for_each(|id| trio.start_node(*id).unwrap());
+        for id in NODE_IDS {
+            await_status(&trio, id, "reach every broker", |status| reaches_all_brokers(status, id)).await;
+        }
+        let knows_topic = |status: &Value| status["brokers"][0]["partitions_led"].as_u64() == Some(6);
+        await_status(&trio, 1, "know the topic", knows_topic).await;
+
+        let killed_at = cluster.inject(&Fault::kill(BrokerId(1))).unwrap();
+        let accepts_writes = async || {
+            let now = cluster.topic(&topic.name).await.ok()?;
+            now.partitions.iter().all(|one| one.leader != Some(1) && !one.isr.contains(&1)).then(|| killed_at.elapsed())
+        };
+        let took = loop {
+            match accepts_writes().await {
+                Some(took) => break took,
+                None => tokio::time::sleep(Duration::from_millis(20)).await,
+            }
+        };
+        println!("Kafka {kafka}: all partitions accept writes again after {took:?}");
+        assert!(took < Duration::from_secs(5), "Kafka itself needs 9 s");
+    }
+}
+
+/// Reads the commands that `tanist doctor --acls` prints.
+#[cfg(feature = "soak")]
+fn printed_acls(text: &str) -> Vec<AclCreation> {
+    let number = |operation: &str| match operation {
+        "Create" => 5,
+        "Alter" => 7,
+        "Describe" => 8,
+        "ClusterAction" => 9,
+        "DescribeConfigs" => 10,
+        "AlterConfigs" => 11,
+        other => panic!("unknown operation {other}"),
+    };
+    let commands = text.lines().filter(|line| line.contains("--add --allow-principal User:tanist "));
+    let acls = commands.flat_map(|line| {
+        let (kind, name) = if line.contains("--cluster") { (4, "kafka-cluster") } else { (2, "*") };
+        let operations = line.split("--operation ").skip(1).filter_map(|rest| rest.split_whitespace().next());
+        operations.map(move |operation| {
+            AclCreation::default()
+                .with_resource_type(kind)
+                .with_resource_name(StrBytes::from_static_str(name))
+                .with_resource_pattern_type(3)
+                .with_principal(StrBytes::from_static_str("User:tanist"))
+                .with_host(StrBytes::from_static_str("*"))
+                .with_operation(number(operation))
+                .with_permission_type(3)
+        })
+    });
+    acls.collect()
+}

@@ -1,0 +1,213 @@
+//! Compares the optimiser's plans for small clusters with the best possible ones, which the exact solver HiGHS finds.
+
+#[path = "../../benches/balance/clusters.rs"]
+mod clusters;
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tanist::decide::balance::{Balance, BalanceInput, BalanceLimits, Goal, PlacedPartition};
+use tanist::decide::balance::{balance_leaders, balance_replicas};
+use tanist::model::ids::BrokerId;
+
+use self::clusters::{ClusterSpec, Layout, Traffic, generate};
+
+use crate::skip;
+
+/// The mean load of a broker in the equations.
+const MEAN: u128 = 1_000_000;
+
+const CLUSTERS: [ClusterSpec; 5] = [
+    spec(4, 2, 30, 2, Traffic::HeavyTail, Layout::Grown),
+    spec(5, 5, 40, 2, Traffic::Linear, Layout::Uneven),
+    spec(6, 3, 60, 3, Traffic::Exponential, Layout::Uneven),
+    spec(6, 3, 60, 2, Traffic::HeavyTail, Layout::Grown),
+    spec(9, 3, 100, 3, Traffic::Uniform, Layout::Random),
+];
+
+const fn spec(
+    brokers: u64,
+    racks: u64,
+    partitions: usize,
+    replication_factor: usize,
+    traffic: Traffic,
+    layout: Layout,
+) -> ClusterSpec {
+    ClusterSpec { brokers, racks, partitions, replication_factor, traffic, layout }
+}
+
+/// How many seconds the solver may take for a plan. If it needs more, its lower bound counts.
+const SECONDS_MAX: u32 = 5;
+
+#[test]
+fn plans_are_close_to_the_best_possible_ones() {
+    let Some(solver) = solver() else {
+        return skip::skip("the optimiser against an exact solver", "HiGHS is missing; run `make setup`");
+    };
+    let seeds = if cfg!(feature = "soak") { 1..=5 } else { 1..=1 };
+    for (spec, seed) in seeds.flat_map(|seed| CLUSTERS.iter().map(move |spec| (spec, seed))) {
+        let cluster = generate(spec, seed);
+        let name = format!("{} brokers, {} partitions, seed {seed}", spec.brokers, spec.partitions);
+
+        let fullest =
+            fullest_percent(&balance_leaders(&cluster, &BalanceLimits::default()), &[Goal::BytesOut, Goal::Leaders]);
+        let best = solve(&solver, &fairest_leaders(&cluster)).expect("there is always a solution") / 10_000;
+        println!("{name}: the fullest leader has {fullest} % of the mean, at best {best} %");
+        assert!(fullest <= best + best / 10, "{name}");
+
+        let plan = balance_replicas(&cluster, &BalanceLimits::default());
+        let fullest = fullest_percent(&plan, &Goal::ALL);
+        let Some(best) = solve(&solver, &fewest_copies(&cluster)) else {
+            println!("{name}: no plan brings all brokers within 10 % of the mean; this one reaches {fullest} %");
+            continue;
+        };
+        let copied = plan.copied_bytes() >> 20;
+        println!("{name}: all brokers are below {fullest} %, {copied} MiB copied, at best {best} MiB");
+        assert!(fullest <= 112, "{name}");
+        let replicas =
+            cluster.partitions.iter().flat_map(|partition| partition.replicas.iter().map(|_| partition.bytes));
+        let all = replicas.sum::<u64>() >> 20;
+        assert!(copied <= best + all / 8, "{name}: of {all} MiB");
+    }
+}
+
+fn fullest_percent(balance: &Balance, goals: &[Goal]) -> u64 {
+    let of_goals = balance.goals.iter().filter(|progress| goals.contains(&progress.goal));
+    of_goals.map(|progress| progress.after_percent).max().unwrap()
+}
+
+/// Equations in the LP format. Variable `l3_1` is 1 if broker 1 leads partition 3, and `r3_1` if it has a replica.
+#[derive(Default)]
+struct Equations {
+    constraints: String,
+    variables: String,
+}
+
+impl Equations {
+    fn add(&mut self, terms: &[(u128, String)], relation: &str) {
+        let sum: String = terms.iter().map(|(factor, variable)| format!(" + {factor} {variable}")).collect();
+        writeln!(self.constraints, "{sum} {relation}").unwrap();
+    }
+
+    fn variable(&mut self, name: String) -> String {
+        writeln!(self.variables, " {name}").unwrap();
+        name
+    }
+
+    fn minimise(&self, objective: &str) -> String {
+        format!("Minimize\n{objective}\nSubject To\n{}Binaries\n{}End\n", self.constraints, self.variables)
+    }
+}
+
+/// What a partition adds to its leader and to each replica, relative to the mean load of a broker.
+fn relative(cluster: &BalanceInput, value: impl Fn(&PlacedPartition) -> u64) -> Vec<u128> {
+    let values: Vec<u128> = cluster.partitions.iter().map(|partition| value(partition).into()).collect();
+    let (total, brokers) = (values.iter().sum::<u128>(), cluster.brokers.len() as u128);
+    values.into_iter().map(|value| value * MEAN * brokers / total).collect()
+}
+
+fn bytes_out(partition: &PlacedPartition) -> u64 {
+    partition.bytes_out_per_sec.unwrap() + partition.bytes_in_per_sec * (partition.replicas.len() as u64 - 1)
+}
+
+/// Minimises the load of the fullest leader. Only the order of replicas may change.
+fn fairest_leaders(cluster: &BalanceInput) -> String {
+    let mut equations = Equations::default();
+    let loads = [relative(cluster, bytes_out), relative(cluster, |_| 1)];
+    let mut led: Vec<Vec<(usize, String)>> = vec![Vec::new(); cluster.brokers.len()];
+    for (number, partition) in cluster.partitions.iter().enumerate() {
+        let mut one_leader = Vec::new();
+        for BrokerId(broker) in &partition.replicas {
+            let variable = equations.variable(format!("l{number}_{broker}"));
+            led[usize::try_from(*broker).unwrap()].push((number, variable.clone()));
+            one_leader.push((1, variable));
+        }
+        equations.add(&one_leader, "= 1");
+    }
+    for (load, led) in
+        loads.iter().flat_map(|load| led.iter().map(move |led| (load, led))).filter(|(_, led)| !led.is_empty())
+    {
+        let terms: Vec<_> = led.iter().map(|(number, variable)| (load[*number], variable.clone())).collect();
+        equations.add(&terms, "- fullest <= 0");
+    }
+    // Less than 10 % above the mean is no goal, and the search for it takes long.
+    equations.add(&[(1, "fullest".to_owned())], &format!(">= {}", MEAN * 110 / 100));
+    equations.minimise(" fullest")
+}
+
+/// Minimises the copied MiB. All brokers must be within 10 % of the mean, and replicas in different racks.
+fn fewest_copies(cluster: &BalanceInput) -> String {
+    let mut equations = Equations::default();
+    let replica_loads = [relative(cluster, |one| one.bytes), relative(cluster, |one| one.bytes_in_per_sec)];
+    let leader_loads = [relative(cluster, bytes_out), relative(cluster, |_| 1)];
+    let mut copied = String::new();
+    for (number, partition) in cluster.partitions.iter().enumerate() {
+        let replicas = cluster.brokers.keys().map(|id| (1, equations.variable(format!("r{number}_{}", id.0))));
+        let replicas: Vec<_> = replicas.collect();
+        equations.add(&replicas, &format!("= {}", partition.replicas.len()));
+        let leaders = cluster.brokers.keys().map(|id| (1, equations.variable(format!("l{number}_{}", id.0))));
+        let leaders: Vec<_> = leaders.collect();
+        equations.add(&leaders, "= 1");
+        for ((_, replica), leader) in replicas.iter().zip(&leaders) {
+            equations.add(std::slice::from_ref(leader), &format!("- {replica} <= 0"));
+        }
+        let racks: std::collections::BTreeSet<_> = cluster.brokers.values().map(|broker| &broker.rack).collect();
+        for rack in racks {
+            let in_rack = cluster.brokers.values().zip(&replicas).filter(|(broker, _)| broker.rack == *rack);
+            equations.add(&in_rack.map(|(_, replica)| replica.clone()).collect::<Vec<_>>(), "<= 1");
+        }
+        for id in cluster.brokers.keys().filter(|id| !partition.replicas.contains(id)) {
+            write!(copied, " + {} r{number}_{}", partition.bytes >> 20, id.0).unwrap();
+        }
+    }
+    for BrokerId(id) in cluster.brokers.keys() {
+        for (kind, loads, replicas) in
+            [("r", &replica_loads, cluster.partitions[0].replicas.len()), ("l", &leader_loads, 1)]
+        {
+            for load in loads {
+                let terms = load.iter().enumerate().map(|(number, load)| (*load, format!("{kind}{number}_{id}")));
+                equations.add(&terms.collect::<Vec<_>>(), &format!("<= {}", MEAN * 110 / 100 * replicas as u128));
+            }
+        }
+    }
+    equations.minimise(&copied)
+}
+
+/// Returns the lower bound that the solver proves. `None` if there is no solution.
+fn solve(solver: &Path, equations: &str) -> Option<u64> {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("equations.lp");
+    std::fs::write(&file, equations).unwrap();
+    let options = folder.path().join("options");
+    std::fs::write(&options, format!("time_limit = {SECONDS_MAX}\nmip_rel_gap = 0.05\nthreads = 1\n")).unwrap();
+    let mut command = Command::new(solver.join("bin/highs"));
+    // It writes a log into the current folder.
+    command.current_dir(folder.path()).env("LD_LIBRARY_PATH", solver.join("lib"));
+    command.arg("--options_file").args([&options, &file]);
+    let output = String::from_utf8(command.output().unwrap().stdout).unwrap();
+    let value = |name: &str| {
+        let line = output.lines().find_map(|line| line.trim().strip_prefix(name));
+        line.unwrap_or_else(|| panic!("HiGHS reports no {name}: {output}")).trim().to_owned()
+    };
+    let bound = value("Dual bound");
+    // HiGHS prints large numbers such as 1.25e+06.
+    let digits = |number: &str| number.split('.').next().and_then(|whole| whole.parse().ok());
+    match value("Status").as_str() {
+        "Infeasible" => None,
+        "Optimal" | "Time limit reached" => Some(digits(&bound).unwrap_or_else(|| panic!("{bound} is no number"))),
+        other => panic!("HiGHS says {other}"),
+    }
+}
+
+/// Returns the folder of the solver that `tests/setup/setup.sh` installs.
+#[expect(clippy::disallowed_methods, reason = "the path of the cache depends on environment variables")]
+fn solver() -> Option<PathBuf> {
+    let set = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty()).map(PathBuf::from);
+    let cache = set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")))?;
+    let mut versions = std::fs::read_dir(cache.join("tanist/python/lib")).ok()?.filter_map(Result::ok);
+    versions.find_map(|version| {
+        let folder = version.path().join("site-packages/highsbox/highs_dist");
+        folder.join("bin/highs").exists().then_some(folder)
+    })
+}

@@ -1,0 +1,16 @@
+//! Tests of the pure layers that are too large or too slow for unit tests. They need neither Kafka nor a network.
+#![cfg(test)]
+
+#[cfg(feature = "lab")]
+#[path = "../common/alone.rs"]
+mod alone;
+#[path = "../common/skip.rs"]
+mod skip;
+
+mod balance;
+mod consensus;
+mod differential;
+mod injected_bugs;
+mod layers;
+mod recorded;
+mod simulation;

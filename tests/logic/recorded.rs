@@ -1,0 +1,60 @@
+//! Replays decisions that were recorded on a real cluster. They must give the same result again.
+//!
+//! `tests/fixtures/recorded/` contains exported audit logs. CONTRIBUTING.md explains how to record new ones.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use tanist::decide::evaluate::{ReplayResult, replay};
+use tanist::decide::policy::Policy;
+use tanist::model::canonical_json::from_canonical_bytes;
+use tanist::model::chain::export::{from_line, read_lines, verify_export};
+use tanist::model::finding::FindingKind;
+use tanist::model::record::{Body, DecisionVerdict, Record};
+
+fn recorded() -> Vec<PathBuf> {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/recorded");
+    let mut files: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    files.sort();
+    files
+}
+
+fn records(file: &Path) -> Vec<Record> {
+    let lines: Vec<Vec<u8>> = read_lines(fs::read(file).unwrap().as_slice()).collect::<Result<_, _>>().unwrap();
+    lines[1..].iter().map(|line| from_canonical_bytes(&from_line(line).unwrap().bytes).unwrap()).collect()
+}
+
+#[test]
+fn recorded_audit_logs_are_valid() {
+    for file in recorded() {
+        let bytes = fs::read(&file).unwrap();
+        let verdict = verify_export(read_lines(bytes.as_slice()), None).unwrap();
+        assert!(verdict.is_good(), "{}: {verdict:?}", file.display());
+    }
+}
+
+#[test]
+fn recorded_decisions_give_the_same_result() {
+    let (mut replayed, mut acted, mut kinds) = (0, 0, BTreeSet::new());
+    for file in recorded() {
+        let mut policy = None;
+        for (index, record) in records(&file).iter().enumerate() {
+            if let Body::PolicyChanged { settings } = &record.body {
+                let recorded = Policy::from_settings(settings).unwrap();
+                assert_eq!(recorded.digest(), record.policy, "{}", file.display());
+                policy = Some(recorded);
+            }
+            let Body::Decided(decision) = &record.body else { continue };
+            let policy = policy.as_ref().expect("the policy is recorded before the first decision");
+            assert_eq!(replay(decision, policy), ReplayResult::Same, "{}: record {}", file.display(), index + 1);
+            replayed += 1;
+            acted += u32::from(matches!(decision.verdict, DecisionVerdict::Act { .. }));
+            kinds.extend(decision.finding.iter().map(|finding| finding.kind));
+        }
+    }
+    println!("{replayed} decisions replayed, {acted} of them started a plan; findings: {kinds:?}");
+    let wanted = [FindingKind::BrokerCrashed, FindingKind::BrokerUnresponsive, FindingKind::ClientListenerUnreachable];
+    assert!(wanted.iter().all(|kind| kinds.contains(kind)), "{kinds:?}");
+    assert!(3 <= acted, "too few decisions started a plan: {acted}");
+}
