@@ -10,7 +10,7 @@ SKIPPED := $(TARGET)/tmp/skipped.txt
 LAB := $(TARGET)/release/tanist-lab
 
 .PHONY: help setup test check soak demo bless scenarios simulate injected-bugs differential deny \
-	bench bench-failover bench-node bench-rolling bench-sim matrix release dist dist-test clean
+	bench bench-failover bench-node bench-sim release dist dist-test clean
 
 help: ## lists the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 18
@@ -79,15 +79,10 @@ deny: ## checks licences and sources of the dependencies
 bench: ## measures the decision code and the optimiser (minutes)
 	cargo bench --locked --bench core --bench balance
 
-bench-failover bench-node bench-rolling: release ## measures failovers, the cost of a node, rolling restarts (hours)
+bench-failover bench-node: release ## measures failovers (hours) and the cost of a node
 	@tests/setup/setup.sh demo
 	cargo build --locked --release --features lab
 	$(LAB) $@
-
-matrix: release ## measures each fault with each action on a real cluster (N runs each)
-	@tests/setup/setup.sh demo
-	cargo build --locked --release --features lab
-	$(LAB) bench-matrix -n $(or $(N),3)
 
 bench-sim: release ## measures the simulator (minutes)
 	tests/setup/bench_sim.py $(TARGET)/release/tanist

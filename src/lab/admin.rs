@@ -264,11 +264,6 @@ impl AdminClient {
         self.reassign(&reassignments(topic, <[i32]>::to_vec), ReplicationFactorChange::Forbidden).await
     }
 
-    pub async fn remove_replica(&self, broker: BrokerId, topic: &TopicView) -> Result<(), LabError> {
-        let orders = reassignments(topic, |replicas| replicas.iter().copied().filter(|id| *id != broker.0).collect());
-        self.reassign(&orders, ReplicationFactorChange::Allowed).await
-    }
-
     async fn reassign(&self, orders: &[Order], factor_change: ReplicationFactorChange) -> Result<(), LabError> {
         let answer = self.controller.reassign(orders, factor_change, CALL_TIMEOUT).await;
         check_outcomes("reassign", answer.map(|answer| answer.body))

@@ -12,9 +12,7 @@ use strum::VariantNames;
 
 use crate::lab::admin::error_chain;
 use crate::lab::bench::failover::{self, FailoverArgs};
-use crate::lab::bench::matrix::{self, MatrixArgs};
 use crate::lab::bench::node::{self, NodeArgs};
-use crate::lab::bench::rolling::{self, RollingArgs};
 use crate::lab::cluster::Cluster;
 use crate::lab::control::{self, ControlServer, Description, Reply, Request};
 use crate::lab::demo::{self, DemoArgs};
@@ -79,14 +77,10 @@ enum Command {
         /// Folder of the cluster
         dir: PathBuf,
     },
-    /// Measure how soon clients recover after each fault and each request to Kafka, without Tanist
-    BenchMatrix(MatrixArgs),
     /// Measure how long producers cannot write after a broker fails, with and without Tanist
     BenchFailover(FailoverArgs),
     /// Measure how much memory, CPU time and requests a Tanist node needs
     BenchNode(NodeArgs),
-    /// Measure what clients notice of Tanist while the cluster is healthy or restarts broker by broker
-    BenchRolling(RollingArgs),
     /// Show two failovers by a real trio on a real cluster, and check that no record was lost
     Demo(DemoArgs),
     /// Record how real Kafka behaves, for comparison with the simulator's model of Kafka
@@ -187,10 +181,8 @@ async fn execute(command: Command) -> Result<(), LabError> {
             send_and_print(&dir, Request::Status).await
         }
         Command::Down { dir } => send_and_print(&dir, Request::Down).await,
-        Command::BenchMatrix(args) => matrix::run(args).await,
         Command::BenchFailover(args) => failover::run(args).await,
         Command::BenchNode(args) => node::run(args).await,
-        Command::BenchRolling(args) => rolling::run(args).await,
         Command::Demo(args) => demo::run(args).await,
         Command::Differential(args) => differential::run(args).await,
     }

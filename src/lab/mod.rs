@@ -5,7 +5,6 @@
 //! that can cut, freeze, delay or limit them. A [`Fault`] describes what to break, and [`client`] measures what clients
 //! notice.
 
-pub mod act;
 pub mod admin;
 pub mod bench;
 pub mod cli;

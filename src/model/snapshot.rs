@@ -57,11 +57,6 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    #[must_use]
-    pub fn is_unavailable(&self, probe: ProbeKind) -> bool {
-        self.missing.iter().any(|data| matches!(data, MissingData::Probe(missing, _) if *missing == probe))
-    }
-
     /// Returns `true` if Kafka's metadata certainly names the log directory of at least one replica. Otherwise, a request
     /// that names the partition several times can halt Kafka's controllers.
     #[must_use]

@@ -84,7 +84,4 @@ impl Net {
         self.faults.is_empty()
     }
 
-    pub(in crate::sim) fn heal_all(&mut self) {
-        self.faults.clear();
-    }
 }

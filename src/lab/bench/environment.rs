@@ -85,10 +85,6 @@ fn build_type(program: &Path) -> String {
     folder.map_or_else(|| "unknown".to_owned(), |name| name.to_string_lossy().into_owned())
 }
 
-pub(super) fn lab_build() -> Result<String, LabError> {
-    std::env::current_exe().map(|own| build_type(&own)).map_err(LabError::file("find", "this program"))
-}
-
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(0, usize::from)
 }
@@ -97,6 +93,3 @@ pub(super) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-pub(super) fn micros(span: Duration) -> u64 {
-    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
-}

@@ -4,9 +4,7 @@
 //! from these lines (`page`).
 
 pub mod failover;
-pub mod matrix;
 pub mod node;
-pub mod rolling;
 
 mod environment;
 mod page;

@@ -90,7 +90,7 @@ pub(super) const QUOTA_HEAD_START: Duration = Duration::from_millis(1_500);
 /// What idle fetches cost a quota (`KafkaApis.sizeOfThrottledPartitions`): about 100 bytes every 500 ms. Estimate.
 pub(super) const IDLE_FETCH_BYTES_PER_S: u64 = 200;
 /// From an append until the in-sync followers have the record and the leader knows it. Measured: `acks=all` takes
-/// 2–6 ms. Recorded: 6.7–7.4 ms through librdkafka, including its own work (`rolling.ndjson`).
+/// 2–6 ms. Recorded: 6.7–7.4 ms through librdkafka, including its own work (BENCHMARKS.md).
 pub(super) const REPLICATE: Range = millis(1, 4);
 /// How long before its death a leader still acknowledges `acks=1` records that no follower fetches in time. It is the
 /// middle of [`REPLICATE`] and a constant, because an additional random number would change the rest of the run.

@@ -291,11 +291,6 @@ impl Truth<'_> {
     }
 
     #[must_use]
-    pub fn acknowledged_end(&self, id: PartitionId) -> Option<Offset> {
-        self.find(id).map(|partition| Offset(partition.acknowledged_log.end()))
-    }
-
-    #[must_use]
     pub fn records(&self, id: PartitionId) -> Vec<(Offset, RecordId)> {
         let Some(partition) = self.find(id) else { return Vec::new() };
         let Some(log) = partition.state.leader.and_then(|leader| partition.replica(leader)).map(|one| &one.log) else {

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::civil::DateTime;
 
 use crate::control::Now;
 use crate::model::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term};
@@ -313,14 +312,6 @@ impl World {
         let by = i64::try_from(wall_ms).unwrap_or_default().saturating_sub_unsigned(self.wall_start_ms);
         self.machines.values_mut().for_each(|machine| machine.clock.shift_wall_clock(by));
         self.wall_start_ms = wall_ms;
-    }
-
-    /// Returns the time of a wall clock that is right, in UTC.
-    #[must_use]
-    pub fn wall_time(&self) -> DateTime {
-        let ms = i64::try_from(self.wall_start_ms.saturating_add(self.now.0 / 1000)).unwrap_or_default();
-        let time = jiff::Timestamp::from_millisecond(ms).unwrap_or_default();
-        time.to_zoned_datetime(jiff::tz::TimeZone::UTC).datetime()
     }
 
     /// Measures from now on how long partitions refuse writes.

@@ -181,11 +181,6 @@ impl World {
         }
     }
 
-    pub fn heal_links(&mut self) {
-        self.fault_history.trio_changed_at = self.now;
-        self.net.heal_all();
-    }
-
     pub fn set_pause_file(&mut self, id: NodeId, file: PauseFile) {
         if let Some(machine) = self.machines.get_mut(&id) {
             machine.pause_file = file;

@@ -17,7 +17,7 @@ use crate::sim::kafka::timing::{self, Range};
 
 const RUNS: [&str; 2] = [
     include_str!("../../../../benches/results/failover.ndjson"),
-    include_str!("../../../../benches/results/matrix.ndjson"),
+    include_str!("../../../../tests/fixtures/kafka_behaviour/outages.ndjson"),
 ];
 const RELEASES: [(&str, &str); 3] = [
     ("4.3.1", include_str!("../../../../tests/fixtures/kafka_behaviour/kafka-4.3.1.ndjson")),

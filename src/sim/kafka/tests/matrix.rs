@@ -1,5 +1,5 @@
-//! Compares the model with the recorded matrix of faults and actions (`benches/results/matrix.ndjson`, written by `make
-//! matrix`). This file only defines how much the values may differ, and why.
+//! Compares the model with the recorded matrix of faults and actions (`tests/fixtures/kafka_behaviour/outages.ndjson`).
+//! This file only defines how much the values may differ, and why.
 #![cfg(test)]
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::lab::{Lab, secs, usual};
 use crate::sim::kafka::spec::{Settings, Version};
 
-const RECORDED: &str = include_str!("../../../../benches/results/matrix.ndjson");
+const RECORDED: &str = include_str!("../../../../tests/fixtures/kafka_behaviour/outages.ndjson");
 
 /// How much earlier than recorded the model may be, because it simulates neither a follower's second backoff nor cold
 /// Java code.
@@ -36,7 +36,7 @@ struct Run {
 type Cell = (String, String, String, u64, usize);
 
 #[test]
-fn model_matches_the_outages_measured_by_bench_matrix() {
+fn model_matches_the_measured_outages() {
     let mut cells: BTreeMap<Cell, Vec<Run>> = BTreeMap::new();
     for run in RECORDED.lines().map(|line| serde_json::from_str::<Run>(line).unwrap()) {
         let cell = (run.arm.clone(), run.fault.clone(), run.action.clone(), run.delay_ms, run.partitions);
