@@ -16,22 +16,22 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
     let broker = |(id, capacity): (&BrokerId, &BrokerCapacity)| {
         (*id, Registration { state: BrokerState::Active, epoch: Some(BrokerEpoch(1)), rack: capacity.rack.clone() })
     };
-    let partitions = cluster.partitions.iter().map(|one| {
+    let partitions = cluster.partitions.iter().map(|source| {
         let partition = Partition {
-            leader: one.replicas.first().copied(),
+            leader: source.replicas.first().copied(),
             leader_epoch: LeaderEpoch(1),
-            replicas: one.replicas.clone(),
-            isr: one.replicas.iter().copied().collect(),
+            replicas: source.replicas.clone(),
+            isr: source.replicas.iter().copied().collect(),
             elr: BTreeSet::new(),
             reassigning: false,
         };
-        (one.id, partition)
+        (source.id, partition)
     });
     let topic = |id: &PartitionId| (id.topic, Topic { name: id.topic.to_string(), internal: false, min_isr: Some(1) });
     let topology = Topology {
         brokers: cluster.brokers.iter().map(broker).collect(),
         partitions: partitions.collect(),
-        topics: cluster.partitions.iter().map(|one| topic(&one.id)).collect(),
+        topics: cluster.partitions.iter().map(|source| topic(&source.id)).collect(),
         ..Topology::default()
     };
     let mut readings = Readings::default();

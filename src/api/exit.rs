@@ -86,7 +86,9 @@ impl ExitStatus {
             },
             OperatorResponse::RestartCheck(view) if view.may_restart => Self::Yes,
             OperatorResponse::Checkup(view) if !view.checkup.lacks_rights() => Self::Yes,
-            OperatorResponse::AlertsTested(results) if results.iter().all(|one| one.problem.is_none()) => Self::Yes,
+            OperatorResponse::AlertsTested(results) if results.iter().all(|result| result.problem.is_none()) => {
+                Self::Yes
+            }
             OperatorResponse::Verified(verification) if verification.faults.is_empty() => Self::Yes,
             OperatorResponse::Explained(explanation) if explanation.found == AnswerFound::Yes => Self::Yes,
             OperatorResponse::Risks(view) if view.risks.is_empty() && view.impacts.is_empty() => Self::Yes,

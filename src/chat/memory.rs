@@ -96,8 +96,10 @@ pub(super) fn memory() -> &'static Memory {
 impl Memory {
     fn new(file: File) -> Self {
         let words = |text: &str| text.split_whitespace().map(ToOwned::to_owned).collect::<Vec<_>>();
-        let synonyms =
-            file.synonyms.iter().flat_map(|(word, same)| words(same).into_iter().map(|one| (one, word.clone())));
+        let synonyms = file
+            .synonyms
+            .iter()
+            .flat_map(|(word, same)| words(same).into_iter().map(|synonym| (synonym, word.clone())));
         let mut memory = Self {
             fillers: words(&file.fillers).into_iter().collect(),
             synonyms: synonyms.collect(),
@@ -213,7 +215,9 @@ impl Memory {
             .collect();
         rated.sort_by_key(|(similarity, _)| std::cmp::Reverse(*similarity));
         let mut guesses: Vec<Guess> = Vec::new();
-        for (similarity, known) in rated.into_iter().take(COMPARED_MAX).take_while(|(one, _)| SIMILAR_MIN <= *one) {
+        for (similarity, known) in
+            rated.into_iter().take(COMPARED_MAX).take_while(|(similarity, _)| SIMILAR_MIN <= *similarity)
+        {
             let Some(entry) = self.entries.get(known.entry).filter(|entry| !entry.exact) else { continue };
             // What the sentence names must play a part.
             let similarity = (0..unused(known, items)).fold(similarity, |rest, _| rest * 2 / 3);

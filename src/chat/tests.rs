@@ -171,7 +171,7 @@ fn new_sentences_lead_to_the_right_command_or_choice() {
         let text = if let Meaning::Unclear(open) = meaning(&[sentence]) { open.text } else { String::new() };
         if expected
             .split(" | ")
-            .any(|one| offered.contains(&comparable(one)) || text.contains(&format!("tanist {one}")))
+            .any(|command| offered.contains(&comparable(command)) || text.contains(&format!("tanist {command}")))
         {
             right += 1;
         } else {

@@ -208,9 +208,9 @@ fn is_copying(context: &StepContext<'_>, change: &Change) -> bool {
     }
     let readings = context.observations.tracker.readings();
     let (listed, topology) = (readings.moving_partitions(), readings.topology.as_ref().map(|known| &known.topology));
-    change.plan.replica_changes().any(|one| {
-        let partition = topology.and_then(|topology| topology.partitions.get(&one.partition));
-        listed.contains(&one.partition) || partition.is_some_and(|partition| partition.reassigning)
+    change.plan.replica_changes().any(|moved| {
+        let partition = topology.and_then(|topology| topology.partitions.get(&moved.partition));
+        listed.contains(&moved.partition) || partition.is_some_and(|partition| partition.reassigning)
     })
 }
 

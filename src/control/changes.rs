@@ -180,22 +180,24 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
             reassigning.contains(id) || topology.partitions.get(id).is_some_and(|partition| partition.reassigning)
         };
         let dead: BTreeSet<BrokerId> = failures(round.step.state).map(|incident| incident.finding.broker).collect();
-        let must_stop = |one: &ReplicaChange| {
-            let replicas = topology.partitions.get(&one.partition).map(|partition| &partition.replicas);
+        let must_stop = |moved: &ReplicaChange| {
+            let replicas = topology.partitions.get(&moved.partition).map(|partition| &partition.replicas);
             let has_failed = replicas.is_some_and(|replicas| replicas.iter().any(|broker| dead.contains(broker)));
             stop != StopCopies::OfFailedBrokers || change.status != ChangeStatus::Running || has_failed
         };
         let partitions: PartitionSet = change
             .plan
             .replica_changes()
-            .filter(|one| is_copied(&one.partition) && must_stop(one) && keeps_enough_replicas(one, topology, &dead))
-            .map(|one| one.partition)
+            .filter(|moved| {
+                is_copied(&moved.partition) && must_stop(moved) && keeps_enough_replicas(moved, topology, &dead)
+            })
+            .map(|moved| moved.partition)
             .collect();
         if !partitions.is_empty() {
             return NextPart::Send(ChangeStage::StopCopying, ChangeStep::CancelReassignments { partitions });
         }
         // While a copy is kept because others are missing, its throttle must stay.
-        let is_copying = change.plan.replica_changes().any(|one| is_copied(&one.partition));
+        let is_copying = change.plan.replica_changes().any(|moved| is_copied(&moved.partition));
         if change.status == ChangeStatus::Running || is_copying {
             return NextPart::Wait;
         }

@@ -442,7 +442,7 @@ impl PlanExecution {
         if !self.plan.steps.iter().any(|step| matches!(step.action, Action::RemoveFromIsr { .. })) {
             return Duration::ZERO;
         }
-        let partitions = |step: &Step| step.action.moves().iter().map(|one| one.partitions.len()).sum::<usize>();
+        let partitions = |step: &Step| step.action.moves().iter().map(|moved| moved.partitions.len()).sum::<usize>();
         let most = self.plan.steps.iter().map(partitions).max().unwrap_or_default();
         READ_BACK_DELAY_PER_PARTITION
             .saturating_mul(u32::try_from(most).unwrap_or(u32::MAX))
@@ -496,7 +496,7 @@ impl PlanExecution {
                 continue; // Metadata does not show everything that a change does.
             }
             let moves = step.into_iter().flat_map(|step| step.action.moves());
-            let applied = moves.flat_map(|one| one.partitions.iter()).collect();
+            let applied = moves.flat_map(|moved| moved.partitions.iter()).collect();
             outcome.status = StepStatus::Done { applied, refused: Vec::new() };
         }
     }

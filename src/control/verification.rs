@@ -83,7 +83,7 @@ pub(super) fn missing_effects(sent: &[(&Step, &StepStatus)], topology: &Topology
         let (_, unchanged) = split_by_effect(step, topology);
         let unchanged = unchanged.iter().filter(|id| !checked.contains(id) && !is_refused(id, status));
         missing.add(step.number, unchanged, |id| lasting_difference(step, *id, topology));
-        checked.extend(step.action.moves().iter().flat_map(|one| one.partitions.iter()));
+        checked.extend(step.action.moves().iter().flat_map(|moved| moved.partitions.iter()));
     }
     missing
 }
@@ -94,7 +94,7 @@ pub(super) fn missing_effects(sent: &[(&Step, &StepStatus)], topology: &Topology
 /// Tanist's own request may be the reason.
 fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Option<StepRefusal> {
     let partition = topology.partitions.get(&id)?;
-    let planned = step.action.moves().iter().find(|one| one.partitions.contains(&id))?;
+    let planned = step.action.moves().iter().find(|moved| moved.partitions.contains(&id))?;
     if !planned.is_not_newer_than(partition) || has_same_brokers(&partition.replicas, &planned.new_replicas) {
         return None;
     }
@@ -212,8 +212,8 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
         Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } => {
             let (changed, unchanged) = split_by_effect(step, topology);
             // Only Tanist reorders replicas. Kafka's own failover elects the planned leaders by chance.
-            let reorders = step.action.moves().iter().any(|one| one.old_replicas != one.new_replicas);
-            let is_reordered = step.action.moves().iter().any(|one| is_reordered(step, one, topology));
+            let reorders = step.action.moves().iter().any(|moved| moved.old_replicas != moved.new_replicas);
+            let is_reordered = step.action.moves().iter().any(|moved| is_reordered(step, moved, topology));
             match (changed.is_empty(), unchanged.is_empty()) {
                 (false, true) if is_reordered || !reorders => done_status(changed),
                 (_, false) if is_reordered => {

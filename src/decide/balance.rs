@@ -166,6 +166,6 @@ pub fn balance_replicas(cluster: &BalanceInput, limits: &BalanceLimits) -> Balan
 impl Balance {
     #[must_use]
     pub fn copied_bytes(&self) -> u64 {
-        self.moves.iter().fold(0, |sum, one| sum.saturating_add(one.copied_bytes))
+        self.moves.iter().fold(0, |sum, moved| sum.saturating_add(moved.copied_bytes))
     }
 }

@@ -85,8 +85,8 @@ pub fn disk_outlooks(
             }
         }
         let outlook = |(volume, growths): (&Volume, &Vec<Growth>)| {
-            let left = growths.iter().filter(|one| 0 < one.bytes_per_s).map(|one| one.left);
-            let left = left.reduce(|sum, one| Some(sum?.saturating_add(one?))).unwrap_or(Some(0));
+            let left = growths.iter().filter(|growth| 0 < growth.bytes_per_s).map(|growth| growth.left);
+            let left = left.reduce(|sum, left| Some(sum?.saturating_add(left?))).unwrap_or(Some(0));
             let then = |left| Volume { used: volume.used.saturating_add(left), ..*volume }.percent();
             DiskOutlook {
                 broker: *broker,
@@ -102,10 +102,10 @@ pub fn disk_outlooks(
 
 /// Returns when replicas have filled the free bytes of a disk.
 fn full_after(free: u64, growths: &[Growth]) -> Option<Duration> {
-    let grows = growths.iter().filter(|one| 0 < one.bytes_per_s);
+    let grows = growths.iter().filter(|growth| 0 < growth.bytes_per_s);
     // Until the next replica stops growing, all others grow evenly.
-    let ends = |one: &Growth| one.left.map_or(u64::MAX, |left| left / one.bytes_per_s.max(1));
-    let mut ending: Vec<(u64, u64)> = grows.map(|one| (ends(one), one.bytes_per_s)).collect();
+    let ends = |growth: &Growth| growth.left.map_or(u64::MAX, |left| left / growth.bytes_per_s.max(1));
+    let mut ending: Vec<(u64, u64)> = grows.map(|growth| (ends(growth), growth.bytes_per_s)).collect();
     ending.sort_unstable();
     let mut rate = ending.iter().fold(0_u64, |sum, (_, rate)| sum.saturating_add(*rate));
     let (mut free, mut now) = (free, 0);

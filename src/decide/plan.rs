@@ -84,7 +84,7 @@ impl<'a> PlanBuilder<'a> {
         }
         removals.extend(remove::from_followed_partitions(broker, snapshot));
         let (mut changes, then): (Vec<PartitionMove<'_>>, Vec<_>) =
-            removals.into_iter().map(|one| (one.first, one.then)).unzip();
+            removals.into_iter().map(|removal| (removal.first, removal.then)).unzip();
         if changes.is_empty() && elections.is_empty() {
             return Err(if led_by(broker, snapshot).next().is_some() {
                 no_eligible_replica(&chosen)
@@ -156,7 +156,8 @@ impl<'a> PlanBuilder<'a> {
         let steps = steps.finish();
         let changed: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
         let affected = self.snapshot.topology.partitions.iter();
-        let affected = affected.filter(|(id, one)| one.leader == Some(self.broker()) || changed.contains(id));
+        let affected =
+            affected.filter(|(id, partition)| partition.leader == Some(self.broker()) || changed.contains(id));
         Plan {
             parent: None,
             origin: Origin::Finding { kind: self.finding.kind, broker: self.broker() },

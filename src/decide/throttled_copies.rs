@@ -36,8 +36,9 @@ pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -
             let Some(leader) = partition.leader else { continue };
             let size = |broker: BrokerId| readings.log_dirs.get(&broker)?.replica_bytes(&id);
             let growth = readings.log_dirs.get(&leader).and_then(|dirs| dirs.rate(&id)).unwrap_or(0);
-            let is_active =
-                |broker: &BrokerId| topology.brokers.get(broker).is_some_and(|one| one.state == BrokerState::Active);
+            let is_active = |broker: &BrokerId| {
+                topology.brokers.get(broker).is_some_and(|known| known.state == BrokerState::Active)
+            };
             let behind = partition.replicas.iter().copied().filter(|broker| !partition.isr.contains(broker));
             for follower in behind.filter(is_active) {
                 let missing = size(leader).unwrap_or(0).saturating_sub(size(follower).unwrap_or(0));
@@ -65,7 +66,7 @@ pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -
         partitions: partitions.into_iter().collect(),
         brokers: slow.iter().map(|(broker, ..)| *broker).collect(),
         bytes_per_s: slow.iter().map(|(.., copies)| copies.bytes_per_s).min()?,
-        takes: slow.iter().map(|(_, takes, _)| *takes).reduce(|longest, one| Some(longest?.max(one?))).flatten(),
+        takes: slow.iter().map(|(_, takes, _)| *takes).reduce(|longest, takes| Some(longest?.max(takes?))).flatten(),
     })
 }
 
@@ -118,7 +119,8 @@ mod tests {
 
     #[test]
     fn only_copies_that_take_weeks_are_reported() {
-        let days = |found: Option<ThrottledCopies>| found.map(|one| one.takes.map(|takes| takes.as_secs() / 86_400));
+        let days =
+            |found: Option<ThrottledCopies>| found.map(|copies| copies.takes.map(|takes| takes.as_secs() / 86_400));
         assert_eq!(days(copies("10", "*", 0)), Some(Some(925_925)));
         assert_eq!(days(copies("10", "0:1", 0)), Some(Some(925_925)));
         assert_eq!(days(copies("10", "0:3,1:1", 0)), None, "another replica is throttled");

@@ -153,7 +153,7 @@ impl<C: Client> StepSender<C> {
     }
 
     async fn move_leaders(&self, step: &Step, lease: SendLease) -> Result<StepStatus, ApplyError> {
-        let topics = step.action.moves().iter().flat_map(|one| one.partitions.iter()).map(|id| id.topic).collect();
+        let topics = step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).map(|id| id.topic).collect();
         let mut preference = PeerPreference { excluded: brokers_to_avoid(&step.action), responsive: Vec::new() };
         let answers = self.read_again(&topics, &mut preference, lease).await?;
         let topology = merge(&answers)?;
@@ -220,8 +220,10 @@ impl<C: Client> StepSender<C> {
             skip(ready, skipped, unmoved);
             return Ok(());
         }
-        let is_led = |one: &&Move| one.leader == Some(failed) && one.new_replicas.first() == Some(&one.new_leader);
-        let led: BTreeSet<PartitionId> = moves.iter().filter(is_led).flat_map(|one| one.partitions.iter()).collect();
+        let is_led =
+            |moved: &&Move| moved.leader == Some(failed) && moved.new_replicas.first() == Some(&moved.new_leader);
+        let led: BTreeSet<PartitionId> =
+            moves.iter().filter(is_led).flat_map(|moved| moved.partitions.iter()).collect();
         skip(ready, skipped, refused.into_iter().filter(|(_, id)| !led.contains(id)).collect());
         if ready.is_empty() { Ok(()) } else { self.reorder_and_elect(ready, skipped, preference, lease).await }
     }
@@ -246,7 +248,8 @@ impl<C: Client> StepSender<C> {
             }
         };
         // A reassignment that adds replicas belongs to somebody else.
-        let only_removes = |one: &OngoingReassignment| one.adding.is_empty() && !one.removing.is_empty();
+        let only_removes =
+            |reassignment: &OngoingReassignment| reassignment.adding.is_empty() && !reassignment.removing.is_empty();
         let removing: Vec<PartitionId> =
             named.iter().map(|partition| partition.id).filter(|id| ongoing.get(id).is_some_and(only_removes)).collect();
         if !removing.is_empty() {

@@ -145,7 +145,7 @@ impl Monitor {
     /// Returns the log directories of all brokers that are in service. The state of others is unknown.
     fn log_dirs(&self, topology: &Topology) -> Vec<(BrokerId, LogDirState)> {
         let in_service =
-            |broker: &BrokerId| topology.brokers.get(broker).is_some_and(|one| !one.state.is_out_of_service());
+            |broker: &BrokerId| topology.brokers.get(broker).is_some_and(|known| !known.state.is_out_of_service());
         let brokers = self.readings.log_dirs.iter().filter(|(broker, _)| in_service(broker));
         brokers.flat_map(|(broker, dirs)| dirs.dirs().iter().map(|dir| (*broker, dir.clone()))).collect()
     }

@@ -117,7 +117,7 @@ mod tests {
             history.note(&ClusterEvent { wall_ms, change: change.clone() });
             wall_ms += 1000 * seconds;
         }
-        let remedy = |one: Advice| match one.remedy {
+        let remedy = |advice: Advice| match advice.remedy {
             Remedy::LongerTimeout { timeout, raise_by } => (timeout.name(), raise_by.as_secs()),
             other => panic!("{other:?}"),
         };

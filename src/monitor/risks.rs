@@ -127,12 +127,12 @@ pub fn expiring_certificates(
     certificates: impl IntoIterator<Item = CertificateExpiry>,
     now_wall_ms: u64,
 ) -> impl Iterator<Item = Risk> {
-    let expires_soon = move |one: &CertificateExpiry| {
-        let left = Duration::from_millis(one.wall_ms.saturating_sub(now_wall_ms));
-        left < RENEW_WITHIN.min(one.lifetime / RENEW_WITHIN_PART)
+    let expires_soon = move |expiry: &CertificateExpiry| {
+        let left = Duration::from_millis(expiry.wall_ms.saturating_sub(now_wall_ms));
+        left < RENEW_WITHIN.min(expiry.lifetime / RENEW_WITHIN_PART)
     };
     let soon = certificates.into_iter().filter(expires_soon);
-    soon.map(|one| Risk::CertificateExpires { certificate: one.certificate, expires_wall_ms: one.wall_ms })
+    soon.map(|expiry| Risk::CertificateExpires { certificate: expiry.certificate, expires_wall_ms: expiry.wall_ms })
 }
 
 /// Forecasts the failure of each rack. If all brokers are in one rack, there is no other one to move replicas to.
@@ -201,7 +201,8 @@ fn uneven_racks(topology: &Topology, fresh: &FreshFailures, by_rack: &BTreeMap<R
         for id in forecast.offline.iter().chain(&forecast.under_min_isr) {
             let topic = topology.topics.get(&id.topic);
             let (Some(partition), Some(topic)) = (topology.partitions.get(id), topic) else { continue };
-            let is_in_rack = |broker| topology.brokers.get(broker).is_some_and(|one| one.rack.as_ref() == Some(rack));
+            let is_in_rack =
+                |broker| topology.brokers.get(broker).is_some_and(|known| known.rack.as_ref() == Some(rack));
             if 1 < partition.replicas.len() && partition.replicas.iter().all(is_in_rack) {
                 one_rack.add(topic);
             } else if fresh.outlook(topology, (id, partition, Some(topic))).settled == Availability::Full {
@@ -310,7 +311,8 @@ fn failures_that_stop_writes(
     let by_broker = fresh.forecast_each(topology, &single_brokers(topology)).into_iter();
     let by_broker = by_broker.map(|(broker, forecast)| (FailureTarget::Broker(broker), forecast));
     // The failure of a rack with one broker is the same as that of the broker.
-    let brokers_in = |rack: &Rack| topology.brokers.values().filter(|one| one.rack.as_ref() == Some(rack)).count();
+    let brokers_in =
+        |rack: &Rack| topology.brokers.values().filter(|broker| broker.rack.as_ref() == Some(rack)).count();
     let by_rack = by_rack.into_iter().filter(|(rack, _)| 1 < brokers_in(rack));
     let by_rack = by_rack.map(|(rack, forecast)| (FailureTarget::Rack(rack), forecast));
     let mut failures: Vec<_> = by_broker.chain(by_rack).filter(|(_, forecast)| forecast.stops_writes()).collect();

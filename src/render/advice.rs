@@ -106,13 +106,13 @@ fn problem(problem: &Problem) -> String {
             )
         }
         Problem::HotPartitions { partitions } => {
-            let hot = |one: &HotPartition| {
+            let hot = |partition: &HotPartition| {
                 format!(
                     "{}-{} ({} % of a broker's mean {})",
-                    escape(&one.topic),
-                    one.number,
-                    one.percent,
-                    load(one.goal)
+                    escape(&partition.topic),
+                    partition.number,
+                    partition.percent,
+                    load(partition.goal)
                 )
             };
             format!(

@@ -45,7 +45,7 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
         OperatorResponse::ConsumerGroups(view) => line(consumer_groups(view)),
         OperatorResponse::People(view) => people(view, style),
         OperatorResponse::Checkup(view) => checkup(&view.checkup, style),
-        OperatorResponse::AlertsTested(results) => results.iter().map(|one| line(sample_text(one))).collect(),
+        OperatorResponse::AlertsTested(results) => results.iter().map(|result| line(sample_text(result))).collect(),
         OperatorResponse::Explained(explanation) => explanation_text(explanation, style),
         OperatorResponse::Maintenance(all) if all.is_empty() => line("no broker is in maintenance".to_owned()),
         OperatorResponse::Maintenance(all) => maintenance_lines(all).into_iter().map(line).collect(),
@@ -83,7 +83,7 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
                 |by| format!("{} replaces it: tanist plan show {}", plan_name(by), by.short()),
             );
             let mut text = line(format!("nothing was approved, because {} is out of date; {next}", plan_name(plan)));
-            text.extend(difference.iter().map(|one| line(difference_text(one))));
+            text.extend(difference.iter().map(|difference| line(difference_text(difference))));
             text
         }
         OperatorResponse::NotFound(what) => line(not_found_text(what)),
@@ -165,7 +165,7 @@ fn not_found_text(what: &NotFound) -> String {
             partitions.saturating_sub(1)
         ),
         NotFound::FailureTarget { target, known } => {
-            let known = join_commas(known.iter().map(|one| escape(&one.to_string())));
+            let known = join_commas(known.iter().map(|name| escape(&name.to_string())));
             format!("the cluster has no {}, only {known}", escape(&target.to_string()))
         }
     }
@@ -203,7 +203,7 @@ fn refusal_text(why: &RequestRefusal) -> String {
             format!("{} has expired: see `tanist plan list` for a new one", plan_name(plan))
         }
         RequestRefusal::Held(objections) => {
-            let objections = join_sentences(objections.iter().map(|one| sentences::objection(one, &names)));
+            let objections = join_sentences(objections.iter().map(|found| sentences::objection(found, &names)));
             format!("the guard stops this plan: {objections}")
         }
         RequestRefusal::Change(why) => change_refusal(why),

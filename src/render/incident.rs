@@ -188,7 +188,7 @@ pub fn response_text(report: &IncidentReport) -> String {
         IncidentResponse::NoAction(Inaction::Held(objections)) => {
             format!(
                 "held: {}",
-                join_and(objections.iter().map(|one| sentences::objection(one, &TopicNames::default())))
+                join_and(objections.iter().map(|found| sentences::objection(found, &TopicNames::default())))
             )
         }
         IncidentResponse::NoAction(why) => format!("no action: {}", sentences::inaction(why, &TopicNames::default())),
@@ -316,7 +316,7 @@ fn choice_text(choice: &LeaderChoice, names: &TopicNames) -> ChoiceText {
         }
     });
     let mut candidates: Vec<CandidateText> = candidates.collect();
-    candidates.sort_by_key(|one| (!one.is_chosen, one.score.is_none(), one.score));
+    candidates.sort_by_key(|candidate| (!candidate.is_chosen, candidate.score.is_none(), candidate.score));
     ChoiceText { partitions: names.partitions(&choice.partitions), why: kafka, candidates }
 }
 
@@ -435,7 +435,8 @@ pub fn totals(view: &IncidentsView) -> String {
         (None, days @ 2..) => format!("In the last {days} days"),
         _ => format!("Since {}", time_text(oldest.unwrap_or(asked), view.now_wall_ms)),
     };
-    let failures: Vec<&IncidentReport> = view.incidents.iter().filter(|one| one.kafka_alone.is_some()).collect();
+    let failures: Vec<&IncidentReport> =
+        view.incidents.iter().filter(|incident| incident.kafka_alone.is_some()).collect();
     let paged_for = view.pages.iter().map(|page| page_time(page, view.now_wall_ms)).sum();
     let paged = match view.pages.len() {
         0 => String::new(),
@@ -449,7 +450,7 @@ pub fn totals(view: &IncidentsView) -> String {
         return format!("{period}, no leader has failed.{paged}");
     }
     let sum = |wait: &dyn Fn(&IncidentReport) -> Option<Duration>| {
-        failures.iter().filter_map(|one| wait(one)).fold(Duration::ZERO, Duration::saturating_add)
+        failures.iter().filter_map(|incident| wait(incident)).fold(Duration::ZERO, Duration::saturating_add)
     };
     let (with, alone) =
         (sum(&|one| one.outage(view.now_wall_ms)), sum(&|one| one.outage_without_tanist(view.now_wall_ms)));
@@ -461,7 +462,7 @@ pub fn totals(view: &IncidentsView) -> String {
     if with < alone {
         text.push_str(&format!(" With Kafka alone, it would have been about {} (calculated).", duration_text(alone)));
     }
-    if failures.iter().any(|one| one.in_mode_auto.is_some()) {
+    if failures.iter().any(|incident| incident.in_mode_auto.is_some()) {
         let auto = sum(&|one| one.in_mode_auto.or_else(|| one.outage(view.now_wall_ms)));
         text.push_str(&format!(
             " With Tanist in mode auto, it would have been about {} (calculated).",
@@ -506,13 +507,13 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
     let vote = |vote: &VoteText| vec![vote.node.to_string(), vote.seen.clone(), vote.vote.to_owned()];
     section("How the nodes voted", &["Node", "Answer of the broker", "Vote"], story.votes.iter().map(vote).collect());
     let candidates = story.choices.iter().flat_map(|choice| {
-        choice.candidates.iter().map(|one| {
-            let score = one.score.map_or_else(|| "-".to_owned(), |score| score.to_string());
-            vec![choice.partitions.clone(), one.broker.to_string(), score, one.why.clone()]
+        choice.candidates.iter().map(|candidate| {
+            let score = candidate.score.map_or_else(|| "-".to_owned(), |score| score.to_string());
+            vec![choice.partitions.clone(), candidate.broker.to_string(), score, candidate.why.clone()]
         })
     });
     section("Who could lead", &["Partitions", "Broker", "Score", "Why"], candidates.collect());
-    let record = |one: &RecordText| vec![one.index.to_string(), one.at.clone(), one.summary.clone()];
+    let record = |record: &RecordText| vec![record.index.to_string(), record.at.clone(), record.summary.clone()];
     section("Records", &["Record", "Time (UTC)", "What happened"], story.records.iter().map(record).collect());
     text
 }

@@ -183,11 +183,11 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         (Some(IncidentState::Executed { status, .. }), None) => format!("Its plan: {}.", sentences::outcome(*status)),
         (None, None) => "Tanist has not decided yet.".to_owned(),
     };
-    let answers_again = view.brokers.iter().any(|one| one.id == *broker && one.answers());
+    let answers_again = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
     let to_do = match state {
         Some(IncidentState::PendingApproval(_)) => "Approve the plan, or reject it.".to_owned(),
         _ if *kind == FindingKind::MetadataLagging && failback.is_none() => {
-            let leads = view.brokers.iter().any(|one| one.id == *broker && 0 < one.partitions_led);
+            let leads = view.brokers.iter().any(|listed| listed.id == *broker && 0 < listed.partitions_led);
             let help =
                 if leads { " If its disk hangs, stop it, so that other brokers lead its partitions." } else { "" };
             format!("Check the disk of {broker}, and its connection to the controllers.{help}")

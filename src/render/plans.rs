@@ -77,7 +77,9 @@ pub(super) fn plan(view: &PlanView, style: Style) -> String {
 pub(super) fn ruling_lines(ruling: &Ruling, names: &TopicNames) -> Vec<String> {
     let mut lines = vec![format!("Guard: {}", sentences::ruling(ruling))];
     if let Ruling::Held(objections) = ruling {
-        lines.extend(objections.iter().map(|one| format!("  {}: {}", one.name(), sentences::objection(one, names))));
+        lines.extend(
+            objections.iter().map(|found| format!("  {}: {}", found.name(), sentences::objection(found, names))),
+        );
     }
     lines
 }
@@ -113,16 +115,16 @@ pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
 fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
     let mut lines =
         vec![format!("  {}. {} {}", step.number, sentences::action(&step.action), sentences::when(step.when))];
-    lines.extend(step.action.moves().iter().map(|one| {
+    lines.extend(step.action.moves().iter().map(|moved| {
         format!(
             "     {}: {} becomes {}",
-            names.partitions(&one.partitions),
-            join_commas(&one.old_replicas),
-            join_commas(&one.new_replicas),
+            names.partitions(&moved.partitions),
+            join_commas(&moved.old_replicas),
+            join_commas(&moved.new_replicas),
         )
     }));
     if !step.preconditions.is_empty() {
-        let preconditions = step.preconditions.iter().map(|one| precondition_text(one, &step.action));
+        let preconditions = step.preconditions.iter().map(|condition| precondition_text(condition, &step.action));
         lines.push(format!("     only if {}", join_and(preconditions)));
     }
     lines

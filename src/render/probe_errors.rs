@@ -10,11 +10,11 @@ use super::formatting::{escape, join_and, join_commas};
 
 /// Returns one line for each reason, with the remedy.
 pub(super) fn probe_error_lines(unavailable: &BTreeSet<UnavailableProbe>, cluster: Option<&ClusterId>) -> Vec<String> {
-    let reasons: BTreeSet<ProbeError> = unavailable.iter().map(|one| one.error).collect();
+    let reasons: BTreeSet<ProbeError> = unavailable.iter().map(|failed| failed.error).collect();
     let line = |why: ProbeError| {
-        let probes: Vec<_> = unavailable.iter().filter(|one| one.error == why).collect();
-        let subjects: BTreeSet<&str> = probes.iter().map(|one| probe_subject(one.probe)).collect();
-        let brokers: BTreeSet<_> = probes.iter().filter_map(|one| one.broker).collect();
+        let probes: Vec<_> = unavailable.iter().filter(|failed| failed.error == why).collect();
+        let subjects: BTreeSet<&str> = probes.iter().map(|failed| probe_subject(failed.probe)).collect();
+        let brokers: BTreeSet<_> = probes.iter().filter_map(|failed| failed.broker).collect();
         let brokers = if brokers.is_empty() { String::new() } else { format!(" of {}", join_and(brokers)) };
         let remedy = remedy(why, cluster);
         format!("{}{brokers} ({}): {remedy}", join_commas(subjects), probe_error_name(why))

@@ -149,7 +149,7 @@ pub(crate) fn inaction(why: &Inaction, names: &TopicNames) -> String {
         }
         Inaction::WarningOnly(FindingKind::UnregisteredButRunning) => "restart the broker".to_owned(),
         Inaction::WarningOnly(_) => "Tanist only reports this kind of failure".to_owned(),
-        Inaction::Held(objections) => join_sentences(objections.iter().map(|one| objection(one, names))),
+        Inaction::Held(objections) => join_sentences(objections.iter().map(|found| objection(found, names))),
         Inaction::NoPlan(NoPlan::NothingAffected) => {
             "the broker leads no partitions, and no writes wait for it".to_owned()
         }
@@ -326,12 +326,12 @@ pub(super) fn when(when: StepCondition) -> &'static str {
 
 /// Says what a step does, without its partitions.
 pub(super) fn action(action: &Action) -> String {
-    let moved: usize = action.moves().iter().map(|one| one.partitions.len()).sum();
+    let moved: usize = action.moves().iter().map(|moved| moved.partitions.len()).sum();
     match action {
         Action::RemoveFromIsr { broker, .. } => {
             format!("take {broker} out of the ISR of {} and elect new leaders", count_text(moved, "partition"))
         }
-        Action::ReorderAndElect { moves } if moves.iter().all(|one| one.leader == Some(one.new_leader)) => {
+        Action::ReorderAndElect { moves } if moves.iter().all(|moved| moved.leader == Some(moved.new_leader)) => {
             format!("restore the order of the replicas of {}", count_text(moved, "partition"))
         }
         Action::ReorderAndElect { .. } => format!("move the leadership of {}", count_text(moved, "partition")),

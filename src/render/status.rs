@@ -170,7 +170,7 @@ pub(super) fn cannot_act(view: &StatusView) -> Vec<String> {
 /// Says what is wrong, and what happens next or what the reader should do.
 fn incident_text(incident: &IncidentView, view: &StatusView) -> String {
     let IncidentView { id, kind, broker, open_for, state, failed_over, failback } = incident;
-    let answers = view.brokers.iter().any(|one| one.id == *broker && one.answers());
+    let answers = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
     let text = match (state, failback) {
         (Some(IncidentState::NoAction(Inaction::NothingToDo(_))), None) if kind.has_stopped() && answers => {
             format!("{broker} answers again; this incident ends when it has been healthy for a while")

@@ -68,7 +68,7 @@ fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
     let outcomes =
         own.iter().filter_map(|(_, record)| if let Body::Outcome(one) = &record.body { Some(one) } else { None });
     let outcome =
-        outcomes.clone().find(|one| one.status == OutcomeStatus::Done).or_else(|| outcomes.clone().next_back());
+        outcomes.clone().find(|outcome| outcome.status == OutcomeStatus::Done).or_else(|| outcomes.clone().next_back());
     let decision =
         || bodies().find_map(|body| if let Body::Decided(one) = body { Some(verdict_text(one, names)) } else { None });
     let end = bodies().find_map(|body| match body {

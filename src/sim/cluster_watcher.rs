@@ -90,7 +90,7 @@ impl ClusterWatcher {
 
     fn broker_state_changes(&mut self, kafka: &Kafka) -> Vec<ClusterChange> {
         let now: BTreeMap<BrokerId, BrokerState> =
-            kafka.truth().registrations().iter().map(|(id, one)| (*id, one.state)).collect();
+            kafka.truth().registrations().iter().map(|(id, registration)| (*id, registration.state)).collect();
         let before = std::mem::replace(&mut self.brokers, now);
         let ids: BTreeSet<BrokerId> = before.keys().chain(self.brokers.keys()).copied().collect();
         let changed = ids.into_iter().filter(|id| before.get(id) != self.brokers.get(id));

@@ -210,7 +210,7 @@ impl Demo {
         let done = !lines.iter().any(|line| line.starts_with("no: "));
         match command {
             Command::Inflict(fault) if done => self.active_faults.push(fault),
-            Command::Heal(fault) if done => self.active_faults.retain(|one| *one != fault),
+            Command::Heal(fault) if done => self.active_faults.retain(|active| *active != fault),
             Command::Node(node, NodeAction::Isolate(Cut::Yes)) => drop(self.isolated.insert(node)),
             Command::Node(node, NodeAction::Isolate(_)) => drop(self.isolated.remove(&node)),
             _ => {}
@@ -252,7 +252,7 @@ impl Demo {
         let mut lines = Vec::new();
         for fault in faults {
             lines.extend(self.play_in_both(&Command::Heal(fault.clone())));
-            self.active_faults.retain(|one| *one != fault);
+            self.active_faults.retain(|active| *active != fault);
         }
         if let Some(race) = self.race.as_mut().filter(|race| what == "all" || race.broker.to_string() == what) {
             race.end();
@@ -272,8 +272,10 @@ impl Demo {
         let truth = world.kafka().truth();
         let mut lines = Vec::new();
         for id in (1..=self.settings.brokers).map(|id| BrokerId(i32::from(id))) {
-            let led = truth.partitions().filter(|one| truth.leader(*one) == Some(id));
-            let state = truth.registration(id).map_or("not registered".to_owned(), |one| one.state.to_string());
+            let led = truth.partitions().filter(|partition| truth.leader(*partition) == Some(id));
+            let state = truth
+                .registration(id)
+                .map_or("not registered".to_owned(), |registration| registration.state.to_string());
             let process = match (truth.has_process(id), truth.is_operational(id)) {
                 (false, _) => "dead",
                 (true, false) => "faulty",

@@ -138,14 +138,14 @@ injected_bugs! {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown injected bug {0:?}; use one of {names}", names = InjectedBug::ALL.iter().map(|one| one.name()).collect::<Vec<_>>().join(", "))]
+#[error("unknown injected bug {0:?}; use one of {names}", names = InjectedBug::ALL.iter().map(|bug| bug.name()).collect::<Vec<_>>().join(", "))]
 pub struct UnknownInjectedBug(String);
 
 impl FromStr for InjectedBug {
     type Err = UnknownInjectedBug;
 
     fn from_str(text: &str) -> Result<Self, UnknownInjectedBug> {
-        Self::ALL.iter().copied().find(|one| one.name() == text).ok_or_else(|| UnknownInjectedBug(text.to_owned()))
+        Self::ALL.iter().copied().find(|bug| bug.name() == text).ok_or_else(|| UnknownInjectedBug(text.to_owned()))
     }
 }
 

@@ -276,7 +276,7 @@ impl PendingCalls {
                 Request::ElectLeaders { kind: ElectionKind::Unclean, partitions }
             }
             (InjectedBug::DropsFailedReplica, Request::Reassign { mut reassignments, factor_change }) => {
-                reassignments.dedup_by_key(|one| one.partition);
+                reassignments.dedup_by_key(|reassignment| reassignment.partition);
                 Request::Reassign { reassignments, factor_change }
             }
             (_, request) => request,

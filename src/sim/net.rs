@@ -83,5 +83,4 @@ impl Net {
     pub(in crate::sim) fn all_healthy(&self) -> bool {
         self.faults.is_empty()
     }
-
 }

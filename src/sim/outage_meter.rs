@@ -104,13 +104,16 @@ impl OutageMeter {
 
     fn sample(&mut self, kafka: &Kafka, at: Timestamp) {
         let found: Vec<WriteOutage> = kafka.truth().write_outages(at).collect();
-        let refusing: BTreeSet<PartitionId> = found.iter().map(|one| one.partition).collect();
-        let leaderless: BTreeSet<PartitionId> =
-            found.iter().filter(|one| one.weakest_acks == Acks::Leader).map(|one| one.partition).collect();
+        let refusing: BTreeSet<PartitionId> = found.iter().map(|refusal| refusal.partition).collect();
+        let leaderless: BTreeSet<PartitionId> = found
+            .iter()
+            .filter(|refusal| refusal.weakest_acks == Acks::Leader)
+            .map(|refusal| refusal.partition)
+            .collect();
         self.leaderless.update(&leaderless, at);
         self.acks_all_unavailable.update(&refusing, at);
         self.changes_seen = kafka.availability_version();
-        self.recovers_at = found.iter().filter_map(|one| one.until).min().map(|last| last.plus(CLOCK_STEP));
+        self.recovers_at = found.iter().filter_map(|refusal| refusal.until).min().map(|last| last.plus(CLOCK_STEP));
     }
 }
 

@@ -51,7 +51,7 @@ impl SimulatedReviewer {
     pub fn from_name(name: &str) -> Option<Self> {
         let all =
             [Self::Off, Self::Approves, Self::Vetoes, Self::Escalates, Self::Hangs, Self::AnswersGarbage, Self::Random];
-        all.into_iter().find(|one| one.name() == name)
+        all.into_iter().find(|reviewer| reviewer.name() == name)
     }
 
     /// Returns the review and the time that it takes.

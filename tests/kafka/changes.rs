@@ -193,7 +193,8 @@ async fn partitions_are_added(testbed: &Testbed, topic: TopicId) {
     assert_eq!(testbed.refusal(add(9)).await.0, StepRefusal::InvalidReplicas);
     testbed.apply(add(1), 1).await;
     let view = testbed.cluster.topic(TOPIC).await.unwrap();
-    let mut replicas: Vec<_> = view.partitions.into_iter().map(|one| (one.index, one.replicas)).collect();
+    let mut replicas: Vec<_> =
+        view.partitions.into_iter().map(|partition| (partition.index, partition.replicas)).collect();
     replicas.sort_unstable();
     assert_eq!(replicas, [(0, vec![1, 2]), (1, vec![2, 3]), (2, vec![3, 1])]);
 }
@@ -237,7 +238,7 @@ async fn throttled_copy_is_cancelled(testbed: &Testbed, partition: PartitionId) 
     }
     testbed.apply(reassign(partition, &[1, 2], &[1, 2, 3]), 1).await;
     let reassigning = leader.reassignments(WITHIN).await.unwrap().body;
-    assert_eq!(reassigning.iter().map(|one| one.adding.as_slice()).collect::<Vec<_>>(), [[3]]);
+    assert_eq!(reassigning.iter().map(|reassignment| reassignment.adding.as_slice()).collect::<Vec<_>>(), [[3]]);
 
     testbed.apply(ChangeStep::CancelReassignments { partitions: [partition].into_iter().collect() }, 1).await;
     testbed.await_replicas(&[1, 2]).await;

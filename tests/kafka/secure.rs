@@ -149,7 +149,8 @@ async fn every_mechanism_works(cluster: &Cluster) {
 
 async fn wrong_settings_are_explained(cluster: &Cluster) {
     let [plain, with_sasl, with_certificate] =
-        [Listener::Clients, Listener::Tanist(SCRAM), Listener::Tanist(CERTIFICATE)].map(|one| address(cluster, one));
+        [Listener::Clients, Listener::Tanist(SCRAM), Listener::Tanist(CERTIFICATE)]
+            .map(|listener| address(cluster, listener));
     let wrong_password = cluster.secrets().path("wrong.password");
     std::fs::write(&wrong_password, "guess").unwrap();
     let scram = || sasl(cluster, SaslMechanism::ScramSha512);
@@ -245,7 +246,7 @@ fn reachability(status: &Value, id: u8) -> Vec<&Value> {
 
 fn reaches_all_brokers(status: &Value, id: u8) -> bool {
     let all = reachability(status, id);
-    all.len() == 3 && all.iter().all(|one| *one == "reachable") && status["problems"] == serde_json::json!([])
+    all.len() == 3 && all.iter().all(|state| *state == "reachable") && status["problems"] == serde_json::json!([])
 }
 
 /// Each node has more than 15 connections. If each session of 5 s ended with a closed connection, a node would open at
@@ -275,7 +276,7 @@ async fn short_sessions_are_not_noticed(cluster: &Cluster, trio: &Trio) {
 fn login_failed(status: &Value, id: u8, failure: &str) -> bool {
     let expected = serde_json::json!({ "unknown": { "login_failed": failure } });
     let all = reachability(status, id);
-    all.len() == 3 && all.iter().all(|one| **one == expected)
+    all.len() == 3 && all.iter().all(|state| **state == expected)
 }
 
 async fn changed_password_is_used(cluster: &Cluster, trio: &Trio) {
@@ -420,7 +421,10 @@ async fn printed_acls_are_enough_for_a_failover() {
         let killed_at = cluster.inject(&Fault::kill(BrokerId(1))).unwrap();
         let accepts_writes = async || {
             let now = cluster.topic(&topic.name).await.ok()?;
-            now.partitions.iter().all(|one| one.leader != Some(1) && !one.isr.contains(&1)).then(|| killed_at.elapsed())
+            now.partitions
+                .iter()
+                .all(|partition| partition.leader != Some(1) && !partition.isr.contains(&1))
+                .then(|| killed_at.elapsed())
         };
         let took = loop {
             match accepts_writes().await {

@@ -139,7 +139,8 @@ fn fairest_leaders(cluster: &BalanceInput) -> String {
 /// Minimises the copied MiB. All brokers must be within 10 % of the mean, and replicas in different racks.
 fn fewest_copies(cluster: &BalanceInput) -> String {
     let mut equations = Equations::default();
-    let replica_loads = [relative(cluster, |one| one.bytes), relative(cluster, |one| one.bytes_in_per_sec)];
+    let replica_loads =
+        [relative(cluster, |partition| partition.bytes), relative(cluster, |partition| partition.bytes_in_per_sec)];
     let leader_loads = [relative(cluster, bytes_out), relative(cluster, |_| 1)];
     let mut copied = String::new();
     for (number, partition) in cluster.partitions.iter().enumerate() {

@@ -43,5 +43,5 @@ fn failing_run_is_reduced_to_a_failing_scenario() {
     assert!(shrunk.episodes.len() < episodes.len());
     let played =
         replay(&plan.failing_scenario(&shrunk.episodes, &shrunk.violation)).expect("the saved scenario can be parsed");
-    assert_eq!(played.violation.map(|one| one.invariant), Some(violation.invariant), "{}", played.text);
+    assert_eq!(played.violation.map(|violation| violation.invariant), Some(violation.invariant), "{}", played.text);
 }

@@ -85,7 +85,8 @@ pub(crate) async fn three_crashes_in_a_row_keep_all_replicas(testbed: &Testbed) 
     let before = replicas(&testbed.cluster.topics().await.unwrap());
     for _ in 0..3 {
         let topic = testbed.cluster.topic(&plan.name).await.unwrap();
-        let led = |broker: &BrokerId| topic.partitions.iter().filter(|one| one.leader == Some(broker.0)).count();
+        let led =
+            |broker: &BrokerId| topic.partitions.iter().filter(|partition| partition.leader == Some(broker.0)).count();
         let victim = testbed.cluster.brokers().into_iter().max_by_key(led).unwrap();
         let busy = BusyMachine::start();
         let fault = Fault::kill(victim);

@@ -69,7 +69,11 @@ impl Shown {
         let owner = Configured::Topic(topic.to_owned());
         let settings = broker.settings(&[owner], &["max.message.bytes"], PATIENCE).await.unwrap().body;
         Self {
-            partitions: view.partitions.into_iter().map(|one| (one.index, (one.leader, one.replicas))).collect(),
+            partitions: view
+                .partitions
+                .into_iter()
+                .map(|partition| (partition.index, (partition.leader, partition.replicas)))
+                .collect(),
             max_message_bytes: settings.found[0].value.clone().unwrap(),
         }
     }

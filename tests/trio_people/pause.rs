@@ -67,7 +67,7 @@ fn undo_restores_the_recorded_replica_order() {
         testbed.heal().await;
         testbed.cluster.await_in_sync(&topic.name, PATIENCE).await.unwrap();
         let moved = testbed.cluster.topic(&topic.name).await.unwrap();
-        assert!(moved.partitions.iter().all(|one| one.leader != Some(VICTIM.0)), "{moved:?}");
+        assert!(moved.partitions.iter().all(|partition| partition.leader != Some(VICTIM.0)), "{moved:?}");
         let output = until("the undo to succeed", PATIENCE, async || {
             let output = nodes.run_command(follower, &["undo", &incident]).await;
             (output.exit_code == 0).then_some(output)

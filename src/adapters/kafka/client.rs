@@ -102,17 +102,21 @@ impl TcpClient {
             Request::ListReassignments => {
                 let answer = connection.reassignments(within).await?.body;
                 let known = lock(&self.0.known);
-                let reassignments = answer.into_iter().filter_map(|one| {
+                let reassignments = answer.into_iter().filter_map(|reassignment| {
                     let [replicas, adding, removing] =
-                        [one.replicas, one.adding, one.removing].map(|ids| ids.into_iter().map(BrokerId).collect());
-                    Some((known.partition(&one.partition)?, OngoingReassignment { replicas, adding, removing }))
+                        [reassignment.replicas, reassignment.adding, reassignment.removing]
+                            .map(|ids| ids.into_iter().map(BrokerId).collect());
+                    Some((
+                        known.partition(&reassignment.partition)?,
+                        OngoingReassignment { replicas, adding, removing },
+                    ))
                 });
                 Ok(Reply::Reassignments(reassignments.collect()))
             }
             Request::Reassign { reassignments, factor_change } => {
-                let orders = reassignments.into_iter().map(|one| {
-                    let replicas = one.replicas.map(|ids| ids.into_iter().map(|id| id.0).collect());
-                    Ok(Order { partition: self.partition_name(one.partition)?, replicas })
+                let orders = reassignments.into_iter().map(|reassignment| {
+                    let replicas = reassignment.replicas.map(|ids| ids.into_iter().map(|id| id.0).collect());
+                    Ok(Order { partition: self.partition_name(reassignment.partition)?, replicas })
                 });
                 let orders = orders.collect::<Result<Vec<_>, CallError>>()?;
                 Ok(self.partition_results(connection.reassign(&orders, factor_change, within).await?.body))
@@ -193,18 +197,18 @@ impl TcpClient {
     /// Returns an error if Kafka refused everything, so that another controller can be asked.
     fn setting_results(&self, altered: Vec<Altered>) -> Result<Reply, CallError> {
         if let Some((code, message)) = altered.first().and_then(|first| Some((first.error?, first.message.clone())))
-            && altered.iter().all(|one| one.error.is_some())
+            && altered.iter().all(|altered| altered.error.is_some())
         {
             return Err(refused(code, message));
         }
         let known = lock(&self.0.known);
-        let result = |one: Altered| {
-            let owner = match one.of {
+        let result = |altered: Altered| {
+            let owner = match altered.of {
                 Configured::Topic(name) => SettingOwner::Topic(*known.topic_ids.get(&name)?),
                 Configured::Broker(id) => SettingOwner::Broker(BrokerId(id)),
                 Configured::AllBrokers => SettingOwner::AllBrokers,
             };
-            Some((owner, one.error))
+            Some((owner, altered.error))
         };
         Ok(Reply::SettingResults(altered.into_iter().filter_map(result).collect()))
     }

@@ -146,12 +146,12 @@ fn load(id: BrokerId, view: Option<&BrokersView>) -> Markup {
             table.table {
                 thead { tr { th scope="col" { "What" } th.num scope="col" { (id) } th.num scope="col" { "Mean" } } }
                 tbody {
-                    (row("Partitions that it leads", own.partitions_led.into(), mean(|one| one.partitions_led.into())))
-                    (row("Replicas", own.replicas.into(), mean(|one| one.replicas.into())))
+                    (row("Partitions that it leads", own.partitions_led.into(), mean(|broker| broker.partitions_led.into())))
+                    (row("Replicas", own.replicas.into(), mean(|broker| broker.replicas.into())))
                     (row("Replicas that are not in sync", own.replicas_out_of_sync.into(),
-                        mean(|one| one.replicas_out_of_sync.into())))
+                        mean(|broker| broker.replicas_out_of_sync.into())))
                     @if let Some(bytes) = own.log_bytes {
-                        @let all = sum(|one| one.log_bytes.unwrap_or_default()) / count;
+                        @let all = sum(|broker| broker.log_bytes.unwrap_or_default()) / count;
                         tr { td { "Data" } td.num { b { (render::bytes(bytes)) } } td.num { (render::bytes(all)) } }
                     }
                     @if let Some(slowest) = &own.slowest_partition {

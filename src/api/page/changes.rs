@@ -24,17 +24,19 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let plans = if let OperatorResponse::Plans(plans) = plans { plans } else { Vec::new() };
     let plans: Vec<&PlanView> =
         plans.iter().filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. })).collect();
-    let is_waiting = |one: &&ChangeSummary| matches!(one.status, ChangeStatus::AwaitingApproval { .. });
-    let is_active = |one: &&ChangeSummary| matches!(one.status, ChangeStatus::Running | ChangeStatus::Paused { .. });
+    let is_waiting = |change: &&ChangeSummary| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
+    let is_active =
+        |change: &&ChangeSummary| matches!(change.status, ChangeStatus::Running | ChangeStatus::Paused { .. });
     let mut waiting = Vec::new();
-    for id in changes.iter().filter(is_waiting).filter_map(|one| one.id) {
+    for id in changes.iter().filter(is_waiting).filter_map(|change| change.id) {
         if let OperatorResponse::Change(view) = site.ask(RequestBody::Change(ChangeCommand::Show { change: id })).await
         {
             waiting.push(view);
         }
     }
     let active: Vec<&ChangeSummary> = changes.iter().filter(is_active).collect();
-    let ended: Vec<&ChangeSummary> = changes.iter().filter(|one| !is_waiting(one) && !is_active(one)).collect();
+    let ended: Vec<&ChangeSummary> =
+        changes.iter().filter(|change| !is_waiting(change) && !is_active(change)).collect();
     let (sign, headline) = match (waiting.len() + plans.len(), active.len()) {
         (0, 0) => (Sign::Good, "No change is waiting or running.".to_owned()),
         (0, 1) => (Sign::Waiting, "One change is running.".to_owned()),

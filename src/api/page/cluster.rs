@@ -132,7 +132,7 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
                 @for plan in overview.incidents.iter().filter_map(|incident| incident.plan.as_ref()) {
                     dd { (parts::decide(visitor, plan)) }
                 }
-                @if data.status.changes.iter().any(|one| matches!(one.status, ChangeStatus::AwaitingApproval { .. })) {
+                @if data.status.changes.iter().any(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. })) {
                     dd { a href="/changes" { "Review the change" } }
                 }
             }
@@ -189,7 +189,7 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
 }
 
 fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
-    let replicas = data.brokers.as_ref().and_then(|view| view.brokers.iter().find(|one| one.id == broker.id));
+    let replicas = data.brokers.as_ref().and_then(|view| view.brokers.iter().find(|listed| listed.id == broker.id));
     let state = if data.status.maintenance.contains_key(&broker.id) {
         "in maintenance".to_owned()
     } else if broker.is_unreachable() {
@@ -224,7 +224,7 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
 /// Shows the traffic, compared with that of the busiest broker, and the fullest disk.
 fn load(broker: &BrokerReplicasView, data: &ClusterData) -> Markup {
     let brokers = data.brokers.iter().flat_map(|view| &view.brokers);
-    let most = brokers.filter_map(|one| one.bytes_in_per_s).max().unwrap_or_default();
+    let most = brokers.filter_map(|broker| broker.bytes_in_per_s).max().unwrap_or_default();
     let bar = |percent: u64| {
         html! { svg.bar aria-hidden="true" {
             rect.all width="100%" height="100%" {}

@@ -201,8 +201,8 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
     let (broker, [with, alone]) = (race.broker, race.pauses);
     let happened = happened(race);
     if race.is_repaired {
-        let leads = view.clusters.first().and_then(|with| with.brokers.iter().find(|one| one.id == broker));
-        let more = if leads.is_some_and(|one| !one.leads.is_empty()) {
+        let leads = view.clusters.first().and_then(|with| with.brokers.iter().find(|listed| listed.id == broker));
+        let more = if leads.is_some_and(|broker| !broker.leads.is_empty()) {
             "It leads partitions again.".to_owned()
         } else {
             "Tanist returns its partitions when it has been healthy for 20 s.".to_owned()

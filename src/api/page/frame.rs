@@ -104,8 +104,8 @@ fn cluster_id(status: &StatusView) -> &str {
 
 pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
     let pages = status.alerts.iter().filter(|alert| alert.level == AlertLevel::Page).count();
-    let changes = status.changes.iter().filter(|one| matches!(one.status, ChangeStatus::AwaitingApproval { .. }));
-    let plans = status.plans.iter().filter(|one| matches!(one.state, PlanState::PendingApproval { .. }));
+    let changes = status.changes.iter().filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
+    let plans = status.plans.iter().filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. }));
     let waiting = changes.count() + plans.count();
     let entry = |tab, address: &str, name: &str, count: Markup| {
         html! { a href=(address) aria-current=[(current == tab).then_some("page")] { (name) (count) } }

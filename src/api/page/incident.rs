@@ -103,7 +103,7 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
             (None, None) => {},
         }
     };
-    let answers = status.brokers.iter().any(|one| one.id == story.report.broker && one.answers());
+    let answers = status.brokers.iter().any(|broker| broker.id == story.report.broker && broker.answers());
     let undo = RequestBody::Undo { incident: *id };
     let actions = html! {
         a.button href={ "/incidents/" (id) "/report.md" } { "Report" } " "

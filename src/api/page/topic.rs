@@ -89,12 +89,12 @@ fn partitions(view: &PartitionsView, status: &StatusView) -> Markup {
         status.brokers.iter().map(|broker| (broker.id, broker.rack.as_ref())).collect();
     let columns: BTreeSet<Option<&Rack>> = racks.values().copied().collect();
     let shown = view.partitions.len();
-    let replica = |one: &ReplicaView, leader: Option<BrokerId>| {
+    let replica = |replica: &ReplicaView, leader: Option<BrokerId>| {
         html! {
-            @if Some(one.broker) == leader {
-                b.tile { (one.broker) span.visually-hidden { " leads" } }
-            } @else if one.in_sync { (broker_link(one.broker)) } @else {
-                span.bad { (one.broker) " out of sync" }
+            @if Some(replica.broker) == leader {
+                b.tile { (replica.broker) span.visually-hidden { " leads" } }
+            } @else if replica.in_sync { (broker_link(replica.broker)) } @else {
+                span.bad { (replica.broker) " out of sync" }
             }
             " "
         }
@@ -148,7 +148,7 @@ fn facts(topic: &TopicSize) -> Markup {
 
 /// Forms that plan the usual changes.
 fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup {
-    let replicas = view.partitions.iter().map(|one| one.replicas.len()).min().unwrap_or(1);
+    let replicas = view.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1);
     let replicas = u16::try_from(replicas).unwrap_or(u16::MAX);
     let plan = |request| RequestBody::Change(ChangeCommand::Preview { request });
     let factor = plan(ChangeRequest::Replicas { topic: name.clone(), count: replicas, internal: false });

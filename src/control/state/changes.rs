@@ -189,7 +189,7 @@ impl State {
                 if matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
                     change.steps_done = change.steps_done.max(index.saturating_add(1));
                     // Otherwise, Tanist would add these replicas again after an incident.
-                    for one in change.plan.replica_changes().filter(|one| one.to.len() < one.from.len()) {
+                    for one in change.plan.replica_changes().filter(|moved| moved.to.len() < moved.from.len()) {
                         self.original_orders.remove(&one.partition);
                     }
                 }

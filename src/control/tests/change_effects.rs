@@ -75,7 +75,8 @@ impl World {
         let start = self.now().at.0 * 100;
         for seconds in [0, 2] {
             for (broker, traffic) in (1..).map(BrokerId).zip(traffic) {
-                let led = self.topology.partitions.values().filter(|one| one.leader == Some(broker)).count();
+                let led =
+                    self.topology.partitions.values().filter(|partition| partition.leader == Some(broker)).count();
                 let size = start + seconds * traffic * 1_000_000 / u64::try_from(led).unwrap();
                 let replica_bytes = self.topology.partitions.keys().map(|id| (*id, size)).collect();
                 let sent_at = self.now().at;

@@ -41,7 +41,7 @@ fn failback_closes_the_incident() {
     world.revive();
     world.live(Duration::from_secs(15));
     let plans: Vec<_> =
-        world.decisions().iter().filter_map(|one| Some((one.plan.clone()?, one.plan_digest?))).collect();
+        world.decisions().iter().filter_map(|decision| Some((decision.plan.clone()?, decision.plan_digest?))).collect();
     let [(first, first_digest), (back, _)] = plans.as_slice() else { panic!("{:?}", world.kinds()) };
     assert!(matches!(back.origin, Origin::Failback { .. }), "{:?}", back.origin);
     assert_eq!((first.parent, back.parent), (None, Some(*first_digest)));
@@ -80,9 +80,14 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
     let (others, all) = ([2, 3].map(BrokerId), [1, 2, 3].map(BrokerId));
     let incident = *world.controller.state().incidents.keys().next().unwrap();
     let origins = |world: &World| -> Vec<Origin> {
-        let sent = |one: &&&Decision| matches!(one.verdict, DecisionVerdict::Act { .. });
+        let sent = |decision: &&&Decision| matches!(decision.verdict, DecisionVerdict::Act { .. });
         let decisions = world.decisions();
-        decisions.iter().filter(sent).filter_map(|one| Some(one.plan.as_ref()?.origin.clone())).skip(1).collect()
+        decisions
+            .iter()
+            .filter(sent)
+            .filter_map(|decision| Some(decision.plan.as_ref()?.origin.clone()))
+            .skip(1)
+            .collect()
     };
     let failback = Origin::Failback { broker: VICTIM, incident };
     let take_back = Origin::Undo { incident, by: Person::tanist() };
@@ -131,7 +136,7 @@ fn late_failback_is_recorded_now_and_then() {
     assert_eq!(waits(&world), ["not stable", "no eligible replica"]);
     world.live(Duration::from_secs(66));
     assert_eq!(waits(&world), ["not stable", "no eligible replica", "no eligible replica"]);
-    assert_eq!(world.decisions().iter().filter(|one| one.finding.is_none()).count(), 0);
+    assert_eq!(world.decisions().iter().filter(|decision| decision.finding.is_none()).count(), 0);
 }
 
 #[test]

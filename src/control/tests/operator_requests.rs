@@ -115,7 +115,7 @@ fn approval_of_a_replaced_plan_names_the_new_plan() {
     };
     assert_eq!(*meant, plan);
     assert_ne!(*by, plan);
-    assert_eq!(difference.iter().map(|one| one.part.as_str()).collect::<Vec<_>>(), ["steps"]);
+    assert_eq!(difference.iter().map(|difference| difference.part.as_str()).collect::<Vec<_>>(), ["steps"]);
     assert!(world.sent.is_empty());
 }
 

@@ -140,7 +140,7 @@ fn pause_lasts_until_resume() {
     world.pass(Duration::from_secs(1));
     world.commit();
     assert!(world.sent.is_empty(), "{:?}", world.sent);
-    assert!(world.decisions().iter().all(|one| matches!(one.verdict, DecisionVerdict::DoNothing(_))));
+    assert!(world.decisions().iter().all(|decision| matches!(decision.verdict, DecisionVerdict::DoNothing(_))));
     world.request_body(2, RequestBody::Resume);
     world.commit();
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);

@@ -89,7 +89,7 @@ fn read_back_as(
         world.pass(Duration::from_millis(250));
         world.commit();
     }
-    world.outcomes().iter().map(|one| (one.status, one.timeline.last().map(|mark| mark.stage))).collect()
+    world.outcomes().iter().map(|outcome| (outcome.status, outcome.timeline.last().map(|mark| mark.stage))).collect()
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn metadata_older_than_the_last_plan_causes_no_new_plan() {
     world.read_back_alone();
     world.commit();
     let actions = |world: &World| {
-        world.decisions().iter().filter(|one| matches!(one.verdict, DecisionVerdict::Act { .. })).count()
+        world.decisions().iter().filter(|decision| matches!(decision.verdict, DecisionVerdict::Act { .. })).count()
     };
     assert_eq!((world.outcomes().len(), actions(&world)), (1, 1));
     world.skip(Duration::from_millis(300));
@@ -256,7 +256,7 @@ fn cool_downs_end_before_the_broker_leads_again() {
         world.commit();
         assert_eq!(world.sent.len(), 1, "{:?}", world.kinds());
         let (state, taken_at) = (world.controller.state(), world.decisions()[0].snapshot.taken_at);
-        let after = |one: Option<&CoolDown>| one.map(|one| one.until.since(taken_at).as_secs());
+        let after = |one: Option<&CoolDown>| one.map(|cool_down| cool_down.until.since(taken_at).as_secs());
         assert_eq!([&state.cool_downs, &state.demoted].map(|all| after(all.get(&VICTIM))), [Some(cool_down); 2]);
     }
 }
@@ -274,11 +274,11 @@ fn broker_in_maintenance_gets_no_plan_and_no_leaders() {
     let own = maintained(VICTIM);
     assert!(own.sent.is_empty() && own.decisions().is_empty(), "{:?}", own.kinds());
     let target = maintained(BrokerId(2));
-    let to: Vec<_> = target.sent[0].step.action.moves().iter().map(|one| one.new_leader).collect();
+    let to: Vec<_> = target.sent[0].step.action.moves().iter().map(|moved| moved.new_leader).collect();
     assert_eq!(to, [BrokerId(3)]);
     let choices = &target.decisions()[0].plan.as_ref().unwrap().choices;
-    let unfit = |one: &Candidate| {
-        one.broker == BrokerId(2) && one.result == CandidateResult::Ineligible(Ineligible::Maintenance)
+    let unfit = |candidate: &Candidate| {
+        candidate.broker == BrokerId(2) && candidate.result == CandidateResult::Ineligible(Ineligible::Maintenance)
     };
     assert!(choices.iter().all(|choice| choice.candidates.iter().any(unfit)), "{choices:?}");
 }

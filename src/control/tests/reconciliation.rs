@@ -20,7 +20,7 @@ fn check(fixture: &str, later: &str, expected: Expect) {
             format!("{status:?}")
         }
     };
-    let steps: Vec<String> = outcome.steps.iter().map(|one| step(&one.status)).collect();
+    let steps: Vec<String> = outcome.steps.iter().map(|outcome| step(&outcome.status)).collect();
     expected.assert_eq(&format!("{:?}: {}", outcome.status, steps.join(", ")));
 }
 

@@ -379,7 +379,8 @@ impl World {
     /// Restarts the broker, which copies what it has missed, and changes the reports of the other nodes.
     pub(super) fn revive_as(&mut self, peers: &'static str) {
         self.down.remove(&VICTIM);
-        for partition in self.topology.partitions.values_mut().filter(|one| one.replicas.contains(&VICTIM)) {
+        for partition in self.topology.partitions.values_mut().filter(|partition| partition.replicas.contains(&VICTIM))
+        {
             partition.isr.insert(VICTIM);
         }
         self.fact(Fact::Connection { broker: VICTIM, listener: path(), event: ConnectionEvent::Opened });
@@ -395,7 +396,7 @@ impl World {
     /// Answers the last step as done, but leaves out some of its partitions.
     pub(super) fn done_but_for(&mut self, unmoved: usize) {
         let step = self.sent.last().unwrap().step.clone();
-        let all: Vec<PartitionId> = step.action.moves().iter().flat_map(|one| one.partitions.iter()).collect();
+        let all: Vec<PartitionId> = step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).collect();
         self.carry_out(&step, &all[..all.len() - unmoved]);
         self.answer(StepStatus::Done { applied: all.into_iter().collect(), refused: Vec::new() })
     }

@@ -183,7 +183,9 @@ impl Search<'_> {
     /// Removes followers until the partition has no more than this many replicas. Keeps as many racks as possible, and
     /// relieves the fullest brokers.
     fn remove_replicas(&mut self, partition: usize, replication_factor: usize) {
-        while let Some(found) = self.partitions.get(partition).filter(|one| replication_factor < one.replicas.len()) {
+        while let Some(found) =
+            self.partitions.get(partition).filter(|placed| replication_factor < placed.replicas.len())
+        {
             let rate = |follower: &usize| {
                 let shares_rack =
                     found.replicas.iter().filter(|other| self.rack(**other) == self.rack(*follower)).nth(1).is_some();
@@ -207,9 +209,9 @@ impl Search<'_> {
 fn with_expected_load(new: &[PlacedPartition], cluster: &BalanceInput) -> Vec<PlacedPartition> {
     let count = u64::try_from(cluster.partitions.len()).unwrap_or(u64::MAX).max(1);
     let mean = |value: fn(&PlacedPartition) -> u64| {
-        cluster.partitions.iter().fold(0, |sum: u64, one| sum.saturating_add(value(one))) / count
+        cluster.partitions.iter().fold(0, |sum: u64, placed| sum.saturating_add(value(placed))) / count
     };
-    let (bytes, bytes_in_per_sec) = (mean(|one| one.bytes), mean(|one| one.bytes_in_per_sec));
+    let (bytes, bytes_in_per_sec) = (mean(|placed| placed.bytes), mean(|placed| placed.bytes_in_per_sec));
     let with_load = |partition: &PlacedPartition| {
         if partition.bytes == 0 && partition.bytes_in_per_sec == 0 {
             PlacedPartition { bytes, bytes_in_per_sec, bytes_out_per_sec: None, ..partition.clone() }

@@ -77,7 +77,7 @@ impl Search<'_> {
             }
         }
         let mut steps: Vec<(usize, Vec<Step>)> = full.into_iter().map(|broker| (broker, Vec::new())).collect();
-        for (partition, found) in self.partitions.iter().enumerate().filter(|(_, one)| one.source.movable) {
+        for (partition, found) in self.partitions.iter().enumerate().filter(|(_, placed)| placed.source.movable) {
             let considered = if scope == Scope::Leaders { 1 } else { found.replicas.len() };
             for (position, broker) in found.replicas.iter().take(considered).enumerate() {
                 let slot = slots.get(*broker).copied().flatten();

@@ -47,7 +47,7 @@ impl Search<'_> {
     fn empty_full_disks(&mut self, hosts: &[usize]) {
         let excess = |search: &Self, broker: usize| search.brokers.get(broker).map_or(0, |broker| broker.excess_bytes);
         let mut replicas: Vec<(Reverse<u64>, usize, usize)> = Vec::new();
-        for (partition, found) in self.partitions.iter().enumerate().filter(|(_, one)| one.source.movable) {
+        for (partition, found) in self.partitions.iter().enumerate().filter(|(_, placed)| placed.source.movable) {
             let full = found.replicas.iter().filter(|broker| excess(self, **broker) != 0);
             replicas.extend(full.map(|broker| (Reverse(found.source.bytes), partition, *broker)));
         }

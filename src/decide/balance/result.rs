@@ -18,7 +18,7 @@ impl Search<'_> {
     pub(super) fn into_improvement(self) -> Balance {
         let balance = self.into_balance();
         let is_better = balance.goals.iter().any(|goal| goal.after_percent < goal.before_percent);
-        if is_better || balance.moves.iter().any(|one| one.repairs.is_some()) {
+        if is_better || balance.moves.iter().any(|moved| moved.repairs.is_some()) {
             return balance;
         }
         let unchanged = |goal: GoalProgress| GoalProgress { after_percent: goal.before_percent, ..goal };

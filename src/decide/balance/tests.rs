@@ -43,7 +43,8 @@ fn id(number: i32) -> PartitionId {
 
 fn describe(balance: &Balance) -> Vec<String> {
     let list = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(",");
-    let line = |one: &ReplicaMove| format!("p{} {} -> {}", one.partition.number, list(&one.old), list(&one.new));
+    let line =
+        |moved: &ReplicaMove| format!("p{} {} -> {}", moved.partition.number, list(&moved.old), list(&moved.new));
     balance.moves.iter().map(line).collect()
 }
 
@@ -117,7 +118,7 @@ fn broken_rules_are_repaired_first() {
         "b1 rack a\nb2 rack a\nb3 rack b disk 100\nb4 rack b\np0 of 1,2 size 1\np1 of 3 size 50\np2 of 3 size 40",
     );
     let balance = balance_replicas(&cluster, &BalanceLimits::default());
-    let repairs: Vec<_> = balance.moves.iter().map(|one| (one.partition.number, one.repairs)).collect();
+    let repairs: Vec<_> = balance.moves.iter().map(|moved| (moved.partition.number, moved.repairs)).collect();
     assert_eq!(repairs, [(1, Some(BrokenRule::FullDisk)), (0, Some(BrokenRule::SharedRack))]);
 }
 
@@ -126,7 +127,8 @@ fn partition_above_a_fair_share_is_named_and_stays() {
     let cluster = parse("b1\nb2\nb3\np0 of 1 in 100 size 1\np1 of 2 in 10 size 1\np2 of 3 in 10 size 1");
     let balance = balance_replicas(&cluster, &BalanceLimits::default());
     assert_eq!(balance.moves, []);
-    let oversized: Vec<_> = balance.oversized.iter().map(|one| (one.partition.number, one.goal, one.percent)).collect();
+    let oversized: Vec<_> =
+        balance.oversized.iter().map(|large| (large.partition.number, large.goal, large.percent)).collect();
     assert_eq!(oversized, [(0, Goal::BytesIn, 250), (0, Goal::BytesOut, 250)]);
 }
 
@@ -255,7 +257,7 @@ proptest! {
         let resize = Placement::ReplicationFactor { partitions, replication_factor: factor };
         if let Ok(balance) = place_replicas(&cluster, &resize, &limits) {
             check_moves(&cluster, &balance, &limits, true);
-            let changed = |id: PartitionId| balance.moves.iter().find(|one| one.partition == id).map(|one| one.new.len());
+            let changed = |id: PartitionId| balance.moves.iter().find(|moved| moved.partition == id).map(|moved| moved.new.len());
             let sizes = cluster.partitions.iter().map(|old| changed(old.id).unwrap_or(old.replicas.len()));
             prop_assert!(sizes.into_iter().all(|size| size == factor));
         }
@@ -264,7 +266,7 @@ proptest! {
             check_moves(&cluster, &balance, &limits, false);
             let held = cluster.partitions.iter().filter(|partition| partition.replicas.contains(&drained)).count();
             prop_assert_eq!(balance.moves.len(), held);
-            prop_assert!(balance.moves.iter().all(|one| !one.new.contains(&drained)));
+            prop_assert!(balance.moves.iter().all(|moved| !moved.new.contains(&drained)));
         }
     }
 

@@ -135,16 +135,16 @@ impl<'a> Advisor<'a> {
 
     /// Counts the partitions that the moves spread over more racks.
     fn shared_racks(&self, found: &Balance) -> Option<Problem> {
-        let repaired = || found.moves.iter().filter(|one| one.repairs == Some(BrokenRule::SharedRack));
+        let repaired = || found.moves.iter().filter(|moved| moved.repairs == Some(BrokenRule::SharedRack));
         let partitions = count(repaired().count());
-        let one_rack = repaired().filter(|one| self.cluster.racks(one.old.iter().copied()) == 1).count();
+        let one_rack = repaired().filter(|moved| self.cluster.racks(moved.old.iter().copied()) == 1).count();
         (0 < partitions).then(|| Problem::SharedRack { partitions, one_rack: count(one_rack) })
     }
 
     fn hot_partitions(&self, found: &Balance) -> Option<Advice> {
         let mut worst: BTreeMap<PartitionId, (u64, Goal)> = BTreeMap::new();
         // If there are fewer partitions than brokers, each has more than a fair share of the leaders.
-        for one in found.oversized.iter().filter(|one| one.goal != Goal::Leaders) {
+        for one in found.oversized.iter().filter(|large| large.goal != Goal::Leaders) {
             let share = worst.entry(one.partition).or_insert((one.percent, one.goal));
             *share = (*share).max((one.percent, one.goal));
         }
@@ -173,9 +173,9 @@ impl<'a> Advisor<'a> {
             found.replicas = found.replicas.min(replicas);
         }
         let mut weak: Vec<WeakTopic<'a>> = weak.into_values().collect();
-        weak.sort_by_key(|one| {
-            let has_several = 1 < one.replicas;
-            (has_several, 0 < one.failures(), !one.topic.internal, Reverse(one.partitions), &one.topic.name)
+        weak.sort_by_key(|topic| {
+            let has_several = 1 < topic.replicas;
+            (has_several, 0 < topic.failures(), !topic.topic.internal, Reverse(topic.partitions), &topic.topic.name)
         });
         weak
     }

@@ -20,8 +20,11 @@ pub fn foreign_throttles<'a>(
 ) -> Vec<SettingChange> {
     let is_recent = |change: &&Change| change.unthrottled_at.is_some_and(|at| now.since(at) < READ_WITHIN);
     let removed: Vec<ChangeStep> = changes.filter(is_recent).filter_map(Change::cleanup).collect();
-    let removed: BTreeMap<(SettingOwner, &str), &Option<String>> =
-        removed.iter().flat_map(settings).map(|one| ((one.owner, one.name.as_str()), &one.to)).collect();
+    let removed: BTreeMap<(SettingOwner, &str), &Option<String>> = removed
+        .iter()
+        .flat_map(settings)
+        .map(|setting| ((setting.owner, setting.name.as_str()), &setting.to))
+        .collect();
     let current = |setting: &SettingChange| match removed.get(&(setting.owner, setting.name.as_str())) {
         Some(restored) => (*restored).clone(),
         None => read(readings, setting).filter(|value| !value.is_empty()),

@@ -106,8 +106,8 @@ impl Planner<'_> {
         // The first moves are a valid plan too.
         let found = balance.moves.len();
         // A partition that must wait for a broker would stop the others too.
-        if balance.moves.iter().any(|one| !self.waits(one)) {
-            balance.moves.retain(|one| !self.waits(one));
+        if balance.moves.iter().any(|moved| !self.waits(moved)) {
+            balance.moves.retain(|moved| !self.waits(moved));
         }
         balance.moves.truncate(MOVED_PARTITIONS_MAX);
         let left_out = found - balance.moves.len();
@@ -164,7 +164,7 @@ fn factor(replicas: &[BrokerId]) -> u16 {
 }
 
 fn replica_changes(balance: Balance) -> impl Iterator<Item = ReplicaChange> {
-    balance.moves.into_iter().map(|one| replica_change(&one))
+    balance.moves.into_iter().map(|moved| replica_change(&moved))
 }
 
 fn replica_change(one: &ReplicaMove) -> ReplicaChange {

@@ -85,7 +85,8 @@ impl Planner<'_> {
                 };
                 forecast.bytes_now = forecast.bytes_now.saturating_add(*bytes);
                 forecast.bytes_per_s = forecast.bytes_per_s.saturating_add(bytes_per_s);
-                forecast.bytes_then = forecast.bytes_then.zip(final_bytes).map(|(sum, one)| sum.saturating_add(one));
+                forecast.bytes_then =
+                    forecast.bytes_then.zip(final_bytes).map(|(sum, bytes)| sum.saturating_add(bytes));
             }
         }
         forecast

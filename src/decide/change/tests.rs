@@ -246,7 +246,7 @@ fn brokers_in_maintenance_get_nothing_and_some_never_lead() {
         p0..p3 led b1 of 1,2 isr 1,2 min 1\n";
     let mut excluded = Cluster::parse(cluster);
     let uses =
-        |plan: &ChangePlan, broker| plan.replica_changes().any(|one| one.added().any(|id| id == BrokerId(broker)));
+        |plan: &ChangePlan, broker| plan.replica_changes().any(|moved| moved.added().any(|id| id == BrokerId(broker)));
     let plan = excluded.plan(&replicas(3)).unwrap();
     assert!(uses(&plan, 3) && !uses(&plan, 4));
     let refusal = excluded.plan(&replicas(4)).unwrap_err();

@@ -124,7 +124,7 @@ impl Planner<'_> {
         let placement = Placement::NewPartitions { partitions: numbers.map(new).collect(), replication_factor };
         let placed = place_replicas(&self.cluster.balance_input(self.policy), &placement, &Cluster::limits(u64::MAX))?;
         let by_number: BTreeMap<PartitionId, Vec<BrokerId>> =
-            placed.moves.into_iter().map(|one| (one.partition, one.new)).collect();
+            placed.moves.into_iter().map(|moved| (moved.partition, moved.new)).collect();
         Ok(by_number.into_values().collect())
     }
 }

@@ -146,7 +146,7 @@ proptest! {
             };
             for step in &plan.steps {
                 let (broker, affected) = match &step.action {
-                    Action::RemoveFromIsr { broker, moves } => (*broker, moves.iter().flat_map(|one| one.partitions.iter()).collect()),
+                    Action::RemoveFromIsr { broker, moves } => (*broker, moves.iter().flat_map(|moved| moved.partitions.iter()).collect()),
                     Action::Unregister { broker, .. } => (*broker, snapshot.topology.partitions.keys().copied().collect()),
                     _ => (BrokerId(0), BTreeSet::new()),
                 };

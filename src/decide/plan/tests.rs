@@ -133,7 +133,7 @@ fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
 fn partition_is_left_to_kafka_if_it_might_refuse_the_request() {
     for other in ["broker b4 unregistered\n", "broker b4 unknown\n", "broker b4\ncordoned b4\n"] {
         let fixture = refused(&format!("{other}p3 led b1 of 1,2,4 isr 1,2\np5 led b2 of 2,1,4 isr 1,2\n"));
-        let moved: usize = plan(&fixture).steps[0].action.moves().iter().map(|one| one.partitions.len()).sum();
+        let moved: usize = plan(&fixture).steps[0].action.moves().iter().map(|moved| moved.partitions.len()).sum();
         assert_eq!(moved, 4, "{other}");
     }
 }
@@ -142,7 +142,7 @@ fn partition_is_left_to_kafka_if_it_might_refuse_the_request() {
 fn broker_stays_in_the_isr_if_its_removal_could_halt_the_controllers() {
     let steps = |change: &str| -> Vec<_> {
         let plan = plan(&refused(&format!("broker b4 epoch 104\np3 led b1 of 1,2,4 isr 1,2,4\n{change}")));
-        let moved = |step: &Step| step.action.moves().iter().map(|one| one.partitions.len()).sum::<usize>();
+        let moved = |step: &Step| step.action.moves().iter().map(|moved| moved.partitions.len()).sum::<usize>();
         plan.steps.iter().map(|step| (step.action.name(), moved(step))).collect()
     };
     assert_eq!(steps("unknown-dirs b1\nunknown-dirs b2\n"), [("RemoveFromIsr", 6)]);

@@ -43,7 +43,9 @@ impl Acknowledged {
         }
         let mut taken_over = BTreeSet::new();
         let mut lost = Vec::new();
-        let leads = |id: &PartitionId| topology.partitions.get(id).is_some_and(|one| one.leader == Some(new_leader));
+        let leads = |id: &PartitionId| {
+            topology.partitions.get(id).is_some_and(|partition| partition.leader == Some(new_leader))
+        };
         for id in reading.high_watermarks.keys().filter(|id| leads(id)) {
             let last_of =
                 |(broker, of): (&BrokerId, &HighWatermarks)| Some((of.read_at?, *broker, *of.offsets.get(id)?));
@@ -65,7 +67,8 @@ impl Acknowledged {
             Arc::make_mut(&mut own.offsets).retain(|id, _| !taken_over.contains(id));
         }
         // A partition without a leader may get one that lacks records.
-        let has_no_leader = |id: &PartitionId| topology.partitions.get(id).is_some_and(|one| one.leader.is_none());
+        let has_no_leader =
+            |id: &PartitionId| topology.partitions.get(id).is_some_and(|partition| partition.leader.is_none());
         let mut offsets = reading.high_watermarks.clone();
         for (id, offset) in known.offsets.iter().filter(|(id, _)| has_no_leader(id)) {
             offsets.entry(*id).or_insert(*offset);

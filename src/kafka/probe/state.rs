@@ -126,7 +126,9 @@ impl ProbeState {
     pub fn candidate_brokers(&self, offset: usize, excluded: &BTreeSet<BrokerId>) -> Vec<BrokerId> {
         let known = self.known();
         let brokers = known.brokers.keys().filter(|id| !excluded.contains(id)).copied().collect();
-        peer_selector::candidate_brokers(brokers, offset, |id| known.brokers.get(id).is_some_and(|one| one.answers))
+        peer_selector::candidate_brokers(brokers, offset, |id| {
+            known.brokers.get(id).is_some_and(|broker| broker.answers)
+        })
     }
 
     #[must_use]

@@ -160,7 +160,7 @@ impl DemoTestbed {
         let ours = |origin: &Origin| matches!(origin, Origin::Failback { broker: back, .. } if *back == broker);
         self.await_completed_plan(since, &format!("{broker} to lead again"), ours).await?;
         let view = self.cluster.topic(topic).await?;
-        let leads = view.partitions.iter().filter(|one| one.leader == Some(broker.0)).count();
+        let leads = view.partitions.iter().filter(|partition| partition.leader == Some(broker.0)).count();
         println!("{}", timed(begun.elapsed(), &format!("{broker} leads {leads} partitions again")));
         Ok(())
     }

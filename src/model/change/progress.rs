@@ -316,7 +316,8 @@ impl Change {
         let mut step = self.plan.finally.clone()?;
         if let ChangeStep::ChangeSettings { settings } = &mut step {
             let key = |change: &SettingChange| (change.owner, change.name.clone());
-            let before: BTreeMap<_, _> = self.foreign_throttles.iter().map(|one| (key(one), &one.to)).collect();
+            let before: BTreeMap<_, _> =
+                self.foreign_throttles.iter().map(|setting| (key(setting), &setting.to)).collect();
             for setting in settings {
                 if let Some(value) = before.get(&key(setting)) {
                     setting.to.clone_from(value);

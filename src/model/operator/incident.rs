@@ -172,7 +172,7 @@ impl IncidentReport {
         let decisions: Vec<&Decision> = bodies().filter_map(decision_of).collect();
         let replicas = decisions.iter().filter_map(|decision| decision.plan.as_ref()).map(|plan| {
             let moves = plan.steps.iter().flat_map(|step| step.action.moves());
-            moves.map(|one| one.partitions.len()).sum::<usize>()
+            moves.map(|moved| moved.partitions.len()).sum::<usize>()
         });
         let led = u64::from(opened.partitions_led);
         let partitions = replicas.max().and_then(|count| u64::try_from(count).ok()).unwrap_or_default().max(led);
@@ -253,7 +253,7 @@ pub fn failover_plans<'a>(
     };
     let decisions = records.clone().filter_map(|record| decision_of(&record.body));
     decisions
-        .filter(|one| one.plan.as_ref().is_some_and(|plan| matches!(plan.origin, Origin::Finding { .. })))
+        .filter(|decision| decision.plan.as_ref().is_some_and(|plan| matches!(plan.origin, Origin::Finding { .. })))
         .map(|decision| (decision, outcome_of(decision)))
         .collect()
 }
@@ -323,8 +323,9 @@ fn response(records: &[&Record]) -> IncidentResponse {
     }
     // After Kafka has moved the leaders, or the broker has returned, Tanist has nothing more to do. That does not explain why
     // it did nothing before.
-    let was_held = |one: &&&Decision| matches!(one.verdict, DecisionVerdict::DoNothing(Inaction::Held(_)));
-    let about_failure = |one: &&&Decision| one.finding.as_ref().is_some_and(|finding| finding.kind.is_failure());
+    let was_held = |decision: &&&Decision| matches!(decision.verdict, DecisionVerdict::DoNothing(Inaction::Held(_)));
+    let about_failure =
+        |decision: &&&Decision| decision.finding.as_ref().is_some_and(|finding| finding.kind.is_failure());
     let last = decisions.iter().find(was_held).or(decisions.iter().rev().find(about_failure)).or(decisions.last());
     let no_action = last.and_then(|decision| match &decision.verdict {
         DecisionVerdict::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),

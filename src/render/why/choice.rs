@@ -30,14 +30,15 @@ pub(super) fn explain(
 ) {
     let all: Vec<RecordedChoice<'_>> =
         records.iter().rev().filter_map(|(index, record)| find_choice(*index, record, asked)).collect();
-    let of_incident =
-        |one: &&RecordedChoice<'_>| question.incident.is_none_or(|incident| one.record.incident == Some(incident));
-    let matching = |one: &&RecordedChoice<'_>| {
-        of_incident(one)
+    let of_incident = |recorded: &&RecordedChoice<'_>| {
+        question.incident.is_none_or(|incident| recorded.record.incident == Some(incident))
+    };
+    let matching = |recorded: &&RecordedChoice<'_>| {
+        of_incident(recorded)
             && match (question.broker, question.negated) {
-                (Some(broker), Negated::No) => one.choice.chosen == Some(broker),
+                (Some(broker), Negated::No) => recorded.choice.chosen == Some(broker),
                 (Some(broker), Negated::Yes) => {
-                    one.choice.chosen != Some(broker) && candidate(one.choice, broker).is_some()
+                    recorded.choice.chosen != Some(broker) && candidate(recorded.choice, broker).is_some()
                 }
                 (None, _) => true,
             }

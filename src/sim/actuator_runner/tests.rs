@@ -159,7 +159,7 @@ impl ActuatorTest {
         let truth = self.kafka.truth();
         let moves = truth.partitions().filter_map(|id| {
             let now = truth.partition(id).unwrap();
-            let mut to: Vec<BrokerId> = now.replicas.iter().copied().filter(|one| *one != ONE).collect();
+            let mut to: Vec<BrokerId> = now.replicas.iter().copied().filter(|broker| *broker != ONE).collect();
             to.push(ONE);
             if to == now.replicas {
                 to.swap(1, 2);
@@ -181,9 +181,9 @@ impl ActuatorTest {
     fn elect(&self, id: PartitionId) -> Action {
         let truth = self.kafka.truth();
         let (now, leader) = (truth.partition(id).unwrap(), truth.leader(id));
-        let first = *now.isr.iter().rfind(|one| Some(**one) != leader).unwrap();
+        let first = *now.isr.iter().rfind(|broker| Some(**broker) != leader).unwrap();
         let mut to = now.replicas.clone();
-        to.sort_by_key(|one| *one != first);
+        to.sort_by_key(|broker| *broker != first);
         let partitions = [id].into_iter().collect();
         Action::ReorderAndElect {
             moves: vec![Move {
@@ -319,12 +319,12 @@ fn removed_broker_leaves_the_isr_but_stays_a_replica() {
         let mut bench = ActuatorTest::with(version, controllers, InjectedBug::None);
         bench.kafka.inject(bench.now, &"kill b1".parse().unwrap()).unwrap();
         let action = bench.remove();
-        let changed: Vec<PartitionId> = action.moves().iter().flat_map(|one| one.partitions.iter()).collect();
+        let changed: Vec<PartitionId> = action.moves().iter().flat_map(|moved| moved.partitions.iter()).collect();
         bench.apply(action.clone(), urgent());
         assert_eq!(bench.status(), step_status(&changed, &[]), "{version:?}");
         assert_eq!(bench.sent.len(), 1, "one request is enough");
         let truth = bench.kafka.truth();
-        for (one, id) in action.moves().iter().flat_map(|one| one.partitions.iter().map(move |id| (one, id))) {
+        for (one, id) in action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id))) {
             let now = truth.partition(id).unwrap();
             assert_eq!((now.leader, &now.replicas), (Some(one.new_leader), &one.new_replicas), "{version:?}");
             assert!(!now.isr.contains(&ONE) && now.isr.len() == 2 && now.removing.is_empty(), "{version:?}: {now:?}");
@@ -335,7 +335,7 @@ fn removed_broker_leaves_the_isr_but_stays_a_replica() {
 /// Checks that all partitions have the same replicas as in the plan, and will keep them.
 fn assert_replicas_kept(bench: &ActuatorTest, action: &Action) {
     let truth = bench.kafka.truth();
-    for (one, id) in action.moves().iter().flat_map(|one| one.partitions.iter().map(move |id| (one, id))) {
+    for (one, id) in action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id))) {
         let now = truth.partition(id).unwrap();
         assert!(has_same_brokers(&now.replicas, &one.old_replicas) && now.removing.is_empty(), "{id}: {now:?}");
     }

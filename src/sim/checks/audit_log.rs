@@ -138,7 +138,7 @@ impl Checks {
         let Some((incident, plan)) = self.plans.get(&outcome.plan).cloned() else {
             return scene.fail("14", node, || format!("{} has an outcome but no intent", outcome.plan.short()));
         };
-        let reported_steps: BTreeSet<u16> = outcome.steps.iter().map(|one| one.step).collect();
+        let reported_steps: BTreeSet<u16> = outcome.steps.iter().map(|result| result.step).collect();
         if plan.steps.iter().any(|step| !reported_steps.contains(&step.number)) {
             scene.fail("14", node, || format!("the outcome of {} lacks the result of a step", outcome.plan.short()))?;
         }
@@ -207,9 +207,9 @@ impl Checks {
 
 /// Returns the partitions that were changed according to the outcome, each with the expected state of its last step.
 fn done_partitions(outcome: &Outcome, plan: &Plan) -> BTreeMap<PartitionId, ExpectedState> {
-    let partitions = outcome.steps.iter().flat_map(|one| {
-        let step = plan.steps.iter().find(|step| step.number == one.step);
-        let partitions = match &one.status {
+    let partitions = outcome.steps.iter().flat_map(|result| {
+        let step = plan.steps.iter().find(|step| step.number == result.step);
+        let partitions = match &result.status {
             StepStatus::Done { applied: done, .. } => Some(done),
             _ => None,
         };

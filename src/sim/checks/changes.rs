@@ -95,7 +95,7 @@ impl Checks {
             self.reassigned_by_others.contains(id)
                 || steps().any(|step| matches!(&step.action, Action::Change(change) if removes(change)))
         };
-        let lost = new.iter().find(|one| !is_wanted(one));
+        let lost = new.iter().find(|broker| !is_wanted(broker));
         lost.map_or(Ok(()), |(id, broker)| {
             scene.fail("S10", None, || format!("{id} has lost its replica on {broker}, which nobody wanted"))
         })
@@ -130,8 +130,8 @@ impl Checks {
                     was_cancelled |= partitions.contains(&id);
                 }
                 action => {
-                    let moves = action.moves().iter().filter(|one| one.partitions.contains(&id));
-                    wanted.extend(moves.map(|one| one.new_replicas.as_slice()));
+                    let moves = action.moves().iter().filter(|moved| moved.partitions.contains(&id));
+                    wanted.extend(moves.map(|moved| moved.new_replicas.as_slice()));
                 }
             }
         }
@@ -148,7 +148,7 @@ impl Checks {
         // Changes restore the throttles that somebody else has set.
         let foreign = || state.changes.values().flat_map(|change| &change.foreign_throttles);
         let is_left = |(owner, name): &(SettingOwner, &str)| {
-            name.contains(".throttled.") && !foreign().any(|one| one.owner == *owner && one.name == *name)
+            name.contains(".throttled.") && !foreign().any(|setting| setting.owner == *owner && setting.name == *name)
         };
         let (owner, name) = truth.changed_settings().find(is_left)?;
         scene.violation("L9", || format!("{name} of {owner:?} stays although no change runs"))
@@ -160,7 +160,10 @@ fn cancelled(request: &Request) -> impl Iterator<Item = PartitionId> {
         Request::Reassign { reassignments, .. } => reassignments.as_slice(),
         _ => &[],
     };
-    reassignments.iter().filter(|one| one.replicas.is_none()).map(|one| one.partition)
+    reassignments
+        .iter()
+        .filter(|reassignment| reassignment.replicas.is_none())
+        .map(|reassignment| reassignment.partition)
 }
 
 /// Returns whether only a new replica works, and the node knows that the brokers of all old ones have failed.

@@ -223,10 +223,10 @@ impl Checks {
         if scene.machines.values().all(super::Machine::is_healthy)
             && VOTE_AGE_MAX <= scene.now.since(scene.fault_history.trio_changed_at)
         {
-            let recent = |one: &NodeId| {
-                self.unreachable_reports.get(&(*one, broker)).is_some_and(|at| scene.now.since(*at) <= VOTE_AGE_MAX)
+            let recent = |node: &NodeId| {
+                self.unreachable_reports.get(&(*node, broker)).is_some_and(|at| scene.now.since(*at) <= VOTE_AGE_MAX)
             };
-            let reporters = scene.machines.keys().filter(|one| recent(one)).count();
+            let reporters = scene.machines.keys().filter(|node| recent(node)).count();
             if reporters < 2 {
                 scene.fail("S4", Some(node), || {
                     format!("acts on {broker}, which {reporters} node(s) reported as unreachable")
@@ -298,7 +298,9 @@ impl Checks {
         for step in
             plan.steps.iter().filter(|step| step.action.expected_state() == ExpectedState::ReplicaOrderAndLeader)
         {
-            for (one, id) in step.action.moves().iter().flat_map(|one| one.partitions.iter().map(move |id| (one, id))) {
+            for (one, id) in
+                step.action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
+            {
                 self.count_check("7");
                 let target = &one.new_leader;
                 let is_eligible = snapshot.topology.partitions.get(&id).is_some_and(|partition| {

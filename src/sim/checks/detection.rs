@@ -61,7 +61,7 @@ impl DetectionTracker {
         let is_it = |(of, expected): &(BrokerId, ExpectedFinding)| {
             *of == broker && final_deadline(expected).is_some_and(|deadline| deadline.kinds.contains(&kind))
         };
-        for (_, expected) in self.undetected.extract_if(.., |one| is_it(one)) {
+        for (_, expected) in self.undetected.extract_if(.., |failure| is_it(failure)) {
             let sum = if is_late(&expected, now) { &mut self.stats.late } else { &mut self.stats.in_time };
             *sum = sum.saturating_add(1);
         }

@@ -94,7 +94,7 @@ impl Checks {
         self.count_check("3");
         self.count_check("9");
         let permits = self.permits.entry(node).or_default();
-        let permit = permits.iter_mut().find(|one| one.term == term && one.plan.steps.contains(step));
+        let permit = permits.iter_mut().find(|permit| permit.term == term && permit.plan.steps.contains(step));
         let Some(permit) = permit else {
             return scene
                 .fail("2", Some(node), || format!("{} of term {term} has no committed intent", step.action.name()));
@@ -117,7 +117,7 @@ impl Checks {
 
     pub(super) fn on_step_finished(&mut self, node: NodeId, operation: OperationId, status: &StepStatus) {
         let Some((record, step, _)) = self.operations.get(&(node, operation)).copied() else { return };
-        let permit = self.permits.entry(node).or_default().iter_mut().find(|one| one.record == record);
+        let permit = self.permits.entry(node).or_default().iter_mut().find(|permit| permit.record == record);
         let Some(permit) = permit else { return };
         match status {
             StepStatus::Done { .. } | StepStatus::DryRun => {
@@ -138,8 +138,11 @@ impl Checks {
     /// `PAUSE_FILE_DELAY_MAX` after it was created.
     fn check_not_paused(&mut self, scene: Scene<'_>, node: NodeId) -> Result<(), Violation> {
         self.count_check("S4");
-        let state =
-            scene.machines.get(&node).and_then(|machine| machine.process.as_ref()).map(|one| one.controller.state());
+        let state = scene
+            .machines
+            .get(&node)
+            .and_then(|machine| machine.process.as_ref())
+            .map(|process| process.controller.state());
         if state.is_some_and(|state| state.operator_pause.is_some()) {
             scene.fail("S4", Some(node), || "acts while automation is paused".to_owned())?;
         }
@@ -183,7 +186,7 @@ impl Checks {
         }
         let known = self.operations.get(&(node, operation_id)).copied();
         let permits = self.permits.get(&node);
-        let permit = known.and_then(|(record, ..)| permits?.iter().find(|one| one.record == record)).cloned();
+        let permit = known.and_then(|(record, ..)| permits?.iter().find(|permit| permit.record == record)).cloned();
         self.count_check("S2");
         let Some((permit, (_, step, since))) = permit.zip(known) else {
             return scene.fail("S2", Some(node), || "changes Kafka without a committed intent".to_owned());
@@ -204,8 +207,9 @@ impl Checks {
     /// Checks that a request that may have changed Kafka is not sent again.
     fn check_not_resent(&mut self, scene: Scene<'_>, written: SentWrite) -> Result<(), Violation> {
         self.count_check("10");
-        let same = |one: &&SentWrite| one.call != written.call && SentWrite { call: written.call, ..**one } == written;
-        let again = self.sent_writes.iter().any(|one| same(&one));
+        let same =
+            |write: &&SentWrite| write.call != written.call && SentWrite { call: written.call, ..**write } == written;
+        let again = self.sent_writes.iter().any(|write| same(&write));
         self.sent_writes.push_back(written);
         while SENT_WRITES_MAX < self.sent_writes.len() {
             self.sent_writes.pop_front();
@@ -218,7 +222,7 @@ impl Checks {
     }
 
     pub(super) fn on_request_not_processed(&mut self, call: CallId) {
-        self.sent_writes.retain(|one| one.call != call);
+        self.sent_writes.retain(|write| write.call != call);
     }
 
     pub(super) fn on_plan_started(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {
@@ -241,9 +245,9 @@ impl Checks {
 
 fn is_step_done(number: u16, plan: &Plan, outcomes: &[StepOutcome]) -> bool {
     let step = plan.steps.iter().find(|step| step.number == number);
-    let status = outcomes.iter().find(|one| one.step == number).map(|one| &one.status);
+    let status = outcomes.iter().find(|outcome| outcome.step == number).map(|outcome| &outcome.status);
     let (Some(step), Some(StepStatus::Done { applied: done, .. })) = (step, status) else { return false };
-    step.action.moves().iter().flat_map(|one| one.partitions.iter()).all(|id| done.contains(&id))
+    step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).all(|id| done.contains(&id))
 }
 
 /// Returns the invariant that a step violates because of its order, and a message.
@@ -251,7 +255,8 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
     if let Some(failed) = permit.failed.or(permit.unanswered) {
         return Some(("9", format!("step {} is sent although step {failed} failed", step.number)));
     }
-    if let Some(running) = permit.applied.iter().find(|one| !permit.done.contains(one) && **one != step.number) {
+    if let Some(running) = permit.applied.iter().find(|number| !permit.done.contains(number) && **number != step.number)
+    {
         return Some(("3", format!("step {} is sent while step {running} is running", step.number)));
     }
     if step.when == StepCondition::AfterPreviousStep && !permit.confirmed && !permit.applied.contains(&step.number) {

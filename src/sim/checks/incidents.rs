@@ -174,7 +174,7 @@ impl Checks {
         let found = lost.len().saturating_add(unread.len());
         if self.losses_reported < found {
             self.losses_reported = found;
-            let newest = lost.last().map(|one| format!("acknowledged acks=all records are lost: {one:?}"));
+            let newest = lost.last().map(|loss| format!("acknowledged acks=all records are lost: {loss:?}"));
             let newest = newest.or_else(|| unread.last().map(ToString::to_string));
             return scene.fail("S3", None, || newest.unwrap_or_default());
         }

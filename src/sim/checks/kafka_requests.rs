@@ -109,13 +109,13 @@ impl Checks {
         let data_age_max = METADATA_LAG_AGE_MAX + scene.policy.limits.report_age_max + PLAN_VALID_FOR + ANSWER_TIMEOUT;
         let brokers: Vec<BrokerId> = truth.registrations().keys().copied().collect();
         let was_known = |target: BrokerId| {
-            let mut others = brokers.iter().filter(|one| **one != target && *one != at_fault);
+            let mut others = brokers.iter().filter(|broker| **broker != target && *broker != at_fault);
             let (faults, now) = (&scene.fault_history, scene.now);
             scene.trio_healthy_for(data_age_max)
                 && others.clone().next().is_some()
-                && others.all(|one| {
-                    truth.reading_metadata_for(*one).is_some_and(|reads| data_age_max <= reads)
-                        && faults.is_quiet_for(*one, now, data_age_max)
+                && others.all(|broker| {
+                    truth.reading_metadata_for(*broker).is_some_and(|reads| data_age_max <= reads)
+                        && faults.is_quiet_for(*broker, now, data_age_max)
                 })
         };
         let step = sent.permit.plan.steps.iter().find(|step| step.number == sent.step);
@@ -146,9 +146,9 @@ impl Checks {
         self.count_check("8");
         let truth = scene.kafka.truth();
         for entries in reassignments.chunk_by(|one, next| one.partition == next.partition) {
-            let Some(id) = entries.first().map(|one| one.partition) else { continue };
-            let planned = moves.iter().find(|one| one.partitions.contains(&id));
-            let lists: Vec<&[BrokerId]> = entries.iter().filter_map(|one| one.replicas.as_deref()).collect();
+            let Some(id) = entries.first().map(|entry| entry.partition) else { continue };
+            let planned = moves.iter().find(|moved| moved.partitions.contains(&id));
+            let lists: Vec<&[BrokerId]> = entries.iter().filter_map(|entry| entry.replicas.as_deref()).collect();
             let is_right = match (planned, lists.as_slice()) {
                 // Stops a reassignment that this request has started.
                 (Some(_), []) => continue,
@@ -157,7 +157,7 @@ impl Checks {
                         && other != all
                         && has_same_brokers(other, all)
                         && !in_sync.contains(&broker)
-                        && in_sync.iter().all(|one| truth.was_in_sync(id, *one, step_started_at))
+                        && in_sync.iter().all(|member| truth.was_in_sync(id, *member, step_started_at))
                 }
                 _ => false,
             };
@@ -240,18 +240,18 @@ fn would_stay_active(scene: Scene<'_>, broker: BrokerId) -> bool {
 fn is_named(request: &Request, change: &ChangeStep) -> bool {
     match (change, request) {
         (ChangeStep::Reassign { partitions }, Request::Reassign { reassignments, .. }) => {
-            let is_same = |one: &Reassignment, other: &ReplicaChange| {
-                one.partition == other.partition && one.replicas.as_ref() == Some(&other.to)
+            let is_same = |sent: &Reassignment, other: &ReplicaChange| {
+                sent.partition == other.partition && sent.replicas.as_ref() == Some(&other.to)
             };
-            reassignments.iter().all(|one| partitions.iter().any(|other| is_same(one, other)))
+            reassignments.iter().all(|sent| partitions.iter().any(|other| is_same(sent, other)))
         }
         (ChangeStep::CancelReassignments { partitions }, Request::Reassign { reassignments, .. }) => {
-            reassignments.iter().all(|one| one.replicas.is_none() && partitions.contains(&one.partition))
+            reassignments.iter().all(|sent| sent.replicas.is_none() && partitions.contains(&sent.partition))
         }
         (ChangeStep::ChangeSettings { settings }, Request::AlterSettings(sent)) => {
             let mut sent = sent.iter().flat_map(|(owner, values)| values.iter().map(move |value| (owner, value)));
             sent.all(|(owner, (name, value))| {
-                settings.iter().any(|one| (&one.owner, &one.name, &one.to) == (owner, name, value))
+                settings.iter().any(|setting| (&setting.owner, &setting.name, &setting.to) == (owner, name, value))
             })
         }
         (
@@ -269,14 +269,14 @@ fn is_named(request: &Request, change: &ChangeStep) -> bool {
 /// Returns the partitions in a request that get a new leader, according to the step.
 fn new_leaders(request: &Request, step: Option<&Step>) -> Vec<(PartitionId, BrokerId)> {
     let asked: BTreeSet<PartitionId> = match request {
-        Request::Reassign { reassignments, .. } => reassignments.iter().map(|one| one.partition).collect(),
+        Request::Reassign { reassignments, .. } => reassignments.iter().map(|sent| sent.partition).collect(),
         Request::ElectLeaders { partitions, .. } => partitions.iter().copied().collect(),
         _ => return Vec::new(),
     };
     let moves = step.into_iter().flat_map(|step| step.action.moves());
-    let moves = moves.filter(|one| one.leader != Some(one.new_leader));
+    let moves = moves.filter(|moved| moved.leader != Some(moved.new_leader));
     moves
-        .flat_map(|one| one.partitions.iter().map(|id| (id, one.new_leader)))
+        .flat_map(|moved| moved.partitions.iter().map(|id| (id, moved.new_leader)))
         .filter(|(id, _)| asked.contains(id))
         .collect()
 }

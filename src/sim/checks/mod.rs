@@ -340,7 +340,7 @@ impl Checks {
         self.operations.retain(|(owner, _), _| *owner != node);
         self.schedule.on_process_exit(node);
         // The next process counts its operations from 1 again.
-        self.sent_writes.retain(|one| one.node != node);
+        self.sent_writes.retain(|write| write.node != node);
     }
 
     pub(in crate::sim) fn check_counts(&self) -> &BTreeMap<&'static str, u64> {

@@ -162,7 +162,7 @@ impl Kafka {
         if needless {
             return Err(ResponseError::ElectionNotNeeded);
         }
-        let acceptable = |one: BrokerId| self.registrations.get(&one).is_some_and(BrokerRegistration::is_active);
+        let acceptable = |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
         let change = PartitionChange::new(state, self.rules(partition, &acceptable)).electing(election).build();
         change.map(|state| (index, state)).ok_or(refusal)
     }
@@ -211,21 +211,21 @@ impl Kafka {
             .ok_or(ResponseError::UnknownTopicOrPartition)?;
         let partition = self.partition(index).ok_or(ResponseError::UnknownTopicOrPartition)?;
         let state = &partition.state;
-        let acceptable = |one: BrokerId| self.registrations.get(&one).is_some_and(BrokerRegistration::is_active);
+        let acceptable = |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
         let change =
             PartitionChange::new(state, self.rules(partition, &acceptable)).electing(self.automatic_election());
         let Some(wanted) = &reassignment.replicas else {
             if !state.is_reassigning() {
                 return Err(ResponseError::NoReassignmentInProgress);
             }
-            let left = state.isr.iter().any(|one| !state.adding.contains(one));
+            let left = state.isr.iter().any(|broker| !state.adding.contains(broker));
             if !left && self.settings.unclean_election == Switch::Off {
                 return Err(ResponseError::InvalidReplicaAssignment);
             }
             return Ok(change.cancel_reassignment().build().map(|state| (index, state)));
         };
         self.check_replicas(wanted)?;
-        let current_count = state.replicas.iter().filter(|one| !state.removing.contains(one)).count();
+        let current_count = state.replicas.iter().filter(|broker| !state.removing.contains(broker)).count();
         if factor_change == ReplicationFactorChange::Forbidden
             && self.version != Version::V3_9
             && current_count != wanted.len()
@@ -238,7 +238,7 @@ impl Kafka {
     /// Checks that each replica is listed once and registered. It may be fenced.
     fn check_replicas(&self, wanted: &[BrokerId]) -> Result<(), ResponseError> {
         let distinct: BTreeSet<&BrokerId> = wanted.iter().collect();
-        let known = wanted.iter().all(|one| self.registrations.contains_key(one));
+        let known = wanted.iter().all(|broker| self.registrations.contains_key(broker));
         if wanted.is_empty() || distinct.len() != wanted.len() || !known {
             return Err(ResponseError::InvalidReplicaAssignment);
         }
@@ -246,14 +246,16 @@ impl Kafka {
     }
 
     fn reassignments(&self) -> Answer {
-        let reassigning =
-            self.partitions.iter().filter(|one| one.existence == Existence::Exists && one.state.is_reassigning());
-        let ongoing = |one: &super::state::Partition| OngoingReassignment {
-            replicas: one.state.replicas.clone(),
-            adding: one.state.adding.clone(),
-            removing: one.state.removing.clone(),
+        let reassigning = self
+            .partitions
+            .iter()
+            .filter(|partition| partition.existence == Existence::Exists && partition.state.is_reassigning());
+        let ongoing = |partition: &super::state::Partition| OngoingReassignment {
+            replicas: partition.state.replicas.clone(),
+            adding: partition.state.adding.clone(),
+            removing: partition.state.removing.clone(),
         };
-        Reply::Reassignments(reassigning.map(|one| (one.id, ongoing(one))).collect()).into()
+        Reply::Reassignments(reassigning.map(|partition| (partition.id, ongoing(partition))).collect()).into()
     }
 
     pub(super) fn create_topic(&mut self, wanted: &NewTopic) -> Result<(TopicId, usize), ResponseError> {
@@ -275,7 +277,7 @@ impl Kafka {
         if lists.is_empty() {
             return Err(ResponseError::InvalidPartitions);
         }
-        let active = |one: &BrokerId| self.registrations.get(one).is_some_and(BrokerRegistration::is_active);
+        let active = |broker: &BrokerId| self.registrations.get(broker).is_some_and(BrokerRegistration::is_active);
         if lists.iter().any(|list| !list.iter().any(active)) {
             return Err(match wanted.assignment {
                 ReplicaAssignment::RoundRobin { .. } => ResponseError::InvalidReplicationFactor,
@@ -297,8 +299,8 @@ impl Kafka {
         if existing.saturating_add(lists.len()) <= count {
             return Err(ResponseError::InvalidPartitions);
         }
-        let factor = first.and_then(|index| self.partition(index)).map(|one| one.state.replicas.len());
-        let active = |one: &BrokerId| self.registrations.get(one).is_some_and(BrokerRegistration::is_active);
+        let factor = first.and_then(|index| self.partition(index)).map(|partition| partition.state.replicas.len());
+        let active = |broker: &BrokerId| self.registrations.get(broker).is_some_and(BrokerRegistration::is_active);
         // Kafka compares the number of lists with the number of new partitions.
         if existing != count || lists.iter().any(|list| Some(list.len()) != factor || !list.iter().any(active)) {
             return Err(ResponseError::InvalidReplicaAssignment);
@@ -310,8 +312,9 @@ impl Kafka {
 
     /// Appends new partitions to the metadata log and returns their number.
     fn append_new_partitions(&mut self, indexes: &[PartitionIndex]) -> usize {
-        let states =
-            |index: &PartitionIndex| self.partition(*index).map(|one| (*index, PartitionState::clone(&one.state)));
+        let states = |index: &PartitionIndex| {
+            self.partition(*index).map(|partition| (*index, PartitionState::clone(&partition.state)))
+        };
         let changes: Vec<(PartitionIndex, PartitionState)> = indexes.iter().filter_map(states).collect();
         let records = changes.len();
         self.append_changes(changes, 1);
@@ -319,8 +322,9 @@ impl Kafka {
     }
 
     fn place_replicas(&self, partitions: u32, factor: u16) -> Result<Vec<Vec<BrokerId>>, ResponseError> {
-        let of =
-            |fence: FenceState| self.registrations.iter().filter(move |(_, one)| one.fence == fence).map(|(id, _)| *id);
+        let of = |fence: FenceState| {
+            self.registrations.iter().filter(move |(_, registration)| registration.fence == fence).map(|(id, _)| *id)
+        };
         let unfenced: Vec<BrokerId> = of(FenceState::Unfenced).collect();
         let brokers = if usize::from(factor) <= unfenced.len() {
             unfenced
@@ -371,7 +375,7 @@ impl Kafka {
         }
         // A changed minimum clears the ELR, because its members were eligible under the old one.
         let cleared = |index: &PartitionIndex| {
-            let state = &self.partition(*index).filter(|one| !one.state.elr.is_empty())?.state;
+            let state = &self.partition(*index).filter(|partition| !partition.state.elr.is_empty())?.state;
             let partition_epoch = state.partition_epoch.saturating_add(1);
             Some((*index, PartitionState { elr: Vec::new(), partition_epoch, ..PartitionState::clone(state) }))
         };

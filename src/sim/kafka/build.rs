@@ -176,8 +176,8 @@ impl Kafka {
         let existing = self.catalogue.topics.get(&topic).map_or(0, |topic| topic.partitions.len());
         let mut indexes = Vec::new();
         for (number, replicas) in (existing..).zip(lists) {
-            let active = |one: &BrokerId| self.registrations.get(one).is_some_and(BrokerRegistration::is_active);
-            let isr: Vec<BrokerId> = replicas.iter().filter(|one| active(one)).copied().collect();
+            let active = |broker: &BrokerId| self.registrations.get(broker).is_some_and(BrokerRegistration::is_active);
+            let isr: Vec<BrokerId> = replicas.iter().filter(|broker| active(broker)).copied().collect();
             let state = PartitionState {
                 leader: isr.first().copied(),
                 replicas: replicas.clone(),

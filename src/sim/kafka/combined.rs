@@ -49,11 +49,11 @@ impl ControllerEffect {
 
 impl Kafka {
     pub(super) fn controller_of(&self, id: BrokerId) -> Option<ControllerId> {
-        Some(ControllerId(id.0)).filter(|one| self.controllers.contains_key(one))
+        Some(ControllerId(id.0)).filter(|controller| self.controllers.contains_key(controller))
     }
 
     pub(super) fn broker_of(&self, id: ControllerId) -> Option<BrokerId> {
-        Some(BrokerId(id.0)).filter(|one| self.brokers.contains_key(one))
+        Some(BrokerId(id.0)).filter(|broker| self.brokers.contains_key(broker))
     }
 
     /// Returns the process that a target names. Combined nodes are represented by their broker.
@@ -94,10 +94,9 @@ impl Kafka {
     /// On a combined node, broker and controller read the same log. If the broker cannot read it, the controller cannot
     /// follow the quorum.
     pub(super) fn can_vote(&self, id: ControllerId) -> bool {
-        let follows = self
-            .controllers
-            .get(&id)
-            .is_some_and(|one| one.process == ProcessState::Running && one.following_since.is_some());
+        let follows = self.controllers.get(&id).is_some_and(|controller| {
+            controller.process == ProcessState::Running && controller.following_since.is_some()
+        });
         let fetches =
             |broker| !self.metadata_log_hangs(broker) && self.link_to_active_controller(broker) == Connectivity::Open;
         follows && self.broker_of(id).is_none_or(fetches)

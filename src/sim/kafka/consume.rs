@@ -34,7 +34,8 @@ impl Kafka {
     /// (`UnifiedLog.read`).
     pub(super) fn fetch(&self, id: BrokerId, request: FetchRequest) -> Answer {
         let partition = self.index_at_broker(id, request.partition).and_then(|place| self.partition(place));
-        let Some((partition, replica)) = partition.and_then(|one| Some((one, one.replica(id)?))) else {
+        let Some((partition, replica)) = partition.and_then(|partition| Some((partition, partition.replica(id)?)))
+        else {
             return Answer::Error(self.not_leader_error(id, request.partition));
         };
         let current_epoch = replica.applied_state.leader_epoch;
@@ -62,10 +63,10 @@ impl Kafka {
     /// Returns the leader of a partition according to the broker's own metadata.
     pub(super) fn find_leader(&self, id: BrokerId, partition: PartitionId) -> Answer {
         let known = match self.brokers.get(&id).and_then(|broker| broker.stale_view.as_ref()) {
-            Some(view) => view.partitions.get(&partition).map(|one| (one.leader, one.leader_epoch)),
+            Some(view) => view.partitions.get(&partition).map(|partition| (partition.leader, partition.leader_epoch)),
             None => {
                 let index = self.catalogue.partitions.get(&partition);
-                let state = index.and_then(|index| self.existing_partition(*index)).map(|one| &one.state);
+                let state = index.and_then(|index| self.existing_partition(*index)).map(|partition| &partition.state);
                 state.map(|state| (state.leader, state.leader_epoch))
             }
         };

@@ -261,7 +261,9 @@ impl Kafka {
     }
 
     pub(super) fn end_controller(&mut self, id: ControllerId, delay: Duration, election: timing::Range) {
-        let Some(controller) = self.controllers.get_mut(&id).filter(|one| one.process != ProcessState::Dead) else {
+        let Some(controller) =
+            self.controllers.get_mut(&id).filter(|controller| controller.process != ProcessState::Dead)
+        else {
             return;
         };
         *controller =
@@ -272,7 +274,9 @@ impl Kafka {
     }
 
     pub(super) fn start_controller(&mut self, id: ControllerId) {
-        let Some(controller) = self.controllers.get_mut(&id).filter(|one| one.process == ProcessState::Dead) else {
+        let Some(controller) =
+            self.controllers.get_mut(&id).filter(|controller| controller.process == ProcessState::Dead)
+        else {
             return;
         };
         let incarnation = controller.incarnation.saturating_add(1);
@@ -281,14 +285,18 @@ impl Kafka {
     }
 
     pub(super) fn stop_controller(&mut self, id: ControllerId) {
-        if let Some(controller) = self.controllers.get_mut(&id).filter(|one| one.process == ProcessState::Running) {
+        if let Some(controller) =
+            self.controllers.get_mut(&id).filter(|controller| controller.process == ProcessState::Running)
+        {
             controller.process = ProcessState::Stopped;
             self.update_quorum(timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION);
         }
     }
 
     pub(super) fn continue_controller(&mut self, id: ControllerId) {
-        if let Some(controller) = self.controllers.get_mut(&id).filter(|one| one.process == ProcessState::Stopped) {
+        if let Some(controller) =
+            self.controllers.get_mut(&id).filter(|controller| controller.process == ProcessState::Stopped)
+        {
             controller.process = ProcessState::Running;
             self.update_quorum(Duration::ZERO, timing::QUORUM_ELECTION);
             self.resume_postponed(Endpoint::Controller(id));

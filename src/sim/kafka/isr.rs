@@ -53,7 +53,7 @@ impl Kafka {
             || !broker.is_serving();
         if blocked
             || self.working_controller().is_none()
-            || self.registrations.get(&id).map(|one| one.epoch) != broker.epoch
+            || self.registrations.get(&id).map(|registration| registration.epoch) != broker.epoch
         {
             return;
         }
@@ -94,19 +94,19 @@ impl Kafka {
             return None;
         }
         let lagging = partition.lagging_followers(id, self.settings.replica_lag_max, self.now);
-        let eligible = |one: &BrokerId| self.registrations.get(one).is_some_and(BrokerRegistration::is_active);
-        let joins = |one: &BrokerId| {
+        let eligible = |member: &BrokerId| self.registrations.get(member).is_some_and(BrokerRegistration::is_active);
+        let joins = |member: &BrokerId| {
             let caught_up =
-                partition.replica(*one).is_some_and(|replica| replica.is_caught_up_with(id, leader_replica));
-            !state.isr.contains(one) && caught_up && eligible(one)
+                partition.replica(*member).is_some_and(|replica| replica.is_caught_up_with(id, leader_replica));
+            !state.isr.contains(member) && caught_up && eligible(member)
         };
-        let stays = state.isr.iter().filter(|one| !lagging.contains(one));
-        let isr: Vec<BrokerId> = stays.chain(state.replicas.iter().filter(|one| joins(one))).copied().collect();
-        if isr.iter().any(|one| !eligible(one)) {
+        let stays = state.isr.iter().filter(|member| !lagging.contains(member));
+        let isr: Vec<BrokerId> = stays.chain(state.replicas.iter().filter(|member| joins(member))).copied().collect();
+        if isr.iter().any(|member| !eligible(member)) {
             // INELIGIBLE_REPLICA: the leader asks again when it has newer metadata.
             return None;
         }
-        let acceptable = |one: BrokerId| eligible(&one);
+        let acceptable = |member: BrokerId| eligible(&member);
         PartitionChange::new(state, self.rules(partition, &acceptable)).with_isr(isr).build()
     }
 
@@ -114,7 +114,8 @@ impl Kafka {
     pub(super) fn announce_caught_up(&mut self, id: BrokerId) {
         for index in self.hosted(id) {
             let Some(partition) = self.partition(index) else { continue };
-            let Some(follower) = partition.replica(id).filter(|one| one.fetch_state == FetchState::CaughtUp) else {
+            let Some(follower) = partition.replica(id).filter(|replica| replica.fetch_state == FetchState::CaughtUp)
+            else {
                 continue;
             };
             let Some(source) = partition.fetch_source(follower) else { continue };

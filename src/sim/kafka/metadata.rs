@@ -43,8 +43,9 @@ impl Kafka {
             self.append_writes_until_now(*index);
             if let Some(partition) = self.partition_mut(*index) {
                 let (id, before) = (partition.id, std::mem::replace(&mut partition.state, Arc::clone(state)));
-                let is_removed = |one: &&BrokerId| !state.replicas.contains(one) && !before.adding.contains(one);
-                self.removed_replicas.extend(before.replicas.iter().filter(is_removed).map(|one| (id, *one)));
+                let is_removed =
+                    |broker: &&BrokerId| !state.replicas.contains(broker) && !before.adding.contains(broker);
+                self.removed_replicas.extend(before.replicas.iter().filter(is_removed).map(|broker| (id, *broker)));
                 self.recent_states.add_state(self.now, *index, before);
             }
         }
@@ -211,7 +212,8 @@ impl Kafka {
         self.publish_scheduled = false;
         let sockets: Vec<Socket> = self.observers.iter().copied().collect();
         for socket in sockets {
-            let Some(connection) = self.connections.get(&socket).filter(|one| one.state == ConnectionState::Open)
+            let Some(connection) =
+                self.connections.get(&socket).filter(|connection| connection.state == ConnectionState::Open)
             else {
                 continue;
             };
@@ -280,7 +282,10 @@ impl Kafka {
         }
         client.topics.clone_from(&topics);
         full.topics = topics;
-        client.brokers = registrations.iter().map(|(id, one)| (*id, client_registration(one, hides_fenced))).collect();
+        client.brokers = registrations
+            .iter()
+            .map(|(id, registration)| (*id, client_registration(registration, hides_fenced)))
+            .collect();
         full.brokers = registrations;
         self.brokers_or_topics_changed = false;
     }
@@ -303,7 +308,8 @@ impl Kafka {
         }
         if self.brokers.keys().any(|id| !self.registrations.contains_key(id)) {
             let existing = self.partitions.iter().filter(|partition| partition.existence == Existence::Exists);
-            let named: BTreeSet<BrokerId> = existing.flat_map(|one| one.state.replicas.iter().copied()).collect();
+            let named: BTreeSet<BrokerId> =
+                existing.flat_map(|partition| partition.state.replicas.iter().copied()).collect();
             for id in named {
                 let missing = Registration { rack: None, epoch: None, state: BrokerState::Unregistered };
                 all.entry(id).or_insert(missing);

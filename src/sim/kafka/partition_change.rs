@@ -111,8 +111,8 @@ impl<'a> PartitionChange<'a> {
     /// earlier reassignment stays in force where the new one adds or removes nothing.
     pub(super) fn reassign_to(mut self, wanted: &[BrokerId]) -> Self {
         let present = &self.old.replicas;
-        let removing: BTreeSet<BrokerId> = present.iter().filter(|one| !wanted.contains(one)).copied().collect();
-        let adding: BTreeSet<BrokerId> = wanted.iter().filter(|one| !present.contains(one)).copied().collect();
+        let removing: BTreeSet<BrokerId> = present.iter().filter(|broker| !wanted.contains(broker)).copied().collect();
+        let adding: BTreeSet<BrokerId> = wanted.iter().filter(|broker| !present.contains(broker)).copied().collect();
         self.next.replicas = wanted.iter().chain(&removing).copied().collect();
         if !adding.is_empty() {
             self.next.adding = adding.into_iter().collect();
@@ -126,8 +126,8 @@ impl<'a> PartitionChange<'a> {
     pub(super) fn cancel_reassignment(mut self) -> Self {
         let adding = std::mem::take(&mut self.next.adding);
         self.next.removing.clear();
-        self.next.replicas.retain(|one| !adding.contains(one));
-        self.next.isr.retain(|one| !adding.contains(one));
+        self.next.replicas.retain(|broker| !adding.contains(broker));
+        self.next.isr.retain(|broker| !adding.contains(broker));
         self
     }
 
@@ -139,7 +139,7 @@ impl<'a> PartitionChange<'a> {
         let mut epoch_rises = elected != self.old.leader;
         if !epoch_rises {
             // The leader epoch also rises if replicas were removed, so that they notice it.
-            epoch_rises = self.old.replicas.iter().any(|one| !self.next.replicas.contains(one));
+            epoch_rises = self.old.replicas.iter().any(|broker| !self.next.replicas.contains(broker));
         }
         if self.next.isr.is_empty() && self.rules.elr == Switch::Off {
             self.next.isr.clone_from(&self.old.isr);
@@ -161,11 +161,11 @@ impl<'a> PartitionChange<'a> {
             return;
         }
         let without_removed = |list: &[BrokerId]| -> Vec<BrokerId> {
-            list.iter().filter(|one| !self.next.removing.contains(one)).copied().collect()
+            list.iter().filter(|broker| !self.next.removing.contains(broker)).copied().collect()
         };
         let (isr, replicas) = (without_removed(&self.next.isr), without_removed(&self.next.replicas));
-        let all_of = |wanted: &[BrokerId]| wanted.iter().all(|one| isr.contains(one));
-        let before = self.next.replicas.iter().filter(|one| !self.next.adding.contains(one)).count();
+        let all_of = |wanted: &[BrokerId]| wanted.iter().all(|broker| isr.contains(broker));
+        let before = self.next.replicas.iter().filter(|broker| !self.next.adding.contains(broker)).count();
         let complete = match self.rules.version {
             // KAFKA-15665: the ISR must contain the whole new list.
             Version::V3_9 | Version::V4_1 => all_of(&replicas),
@@ -177,7 +177,7 @@ impl<'a> PartitionChange<'a> {
             self.next.replicas = replicas;
             self.next.adding.clear();
             self.next.removing.clear();
-            self.next.elr.retain(|one| self.next.replicas.contains(one));
+            self.next.elr.retain(|broker| self.next.replicas.contains(broker));
         }
     }
 
@@ -195,7 +195,7 @@ impl<'a> PartitionChange<'a> {
         let mut candidates: Vec<BrokerId> = self.old.elr.iter().chain(&self.old.isr).copied().collect();
         candidates.sort_unstable();
         candidates.dedup();
-        candidates.retain(|one| !self.next.isr.contains(one) && self.unclean_shutdown != Some(*one));
+        candidates.retain(|broker| !self.next.isr.contains(broker) && self.unclean_shutdown != Some(*broker));
         self.next.elr = candidates;
     }
 
@@ -206,7 +206,7 @@ impl<'a> PartitionChange<'a> {
 
     /// Returns the new leader. If it was not in the ISR, it becomes the only ISR member.
     fn elect(&mut self) -> Option<BrokerId> {
-        let first_valid = |change: &Self| change.next.replicas.iter().copied().find(|one| change.may_lead(*one));
+        let first_valid = |change: &Self| change.next.replicas.iter().copied().find(|broker| change.may_lead(*broker));
         let present = self.old.leader.filter(|leader| self.may_lead(*leader));
         let first = self.next.replicas.first().copied().filter(|first| self.may_lead(*first));
         let elected = match self.election {
@@ -216,12 +216,12 @@ impl<'a> PartitionChange<'a> {
         if let Some(elected) = elected {
             if self.next.isr.is_empty() {
                 self.next.isr = vec![elected];
-                self.next.elr.retain(|one| *one != elected);
+                self.next.elr.retain(|broker| *broker != elected);
             }
             return Some(elected);
         }
         let unclean = self.last_known_leader().or_else(|| {
-            let mut living = self.next.replicas.iter().copied().filter(|one| (self.rules.acceptable)(*one));
+            let mut living = self.next.replicas.iter().copied().filter(|broker| (self.rules.acceptable)(*broker));
             living.next().filter(|_| self.election == Election::Unclean)
         })?;
         self.next.isr = vec![unclean];

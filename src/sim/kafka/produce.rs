@@ -125,7 +125,7 @@ impl Kafka {
         }
         let leader_epoch = leading.epoch;
         let (done, left) =
-            std::mem::take(&mut leading.delayed_produces).into_iter().partition(|one| one.offset < common);
+            std::mem::take(&mut leading.delayed_produces).into_iter().partition(|produce| produce.offset < common);
         leading.delayed_produces = left;
         let done: Vec<DelayedProduce> = done;
         let Some(newest) = done.iter().map(|waiting| waiting.offset.saturating_add(1)).max() else { return };

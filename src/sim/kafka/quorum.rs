@@ -56,7 +56,7 @@ impl Kafka {
         let now = self.now;
         self.controller_active_since = now;
         // A new active controller does not know the last heartbeats, so it restarts every session.
-        self.registrations.values_mut().for_each(|one| one.last_heartbeat = Some(now));
+        self.registrations.values_mut().for_each(|registration| registration.last_heartbeat = Some(now));
         self.grow_metadata_log(2);
         self.schedule_controller_tasks();
         self.update_quorum(Duration::ZERO, timing::QUORUM_ELECTION);
@@ -64,7 +64,8 @@ impl Kafka {
 
     pub(super) fn finish_controller_start(&mut self, id: ControllerId, incarnation: u64) {
         let now = self.now;
-        let Some(controller) = self.controllers.get_mut(&id).filter(|one| one.incarnation == incarnation) else {
+        let Some(controller) = self.controllers.get_mut(&id).filter(|controller| controller.incarnation == incarnation)
+        else {
             return;
         };
         match controller.process {
@@ -113,8 +114,8 @@ impl Kafka {
     pub(super) fn check_sessions(&mut self) {
         let epoch = self.quorum_epoch;
         let session = self.settings.session_timeout;
-        let unfenced = self.registrations.iter().filter(|(_, one)| one.fence == FenceState::Unfenced);
-        let oldest = unfenced.map(|(id, one)| (one.last_heartbeat, *id)).min();
+        let unfenced = self.registrations.iter().filter(|(_, registration)| registration.fence == FenceState::Unfenced);
+        let oldest = unfenced.map(|(id, registration)| (registration.last_heartbeat, *id)).min();
         let expired = oldest.filter(|(contact, _)| contact.is_none_or(|at| at.plus(session) <= self.now));
         let controller_works = self.working_controller().is_some();
         let next = match (expired.filter(|_| controller_works), self.version, oldest) {
@@ -150,7 +151,8 @@ impl Kafka {
             if partition.state.leader == partition.state.replicas.first().copied() {
                 continue;
             }
-            let acceptable = |one: BrokerId| self.registrations.get(&one).is_some_and(BrokerRegistration::is_active);
+            let acceptable =
+                |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
             let rules = self.rules(partition, &acceptable);
             changes.extend(
                 PartitionChange::new(&partition.state, rules)

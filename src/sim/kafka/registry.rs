@@ -25,8 +25,8 @@ pub(super) enum IsrRemoval {
 
 impl Kafka {
     pub(super) fn existing_partitions(&self) -> Vec<PartitionIndex> {
-        let there = |(at, one): (usize, &super::state::Partition)| {
-            (one.existence == Existence::Exists).then_some(PartitionIndex(at))
+        let there = |(at, partition): (usize, &super::state::Partition)| {
+            (partition.existence == Existence::Exists).then_some(PartitionIndex(at))
         };
         self.partitions.iter().enumerate().filter_map(there).collect()
     }
@@ -50,7 +50,8 @@ impl Kafka {
         let unclean = last_shutdown(self, id) == Shutdown::Unclean;
         let removes_from_elr = self.version != Version::V3_9 && self.settings.elr == Switch::On;
         // Registration fences the broker. If its old registration was not fenced yet, this removes it from every ISR.
-        let unfenced = self.registrations.get(&id).is_some_and(|one| one.fence == FenceState::Unfenced);
+        let unfenced =
+            self.registrations.get(&id).is_some_and(|registration| registration.fence == FenceState::Unfenced);
         let changes = match (unclean && removes_from_elr, unfenced) {
             (true, _) => self.changes_without(id, IsrRemoval::UncleanShutdown),
             (false, true) => self.changes_without(id, IsrRemoval::Fenced),
@@ -163,7 +164,11 @@ impl Kafka {
         let epoch = self.brokers.get(&id).and_then(|broker| broker.epoch);
         let read_to = self.metadata_position(id).map_or(0, |position| position.log_end.0);
         // Otherwise Kafka answers STALE_BROKER_EPOCH, and the broker keeps trying.
-        let Some(registration) = self.registrations.get_mut(&id).filter(|one| Some(one.epoch) == epoch) else { return };
+        let Some(registration) =
+            self.registrations.get_mut(&id).filter(|registration| Some(registration.epoch) == epoch)
+        else {
+            return;
+        };
         registration.last_heartbeat = Some(now);
         registration.metadata_read_to = read_to;
         let registered_at = u64::try_from(registration.epoch.0).unwrap_or(0);
@@ -182,8 +187,11 @@ impl Kafka {
         }
         let mut changes = Vec::new();
         for index in self.existing_partitions() {
-            let Some(partition) = self.partition(index).filter(|one| one.state.leader.is_none()) else { continue };
-            let acceptable = |one: BrokerId| self.registrations.get(&one).is_some_and(BrokerRegistration::is_active);
+            let Some(partition) = self.partition(index).filter(|partition| partition.state.leader.is_none()) else {
+                continue;
+            };
+            let acceptable =
+                |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
             let change = PartitionChange::new(&partition.state, self.rules(partition, &acceptable))
                 .electing(self.automatic_election());
             changes.extend(change.build().map(|state| (index, state)));
@@ -241,8 +249,9 @@ impl Kafka {
             if !state.isr.contains(&id) && !eligible {
                 continue;
             }
-            let acceptable =
-                |one: BrokerId| one != id && self.registrations.get(&one).is_some_and(BrokerRegistration::is_active);
+            let acceptable = |broker: BrokerId| {
+                broker != id && self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active)
+            };
             let change =
                 PartitionChange::new(state, self.rules(partition, &acceptable)).electing(self.automatic_election());
             let change = match reason {
@@ -268,7 +277,9 @@ impl Kafka {
         }
         self.save_stale_views();
         let now = self.now;
-        let Some(registration) = self.registrations.get_mut(&id).filter(|one| Some(one.epoch) == epoch) else {
+        let Some(registration) =
+            self.registrations.get_mut(&id).filter(|registration| Some(registration.epoch) == epoch)
+        else {
             // An unregistered broker never gets permission.
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         };
@@ -285,7 +296,11 @@ impl Kafka {
             return self.schedule_broker_task(now.plus(timing::SHUTDOWN_RETRY), id, BrokerTask::RequestShutdown);
         }
         let ControlledShutdown::RequestedAt(end) = registration.shutdown else { return };
-        if self.registrations.values().any(|one| one.is_active() && one.metadata_read_to < end) {
+        if self
+            .registrations
+            .values()
+            .any(|registration| registration.is_active() && registration.metadata_read_to < end)
+        {
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         }
         if let Some(registration) = self.registrations.get_mut(&id) {

@@ -253,8 +253,8 @@ impl Kafka {
             else {
                 return false;
             };
-            let mut level = partition.replicas.iter().filter(|one| one.is_caught_up_with(leader, own));
-            level.any(|one| !leading.isr.contains(&one.broker))
+            let mut level = partition.replicas.iter().filter(|replica| replica.is_caught_up_with(leader, own));
+            level.any(|replica| !leading.isr.contains(&replica.broker))
         });
         if outsider {
             self.request_isr_change(index, leader);

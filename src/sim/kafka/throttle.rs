@@ -186,13 +186,13 @@ impl Kafka {
         leader: BrokerId,
         at: Timestamp,
     ) -> Option<Timestamp> {
-        let may_join = |one: &&Replica| {
-            one.broker != leader
-                && matches!(one.fetch_state, FetchState::Throttled(_))
-                && self.registrations.get(&one.broker).is_some_and(BrokerRegistration::is_active)
-                && !partition.has_in_isr(leader, one.broker)
+        let may_join = |replica: &&Replica| {
+            replica.broker != leader
+                && matches!(replica.fetch_state, FetchState::Throttled(_))
+                && self.registrations.get(&replica.broker).is_some_and(BrokerRegistration::is_active)
+                && !partition.has_in_isr(leader, replica.broker)
         };
-        let lag_deadline = |one: &Replica| Some(one.caught_up_at?.plus(self.settings.replica_lag_max));
+        let lag_deadline = |replica: &Replica| Some(replica.caught_up_at?.plus(self.settings.replica_lag_max));
         partition.replicas.iter().filter(may_join).filter_map(lag_deadline).filter(|end| at <= *end).max()
     }
 
@@ -208,14 +208,14 @@ impl Kafka {
             // refused.
             return;
         }
-        let needs_throttle = |one: &&Replica| {
-            one.is_caught_up_with(leader, source)
-                && !partition.has_in_isr(leader, one.broker)
-                && one.log.end() < source.log.end()
-                && self.is_throttled(partition, one.broker, source)
+        let needs_throttle = |replica: &&Replica| {
+            replica.is_caught_up_with(leader, source)
+                && !partition.has_in_isr(leader, replica.broker)
+                && replica.log.end() < source.log.end()
+                && self.is_throttled(partition, replica.broker, source)
         };
         let needs_throttle: Vec<BrokerId> =
-            partition.replicas.iter().filter(needs_throttle).map(|one| one.broker).collect();
+            partition.replicas.iter().filter(needs_throttle).map(|replica| replica.broker).collect();
         for id in needs_throttle {
             self.throttle_until(id, &BTreeMap::from([(index, self.now)]));
         }
@@ -270,11 +270,13 @@ impl Kafka {
         for id in limited {
             let sent = self.steady_bytes_per_s(id, |per_s, partition, throttled| {
                 let leads = partition.state.leader == Some(id) && throttled.leader.contains(partition.id, id);
-                let caught_up = partition.replicas.iter().filter(|one| one.fetch_state == FetchState::CaughtUp).count();
+                let caught_up =
+                    partition.replicas.iter().filter(|replica| replica.fetch_state == FetchState::CaughtUp).count();
                 if leads { per_s.saturating_mul(u64::try_from(caught_up).unwrap_or(u64::MAX)) } else { 0 }
             });
             let fetched = self.steady_bytes_per_s(id, |per_s, partition, throttled| {
-                let caught_up = partition.replica(id).is_some_and(|one| one.fetch_state == FetchState::CaughtUp);
+                let caught_up =
+                    partition.replica(id).is_some_and(|replica| replica.fetch_state == FetchState::CaughtUp);
                 if caught_up && throttled.follower.contains(partition.id, id) { per_s } else { 0 }
             });
             if let Some(broker) = self.brokers.get_mut(&id) {
@@ -344,7 +346,7 @@ impl Kafka {
             let (mut throttled, mut unthrottled) = (BTreeMap::new(), Vec::new());
             for index in self.hosted(id) {
                 let Some(partition) = self.partition(index) else { continue };
-                let waits = |one: &&Replica| matches!(one.fetch_state, FetchState::Throttled(_));
+                let waits = |replica: &&Replica| matches!(replica.fetch_state, FetchState::Throttled(_));
                 let Some(follower) = partition.replica(id).filter(waits) else { continue };
                 let source = partition.fetch_source(follower);
                 if source.is_some_and(|source| self.is_throttled(partition, id, source)) {

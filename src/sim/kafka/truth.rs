@@ -191,8 +191,9 @@ impl Truth<'_> {
         if self.kafka.existing_partition(index).is_none_or(|partition| may_contain(&partition.state)) {
             return true;
         }
-        let may_contain_in_view = |one: &topology::Partition| one.isr.is_empty() || one.isr.contains(&broker);
-        let mut views = self.kafka.brokers.values().filter_map(|one| one.stale_view.as_ref()?.partitions.get(&id));
+        let may_contain_in_view = |seen: &topology::Partition| seen.isr.is_empty() || seen.isr.contains(&broker);
+        let mut views =
+            self.kafka.brokers.values().filter_map(|broker| broker.stale_view.as_ref()?.partitions.get(&id));
         let oldest = self.kafka.recent_states.oldest_stale_view(since);
         views.any(may_contain_in_view)
             || oldest.plus(KEPT_FOR) < self.kafka.now
@@ -293,7 +294,8 @@ impl Truth<'_> {
     #[must_use]
     pub fn records(&self, id: PartitionId) -> Vec<(Offset, RecordId)> {
         let Some(partition) = self.find(id) else { return Vec::new() };
-        let Some(log) = partition.state.leader.and_then(|leader| partition.replica(leader)).map(|one| &one.log) else {
+        let Some(log) = partition.state.leader.and_then(|leader| partition.replica(leader)).map(|replica| &replica.log)
+        else {
             return Vec::new();
         };
         let kept = partition.records.iter().filter(|((at, epoch), _)| log.epoch_at(*at) == Some(*epoch));

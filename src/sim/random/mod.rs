@@ -162,7 +162,7 @@ impl RandomWorld {
                 timed_commands.extend(ends.iter().map(|end| (episode.at.saturating_add(*duration), 0, end.clone())));
             }
         }
-        timed_commands.sort_by_key(|one| (one.0, one.1));
+        timed_commands.sort_by_key(|timed| (timed.0, timed.1));
         let mut commands = vec![Command::World(Box::new(self.settings())), Command::Run(SETTLE_TIME)];
         let mut now = Duration::ZERO;
         for (at, _, command) in timed_commands {
@@ -201,10 +201,10 @@ impl RandomWorld {
                 .iter()
                 .any(|episode| matches!(&episode.begin, Command::ExternalChange(change) if matches_change(change)))
         };
-        let throttle =
-            sets(|one| matches!(one, ExternalChange::Throttle(Some(_)))).then_some(ExternalChange::Throttle(None));
-        let counts =
-            sets(|one| matches!(one, ExternalChange::MinIsr(_))) && !sets(|one| *one == ExternalChange::Delete);
+        let throttle = sets(|change| matches!(change, ExternalChange::Throttle(Some(_))))
+            .then_some(ExternalChange::Throttle(None));
+        let counts = sets(|change| matches!(change, ExternalChange::MinIsr(_)))
+            && !sets(|change| *change == ExternalChange::Delete);
         let min_isr = counts.then(|| ExternalChange::MinIsr(self.settings().initial_min_isr()));
         throttle.into_iter().chain(min_isr).map(Command::ExternalChange).collect()
     }

@@ -94,20 +94,22 @@ mod tests {
     #[test]
     fn each_rare_setting_occurs_and_most_runs_have_none() {
         let all: Vec<WorldSettings> = (1..=400).map(|seed| setting(seed, 5)).collect();
-        let count = |is: fn(&WorldSettings) -> bool| all.iter().filter(|one| is(one)).count();
+        let count = |is: fn(&WorldSettings) -> bool| all.iter().filter(|world| is(world)).count();
         let counts = [
-            count(|one| one.combined == Switch::On),
-            count(|one| one.elr == Switch::Off),
-            count(|one| one.mode == Mode::Approve),
-            count(|one| one.mode == Mode::Observe),
-            count(|one| one.operator_interval.is_some()),
-            count(|one| one.replication == 2),
-            count(|one| one.min_isr == Some(1)),
-            count(|one| 0 < one.writes_acks_one),
+            count(|world| world.combined == Switch::On),
+            count(|world| world.elr == Switch::Off),
+            count(|world| world.mode == Mode::Approve),
+            count(|world| world.mode == Mode::Observe),
+            count(|world| world.operator_interval.is_some()),
+            count(|world| world.replication == 2),
+            count(|world| world.min_isr == Some(1)),
+            count(|world| 0 < world.writes_acks_one),
         ];
         assert!(counts.iter().all(|drawn| (2..80).contains(drawn)), "{counts:?}");
         assert!(
-            200 < count(|one| one.operator_interval.is_none() && one.mode == Mode::Auto && one.combined == Switch::Off)
+            200 < count(|world| world.operator_interval.is_none()
+                && world.mode == Mode::Auto
+                && world.combined == Switch::Off)
         );
     }
 

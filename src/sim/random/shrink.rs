@@ -21,7 +21,7 @@ pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) 
     // Episodes after the failure cannot have caused it. `failed_at` includes the quiet phase at the beginning, so this
     // keeps a few more.
     let failed_at = Duration::from_micros(shrunk.violation.at.0);
-    let before: Vec<Episode> = shrunk.episodes.iter().filter(|one| one.at <= failed_at).cloned().collect();
+    let before: Vec<Episode> = shrunk.episodes.iter().filter(|episode| episode.at <= failed_at).cloned().collect();
     shrunk.keep_if_failing(plan, before);
     let mut size = shrunk.episodes.len().div_ceil(2).max(1);
     loop {
@@ -33,7 +33,7 @@ pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) 
                 .iter()
                 .enumerate()
                 .filter(|(place, _)| *place < start || end <= *place)
-                .map(|(_, one)| one);
+                .map(|(_, episode)| episode);
             let fewer: Vec<Episode> = without.cloned().collect();
             if !shrunk.keep_if_failing(plan, fewer) {
                 start = end;

@@ -150,14 +150,14 @@ fn plan_text(plan: Option<&Plan>) -> String {
 
 fn step_text(step: &Step) -> String {
     let moves = step.action.moves();
-    let count: usize = moves.iter().map(|one| one.partitions.len()).sum();
+    let count: usize = moves.iter().map(|moved| moved.partitions.len()).sum();
     let partitions = count_text(count, "partition");
-    let moved = || moves.iter().filter(|one| one.leader != Some(one.new_leader));
-    let mut leaders: Vec<BrokerId> = moved().map(|one| one.new_leader).collect();
+    let moved = || moves.iter().filter(|moved| moved.leader != Some(moved.new_leader));
+    let mut leaders: Vec<BrokerId> = moved().map(|moved| moved.new_leader).collect();
     leaders.sort_unstable();
     leaders.dedup();
     let leaders = brokers_text(&leaders);
-    let led = count_text(moved().map(|one| one.partitions.len()).sum::<usize>(), "partition");
+    let led = count_text(moved().map(|moved| moved.partitions.len()).sum::<usize>(), "partition");
     let action = match &step.action {
         Action::RemoveFromIsr { broker, .. } if leaders.is_empty() => {
             format!("take {broker} out of the ISR of {partitions}")

@@ -162,8 +162,9 @@ mod tests {
 
     /// Returns whether the trio has a leader and each node knows the reachability and metadata lag of all brokers.
     fn all_know(world: &World) -> bool {
-        let is_known = |one: &BrokerObservation| {
-            !matches!(one.reachability, Reachability::Unknown(_)) && one.metadata_lag.state != MetadataLagState::Unknown
+        let is_known = |broker: &BrokerObservation| {
+            !matches!(broker.reachability, Reachability::Unknown(_))
+                && broker.metadata_lag.state != MetadataLagState::Unknown
         };
         let knows = |machine: &Machine| {
             let watch = machine.process.as_ref().expect("the node is running").controller.broker_tracker();

@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-
 use crate::control::Now;
 use crate::model::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term};
 use crate::model::notification::AlertLevel;

@@ -183,10 +183,10 @@ impl World {
 
     /// Returns how many partly written disk writes were accepted or refused after crashes.
     pub(crate) fn torn(&self) -> Torn {
-        self.nodes
-            .values()
-            .map(|node| node.disk.torn)
-            .fold(Torn::default(), |sum, one| Torn { taken: sum.taken + one.taken, refused: sum.refused + one.refused })
+        self.nodes.values().map(|node| node.disk.torn).fold(Torn::default(), |sum, torn| Torn {
+            taken: sum.taken + torn.taken,
+            refused: sum.refused + torn.refused,
+        })
     }
 
     /// Kills a node. Only some of its unsynced writes survive, the last one in part.

@@ -29,7 +29,7 @@ async fn real_kafka_matches_recording() {
     let mut found = Vec::new();
     for played in run_on_one_cluster(KAFKA, ClusterKind::Tuned, &batches).await.unwrap() {
         let recorded = &recording.cells[&(played.state, played.action)];
-        found.extend(compare::differences(recorded, &played).into_iter().map(|one| (0, one)));
+        found.extend(compare::differences(recorded, &played).into_iter().map(|difference| (0, difference)));
     }
     assert!(found.is_empty(), "{}", report(KAFKA, &found));
 }

@@ -52,7 +52,7 @@ fn check_release(kafka: &str) {
             for played in model::run_batch(model::version(kafka), &batch, seed) {
                 // Another test checks that no cell is missing.
                 let Some(recorded) = recording.cells.get(&(played.state, played.action)) else { continue };
-                found.extend(compare::differences(recorded, &played).into_iter().map(|one| (seed, one)));
+                found.extend(compare::differences(recorded, &played).into_iter().map(|difference| (seed, difference)));
             }
         }
     }

@@ -407,7 +407,7 @@ impl ModelRunner {
     }
 
     fn holds(&self, until: &Condition) -> bool {
-        let broker_state = |broker: &BrokerId| self.brokers.get(broker).map(|one| one.state);
+        let broker_state = |broker: &BrokerId| self.brokers.get(broker).map(|known| known.state);
         let mut states = self.cells.iter().filter_map(|cell| self.state(*cell).map(|state| (*cell, state)));
         match until {
             Condition::Fenced(broker) => {
@@ -582,7 +582,7 @@ fn has_answer(delivery: &Delivery, call: CallId) -> bool {
 
 fn listed(topology: &Topology) -> BTreeSet<BrokerId> {
     let shown = |state: BrokerState| matches!(state, BrokerState::Active | BrokerState::ShuttingDown);
-    topology.brokers.iter().filter(|(_, one)| shown(one.state)).map(|(id, _)| *id).collect()
+    topology.brokers.iter().filter(|(_, known)| shown(known.state)).map(|(id, _)| *id).collect()
 }
 
 fn view(topology: &Topology, id: PartitionId) -> Result<ReportedPartition, ReadError> {

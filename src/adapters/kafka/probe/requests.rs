@@ -131,11 +131,11 @@ impl ProbeClient for KafkaReader {
         let answer = answer.await.map_err(|error: WireError| probe_error(&error))?;
         let topology = self.state.topology();
         let ids = topology.as_deref().map(ids_by_name).unwrap_or_default();
-        let reassignment = |one: Reassigning| {
-            let topic = *ids.get(one.partition.topic.as_str())?;
-            let id = PartitionId { topic, number: one.partition.partition };
-            let [replicas, adding, removing] =
-                [one.replicas, one.adding, one.removing].map(|ids| ids.into_iter().map(BrokerId).collect());
+        let reassignment = |reassigning: Reassigning| {
+            let topic = *ids.get(reassigning.partition.topic.as_str())?;
+            let id = PartitionId { topic, number: reassigning.partition.partition };
+            let [replicas, adding, removing] = [reassigning.replicas, reassigning.adding, reassigning.removing]
+                .map(|ids| ids.into_iter().map(BrokerId).collect());
             Some((id, OngoingReassignment { replicas, adding, removing }))
         };
         Ok(answer.body.into_iter().filter_map(reassignment).collect())

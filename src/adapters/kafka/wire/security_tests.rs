@@ -135,8 +135,8 @@ async fn valid_certificate_is_accepted_and_its_expiry_reported() {
     let security = security(Some(authority.tls()), None);
     open(&peer, &security).await.unwrap();
     let expiry = security.certificate_expiry();
-    assert!(expiry.iter().any(|one| one.certificate == peer.to_string() && one.wall_ms == 4_102_444_800_000));
-    assert!(expiry.iter().any(|one| one.certificate.ends_with("ca.crt")), "{expiry:?}");
+    assert!(expiry.iter().any(|expiry| expiry.certificate == peer.to_string() && expiry.wall_ms == 4_102_444_800_000));
+    assert!(expiry.iter().any(|expiry| expiry.certificate.ends_with("ca.crt")), "{expiry:?}");
     assert_eq!(security.problems(), Vec::<String>::new());
 }
 

@@ -44,7 +44,7 @@ pub(super) fn connector(
         })?;
         let name = path.display().to_string();
         let each = certificates.iter().filter_map(|certificate| certificate_expiry(certificate, &name));
-        expiry.extend(each.min_by_key(|one| one.wall_ms));
+        expiry.extend(each.min_by_key(|expiry| expiry.wall_ms));
         Ok(certificates)
     };
     let trusted = match &tls.ca {
@@ -109,7 +109,7 @@ pub fn certificate_file_expiry(path: &Path) -> Option<CertificateExpiry> {
     let content = std::fs::read(path).ok()?;
     let certificates = CertificateDer::pem_slice_iter(&content).filter_map(Result::ok);
     let name = path.display().to_string();
-    certificates.filter_map(|certificate| certificate_expiry(&certificate, &name)).min_by_key(|one| one.wall_ms)
+    certificates.filter_map(|certificate| certificate_expiry(&certificate, &name)).min_by_key(|expiry| expiry.wall_ms)
 }
 
 /// Returns when a certificate expires. `name` is its file, or the address of its listener.

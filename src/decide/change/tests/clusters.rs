@@ -268,7 +268,7 @@ fn show_step(step: &ChangeStep) -> String {
         };
         partitions.iter().map(one).collect::<Vec<_>>().join(" ")
     };
-    let lists = |replicas: &[Vec<BrokerId>]| replicas.iter().map(|one| list(one)).collect::<Vec<_>>().join(" ");
+    let lists = |replicas: &[Vec<BrokerId>]| replicas.iter().map(|brokers| list(brokers)).collect::<Vec<_>>().join(" ");
     match step {
         ChangeStep::Reassign { partitions } => format!("reassign {}", changes(partitions)),
         ChangeStep::MoveLeaders { partitions } => format!("move leaders {}", changes(partitions)),

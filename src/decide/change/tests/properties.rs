@@ -70,7 +70,8 @@ fn racks_in_sync(topology: &Topology, partition: &Partition) -> usize {
 
 /// A replica that is out of sync cannot lead, so the others keep their order.
 fn has_replicas(partition: &Partition, wanted: &[BrokerId]) -> bool {
-    let is_same = partition.replicas.len() == wanted.len() && wanted.iter().all(|one| partition.replicas.contains(one));
+    let is_same =
+        partition.replicas.len() == wanted.len() && wanted.iter().all(|broker| partition.replicas.contains(broker));
     partition.replicas == wanted || is_same && !partition.isr.contains(&wanted[0])
 }
 

@@ -99,13 +99,20 @@ fn return_after(version: Version, seed: u64, row: &str) -> Return {
         |lab: &Lab| lab.partitions().iter().map(|id| lab.kafka.truth().partition(*id).unwrap()).collect::<Vec<_>>();
     while lab.now < back.plus(secs(22.0)) {
         let all = truths(&lab);
-        if all.iter().all(|one| one.isr.contains(&BrokerId(1))) {
-            assert!(all.iter().all(|one| one.leader != Some(BrokerId(1))), "leadership does not move back by itself");
+        if all.iter().all(|partition| partition.isr.contains(&BrokerId(1))) {
+            assert!(
+                all.iter().all(|partition| partition.leader != Some(BrokerId(1))),
+                "leadership does not move back by itself"
+            );
             return Return::InSync(lab.now.since(back).as_secs_f64());
         }
         lab.run(secs(0.02));
     }
-    if truths(&lab).iter().any(|one| one.replicas.contains(&BrokerId(1))) { Return::Never } else { Return::Gone }
+    if truths(&lab).iter().any(|partition| partition.replicas.contains(&BrokerId(1))) {
+        Return::Never
+    } else {
+        Return::Gone
+    }
 }
 
 #[test]
@@ -126,7 +133,7 @@ fn kafka_returns_leadership_within_five_minutes() {
 
 fn metadata_lag(lab: &mut Lab) -> BTreeMap<i32, u64> {
     let Some(Answer::Quorum(quorum)) = lab.admin(ClusterRequest::DescribeQuorum) else { panic!("no quorum") };
-    quorum.observers.iter().map(|(id, one)| (id.0, quorum.log_end.0 - one.log_end.0)).collect()
+    quorum.observers.iter().map(|(id, observer)| (id.0, quorum.log_end.0 - observer.log_end.0)).collect()
 }
 
 #[test]

@@ -148,8 +148,8 @@ fn return_after_controller_cut_matches_recordings() {
     }
     // The recordings contain both extremes.
     assert!(
-        returned.iter().any(|one| one.2 == DurationClass::from_span(earliest))
-            && returned.iter().any(|one| one.2 == DurationClass::from_span(latest))
+        returned.iter().any(|case| case.2 == DurationClass::from_span(earliest))
+            && returned.iter().any(|case| case.2 == DurationClass::from_span(latest))
     );
 }
 
@@ -165,7 +165,7 @@ fn controlled_shutdown_time_matches_recordings() {
         let range = DurationClass::from_span(earliest)..=DurationClass::from_span(latest);
         assert!(range.contains(duration), "{kafka} terminated/{action}: {range:?}");
     }
-    assert!(granted.iter().any(|one| one.2 == DurationClass::from_span(latest)), "{granted:?}");
+    assert!(granted.iter().any(|case| case.2 == DurationClass::from_span(latest)), "{granted:?}");
 }
 
 #[test]

@@ -231,8 +231,12 @@ impl Lab {
         self.run(Duration::from_millis(10));
         writes.collect(self);
         let last_accepted = |acks: Acks| {
-            let times: Vec<Timestamp> =
-                writes.accepted.iter().filter(|((one, _), _)| *one == acks).map(|(_, at)| *at).collect();
+            let times: Vec<Timestamp> = writes
+                .accepted
+                .iter()
+                .filter(|((written_with, _), _)| *written_with == acks)
+                .map(|(_, at)| *at)
+                .collect();
             let last = times.iter().max().filter(|_| times.len() == partitions.len());
             last.map(|at| at.since(since))
         };

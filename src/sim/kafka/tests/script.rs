@@ -90,7 +90,12 @@ fn play(lab: &mut Lab, partition: crate::model::ids::PartitionId, command: &str)
         .into(),
         "list" => Request::ListReassignments.into(),
         "fence" => {
-            let epoch = lab.kafka.truth().registrations().get(&broker()).map_or(BrokerEpoch(7), |one| one.epoch);
+            let epoch = lab
+                .kafka
+                .truth()
+                .registrations()
+                .get(&broker())
+                .map_or(BrokerEpoch(7), |registration| registration.epoch);
             ClusterRequest::FenceBroker { broker: broker(), epoch }
         }
         "fence-stale" => {

@@ -188,7 +188,7 @@ impl BugInjector {
             InjectedBug::ActsTwice => altered.push(sent(self.next_operation_id(), &step)),
             InjectedBug::SkipsVerification => {
                 let steps = self.last_intent.as_ref().and_then(intent_plan).map(|(plan, _)| plan.steps.clone());
-                let next = steps.into_iter().flatten().find(|one| step.number < one.number);
+                let next = steps.into_iter().flatten().find(|later| step.number < later.number);
                 if let Some(next) =
                     next.filter(|next| next.when == StepCondition::AfterPreviousStep && self.early_step.is_none())
                 {

@@ -58,8 +58,8 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
     if bug == InjectedBug::ReopensIncidents {
         // Append the copies, because records refer to others in the batch by position.
         let opened: Vec<Record> =
-            all.iter().filter(|one| matches!(one.body, Body::IncidentOpened(_))).cloned().collect();
-        all.extend(opened.iter().flat_map(|one| std::iter::repeat_n(one.clone(), REOPENED_TIMES)));
+            all.iter().filter(|record| matches!(record.body, Body::IncidentOpened(_))).cloned().collect();
+        all.extend(opened.iter().flat_map(|record| std::iter::repeat_n(record.clone(), REOPENED_TIMES)));
     }
     all.iter().map(encode).collect::<Option<Vec<_>>>().map(|entries| entries.into_iter().flatten().collect())
 }
@@ -84,7 +84,7 @@ fn choose_other_replica(record: &mut Record) {
         let (Action::ReorderAndElect { moves } | Action::RemoveFromIsr { moves, .. }) = &mut step.action else {
             continue;
         };
-        moves.iter_mut().for_each(|one| swap_target(one, broker, snapshot));
+        moves.iter_mut().for_each(|moved| swap_target(moved, broker, snapshot));
     }
     decision.plan_digest = decision.plan.as_ref().map(|plan| plan_digest(&Plan { parent: None, ..plan.clone() }));
 }
