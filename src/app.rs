@@ -51,7 +51,6 @@ use crate::render;
 const CLUSTER_FILE: &str = "cluster-id";
 
 /// Runs the command line and returns the exit status. Errors are printed with all their causes.
-#[must_use]
 pub fn main() -> ExitStatus {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,

@@ -122,7 +122,6 @@ where
     V: Reviewer + 'static,
 {
     /// Creates a driver. `history` receives committed records in log order.
-    #[must_use]
     pub fn new(
         controller: Controller,
         ports: Ports<P, A, L, V>,
@@ -157,49 +156,41 @@ where
     }
 
     /// Also publishes the head of the record chain on this node and on the other nodes.
-    #[must_use]
     pub fn with_audit_heads(self, heads: watch::Sender<BTreeMap<NodeId, ChainHead>>) -> Self {
         Self { audit_heads: heads, ..self }
     }
 
     /// Also passes on what the other nodes know about sent alerts.
-    #[must_use]
     pub fn with_sent_alerts(self, alerts: mpsc::Sender<SentAlerts>) -> Self {
         Self { sent_alerts: Some(alerts), ..self }
     }
 
     /// Also publishes the brokers in maintenance.
-    #[must_use]
     pub fn with_maintenance(self, maintenance: watch::Sender<Maintenances>) -> Self {
         Self { maintenance, ..self }
     }
 
     /// Also publishes what Tanist may do. People can change that while it runs.
-    #[must_use]
     pub fn with_mode(self, mode: watch::Sender<Mode>) -> Self {
         Self { mode, ..self }
     }
 
     /// Also publishes the settings that people have changed while Tanist runs.
-    #[must_use]
     pub fn with_changed_settings(self, settings: watch::Sender<ChangedSettings>) -> Self {
         Self { settings, ..self }
     }
 
     /// Also passes on the requests that the monitor answers, for this node and for the others.
-    #[must_use]
     pub fn with_monitor(self, monitor_requests: mpsc::Sender<PendingRequest>) -> Self {
         Self { monitor_requests, ..self }
     }
 
     /// Also publishes the complete list of active alerts, or `None` while another node sends them to people.
-    #[must_use]
     pub fn with_notifications(self, notifications: watch::Sender<Option<Vec<Notification>>>) -> Self {
         Self { notifications, ..self }
     }
 
     /// Also plans changes on other threads, one for `changes` and one for `previews`. They return their results.
-    #[must_use]
     pub fn with_planners(
         self,
         changes: mpsc::Sender<Box<PlanningJob>>,

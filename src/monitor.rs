@@ -94,13 +94,11 @@ impl Monitor {
 
     /// Returns whether this node knows the epochs of the brokers, which change when they restart. Only Kafka's controllers
     /// tell them.
-    #[must_use]
     pub fn notices_restarts(&self) -> bool {
         let brokers = self.readings.topology.iter().flat_map(|current| current.topology.brokers.values());
         brokers.into_iter().all(|broker| broker.epoch.is_some())
     }
 
-    #[must_use]
     pub fn readings(&self) -> &Readings {
         &self.readings
     }

@@ -8,27 +8,23 @@ use crate::model::time::Timestamp;
 
 /// Returns the current time of the process's monotonic clock.
 #[expect(clippy::disallowed_methods, reason = "one function has to read the clock; all other code calls this one")]
-#[must_use]
 pub fn now() -> Instant {
     Instant::now()
 }
 
 /// Returns the wall-clock time in milliseconds since 1970-01-01 UTC. Use it only for display.
 #[expect(clippy::disallowed_methods, reason = "one function has to read the clock; all other code calls this one")]
-#[must_use]
 pub fn wall_ms() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or(Duration::ZERO);
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns the wall-clock time in UTC. Use it only for display and for questions such as "who led it yesterday?".
-#[must_use]
 pub fn utc() -> jiff::civil::DateTime {
     utc_of(wall_ms())
 }
 
 /// Converts milliseconds since 1970 to a time in UTC.
-#[must_use]
 pub fn utc_of(wall_ms: u64) -> jiff::civil::DateTime {
     let since_1970 = i64::try_from(wall_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     since_1970.unwrap_or_default().to_zoned_datetime(jiff::tz::TimeZone::UTC).datetime()
@@ -38,14 +34,12 @@ pub fn utc_of(wall_ms: u64) -> jiff::civil::DateTime {
 ///
 /// Decisions use this clock, because a machine that wakes up must not treat old observations and intents as current.
 /// Returns 0 if the clock does not exist, which happens only before Linux 2.6.39.
-#[must_use]
 pub fn timestamp() -> Timestamp {
     let since_boot = clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(Duration::ZERO, Duration::from);
     Timestamp::default().plus(since_boot)
 }
 
 /// Converts an instant of the process's clock.
-#[must_use]
 pub fn timestamp_of(instant: Instant) -> Timestamp {
     let age = now().saturating_duration_since(instant);
     timestamp().minus(age)

@@ -665,7 +665,6 @@ pub enum UsageError {
 
 impl Arguments {
     /// Returns the output format.
-    #[must_use]
     pub fn output(&self) -> OutputFormat {
         self.common.output
     }

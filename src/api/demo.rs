@@ -21,7 +21,6 @@ pub struct DemoOptions {
 }
 
 impl DemoArguments {
-    #[must_use]
     pub fn into_simulation(self) -> Simulation {
         Simulation::Demo(DemoOptions { seed: self.seed, speed: self.speed })
     }

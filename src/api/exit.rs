@@ -55,7 +55,6 @@ impl From<ExitStatus> for ExitCode {
 }
 
 impl ExitStatus {
-    #[must_use]
     pub fn of_answer(answer: &OperatorResponse) -> Self {
         match answer {
             // The query itself succeeded, but scripts must notice that Tanist cannot act.
@@ -137,7 +136,6 @@ impl ExitStatus {
     }
 
     /// Returns the exit status of the first cause that has one.
-    #[must_use]
     pub fn of_error(error: &anyhow::Error) -> Self {
         // Other errors come from the setup, such as a missing directory, a port in use or a missing permission.
         error.chain().find_map(Self::of_cause).unwrap_or(Self::Usage)

@@ -103,7 +103,6 @@ impl HttpServer {
     }
 
     /// Uses HTTPS, with the newest certificate for each connection.
-    #[must_use]
     pub fn with_tls(self, acceptors: Acceptors) -> Self {
         Self { tls: Some(acceptors), ..self }
     }

@@ -151,7 +151,6 @@ pub(super) async fn use_tool(session: &mut impl Respondent, call: &ToolCall) -> 
 }
 
 /// Returns the tools of the chat's language model, as OpenAI's protocol writes them. Small models fail with more than ten.
-#[must_use]
 pub fn chat_tools() -> Value {
     let is_offered = |tool: &Tool| !matches!(tool.name.as_ref(), "brokers" | "events");
     let tool = |tool: Tool| {

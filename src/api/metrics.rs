@@ -36,12 +36,10 @@ pub enum TextFormat {
 
 impl TextFormat {
     /// Chooses the format by the `Accept` header of the request.
-    #[must_use]
     pub fn accepted_by(header: &str) -> Self {
         if header.contains("application/openmetrics-text") { Self::OpenMetrics } else { Self::Prometheus }
     }
 
-    #[must_use]
     pub fn content_type(self) -> &'static str {
         match self {
             Self::Prometheus => prometheus_text::CONTENT_TYPE,

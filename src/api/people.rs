@@ -40,19 +40,16 @@ impl From<BTreeMap<Person, UserRole>> for People {
 
 impl People {
     /// Takes the roles from the settings file, and what people have changed since.
-    #[must_use]
     pub fn new(roles: BTreeMap<Person, UserRole>, changed: watch::Receiver<ChangedSettings>) -> Self {
         Self { roles, changed }
     }
 
     /// Returns `None` if this person has no role of their own.
-    #[must_use]
     pub fn role_of(&self, person: &Person) -> Option<UserRole> {
         self.role_and_source(person).map(|(role, _)| role)
     }
 
     /// Returns the role from the settings file, whatever people have changed since.
-    #[must_use]
     pub fn role_in_file(&self, person: &Person) -> Option<UserRole> {
         self.roles.get(person).copied()
     }
@@ -67,7 +64,6 @@ impl People {
     }
 
     /// Returns the person to whom a token belongs.
-    #[must_use]
     pub fn owner_of(&self, token: &str) -> Option<Person> {
         let digest = digest(token);
         self.changed.borrow().iter().find_map(|(name, setting)| match PersonSetting::from_name(name) {
@@ -83,7 +79,6 @@ impl People {
         settings.iter().filter_map(|setting| changed.get(&setting.name())).map(|setting| setting.change).collect()
     }
 
-    #[must_use]
     pub fn view(&self) -> PeopleView {
         let (mut known, mut with_token): (BTreeSet<Person>, BTreeSet<Person>) =
             (self.roles.keys().cloned().collect(), BTreeSet::new());
@@ -117,7 +112,6 @@ impl FromStr for PersonName {
 }
 
 /// Returns the digest of a token. Tanist stores nothing else of it.
-#[must_use]
 pub fn digest(token: &str) -> String {
     let digest = Sha256::digest(token.trim());
     digest.iter().fold(DIGEST_PREFIX.to_owned(), |mut text, byte| {
@@ -128,7 +122,6 @@ pub fn digest(token: &str) -> String {
 }
 
 /// Returns a new token, or `None` if the system has no random numbers.
-#[must_use]
 pub fn create_token() -> Option<String> {
     let mut secret = [0; TOKEN_BYTES];
     SystemRandom::new().fill(&mut secret).ok()?;
@@ -136,13 +129,11 @@ pub fn create_token() -> Option<String> {
 }
 
 /// Returns the request that makes this the only token of a person. `None` takes the present one away.
-#[must_use]
 pub fn token_request(person: Person, token: Option<&str>) -> RequestBody {
     set(&PersonSetting::Token(person), token.map(digest))
 }
 
 /// Returns the request that gives a role to a person.
-#[must_use]
 pub fn role_request(person: Person, role: UserRole) -> RequestBody {
     set(&PersonSetting::Role(person), Some(role.to_string()))
 }

@@ -114,7 +114,6 @@ pub enum ScenarioOutput {
 
 impl SimulateArguments {
     /// Returns what the arguments mean.
-    #[must_use]
     pub fn into_simulation(self) -> Simulation {
         if let Some(file) = self.file {
             let answers = match (self.rewrite, self.no_summary) {

@@ -8,7 +8,6 @@ use crate::render::{Colour, Style};
 const DEFAULT_WIDTH_COLUMNS: u16 = 110;
 
 /// Returns plain text for files and pipes. For a terminal, returns its width, and colours unless `NO_COLOR` is set.
-#[must_use]
 pub fn stdout_style() -> Style {
     if !std::io::stdout().is_terminal() {
         return Style::plain(DEFAULT_WIDTH_COLUMNS);
@@ -20,13 +19,11 @@ pub fn stdout_style() -> Style {
 }
 
 /// Returns whether a person types the input.
-#[must_use]
 pub fn is_stdin() -> bool {
     std::io::stdin().is_terminal()
 }
 
 /// Returns the height of the terminal, or `None` if standard output is not a terminal.
-#[must_use]
 pub fn stdout_lines() -> Option<u16> {
     let stdout = std::io::stdout();
     let size = stdout.is_terminal().then(|| rustix::termios::tcgetwinsize(&stdout))?.ok()?;

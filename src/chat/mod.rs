@@ -43,7 +43,6 @@ pub struct Context<'a> {
 }
 
 /// Returns what a sentence means, and what the next one can refer to.
-#[must_use]
 pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     let memory = memory();
     let tokens = tokens(sentence.text());

@@ -14,7 +14,6 @@ pub struct Names {
 }
 
 impl Names {
-    #[must_use]
     pub fn of(topology: &Topology) -> Self {
         Self {
             topics: topology.topics.values().map(|topic| topic.name.clone()).collect(),

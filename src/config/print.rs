@@ -37,7 +37,6 @@ const PARTS: [(&str, &[&str]); 8] = [
     ("History", &["events."]),
 ];
 
-#[must_use]
 pub fn print(settings: &Settings) -> String {
     let mut settings = settings.clone();
     let hides_controllers = settings.controllers_security == settings.brokers_security;
@@ -83,7 +82,6 @@ fn entry_text(entry: &Setting<'_>) -> String {
 }
 
 /// Returns the value of each setting as it would stand in a file, by its full name.
-#[must_use]
 pub fn values(settings: &Settings) -> BTreeMap<String, String> {
     let mut settings = settings.clone();
     let entries = settings.entries().into_iter().filter(|entry| !entry.value.is_null());
@@ -91,7 +89,6 @@ pub fn values(settings: &Settings) -> BTreeMap<String, String> {
 }
 
 /// Returns the value of each setting by its full name.
-#[must_use]
 pub fn to_json(settings: &Settings) -> Json {
     settings.clone().entries().into_iter().map(|entry| (entry.name, entry.value)).collect()
 }

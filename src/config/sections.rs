@@ -90,12 +90,10 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    #[must_use]
     pub fn uses_tls(self) -> bool {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    #[must_use]
     pub fn uses_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
@@ -116,13 +114,11 @@ The three Tanist nodes, each with the address at which the other two reach it. U
 
 impl Settings {
     /// Returns the settings that answers to questions depend on.
-    #[must_use]
     pub fn answer_settings(&self) -> AnswerSettings {
         AnswerSettings { log_end_age_max: self.policy.limits.log_end_age_max, replicas_min: self.risks.replicas_min }
     }
 
     /// Returns the default settings, with examples for required ones: three nodes on one machine.
-    #[must_use]
     pub fn example() -> Self {
         let peer = |id, port| Peer { id: NodeId(id), address: HostPort::new("127.0.0.1", port), api_address: None };
         Self {
@@ -143,7 +139,6 @@ impl Settings {
     }
 
     /// Returns the address at which this node accepts connections from the other two.
-    #[must_use]
     pub fn listen_address(&self) -> SocketAddr {
         if let Some(address) = self.node.listen {
             return address;

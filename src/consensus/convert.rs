@@ -191,7 +191,6 @@ pub(super) fn members_from_wire(members: &wire::Members) -> Members {
     }
 }
 
-#[must_use]
 pub fn snapshot_to_wire(snapshot: SnapshotData) -> wire::Snapshot {
     wire::Snapshot {
         index: snapshot.index.0,
@@ -201,7 +200,6 @@ pub fn snapshot_to_wire(snapshot: SnapshotData) -> wire::Snapshot {
     }
 }
 
-#[must_use]
 pub fn snapshot_from_wire(snapshot: wire::Snapshot) -> SnapshotData {
     SnapshotData {
         index: RaftIndex(snapshot.index),

@@ -50,7 +50,6 @@ pub struct RaftProposal {
 
 impl RaftProposal {
     /// Creates one proposal per entry, with consecutive tokens that start after `last_token`.
-    #[must_use]
     pub fn batch(entries: Vec<Vec<u8>>, last_token: &mut u64) -> Vec<Self> {
         let proposal = |entry| {
             *last_token = last_token.wrapping_add(1);
@@ -189,7 +188,6 @@ pub struct Leadership {
 
 impl Leadership {
     /// Converts to the role that the controller works with.
-    #[must_use]
     pub fn to_node_role(self, me: NodeId) -> trio::NodeRole {
         match (self.role, self.leader) {
             (RaftRole::Leading, _) => trio::NodeRole::Leader(self.term),

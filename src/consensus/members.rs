@@ -36,12 +36,10 @@ pub struct Members {
 }
 
 impl Members {
-    #[must_use]
     pub fn voters(voters: impl IntoIterator<Item = NodeId>) -> Self {
         Self { voters: voters.into_iter().collect(), ..Self::default() }
     }
 
-    #[must_use]
     pub fn all(&self) -> BTreeSet<NodeId> {
         [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next]
             .into_iter()
@@ -91,7 +89,6 @@ pub enum MemberChange {
 /// A new node can only take the place of a voter that is no longer configured, and no voter is removed without such a
 /// replacement. A mistake in the configuration therefore never costs a vote. The leader calls this regularly and can
 /// ignore a refused change, because the next call returns it again.
-#[must_use]
 pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<MemberChange> {
     if !present.voters_outgoing.is_empty() {
         return None;

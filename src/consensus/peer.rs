@@ -135,7 +135,6 @@ impl Peer {
         self.run()
     }
 
-    #[must_use]
     pub fn status(&self) -> PeerStatus {
         let raft = &self.raw.raft;
         let leads = raft.state == StateRole::Leader;
@@ -155,7 +154,6 @@ impl Peer {
     }
 
     /// Runs until there is nothing left to do or a disk write is pending. Returns the outputs.
-    #[must_use]
     fn run(&mut self) -> Vec<Output> {
         while self.pending_write.is_none() && self.fault.is_none() {
             self.timer.apply(&mut self.raw.raft);

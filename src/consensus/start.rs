@@ -46,7 +46,6 @@ impl PeerOptions {
     ///
     /// A leader sends a heartbeat every 100 ms, and followers start an election after 500 ms to 1 s without one. With a
     /// shorter timeout, a node with a slow disk or a busy CPU would lose its leadership after a short pause.
-    #[must_use]
     pub fn new(id: NodeId, seed: u64) -> Self {
         Self {
             id,
@@ -72,7 +71,6 @@ impl PeerOptions {
     /// Followers wait 1 to 2 s before an election. That is longer than the longest `act.valid_for` (900 ms), so a
     /// deposed leader has stopped sending to Kafka before the next leader starts. A failed leader is still replaced
     /// within 3 s.
-    #[must_use]
     pub fn for_trio(id: NodeId, seed: u64) -> Self {
         Self { election_ticks: 20, ..Self::new(id, seed) }
     }
@@ -170,7 +168,6 @@ impl RecoveredState {
     ///
     /// The log begins at index 1 with a snapshot that lists the members. A node that joins later has nothing at index
     /// 1, so it receives a snapshot instead of replaying member changes.
-    #[must_use]
     pub fn bootstrap(members: Members) -> Self {
         let first = LogPosition { index: RaftIndex(1), term: Term(1) };
         Self {
@@ -182,19 +179,16 @@ impl RecoveredState {
     }
 
     /// Returns the state of a new node that waits until an existing trio adds it.
-    #[must_use]
     pub fn awaiting_admission() -> Self {
         Self::default()
     }
 
-    #[must_use]
     pub fn last_index(&self) -> RaftIndex {
         self.entries.last().map_or(self.compacted_to.index, |entry| entry.index)
     }
 
     /// Raises the commit index to the snapshot's index, which is always committed. The commit index is written without
     /// a sync and may be older after a crash, and raft-rs panics if applied entries lie beyond it.
-    #[must_use]
     pub fn with_commit_raised(mut self) -> Self {
         self.hard_state.commit = self.hard_state.commit.max(self.snapshot.index);
         self

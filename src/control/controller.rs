@@ -51,7 +51,6 @@ pub struct Controller {
 
 impl Controller {
     /// Starts a controller with the state that was stored on disk.
-    #[must_use]
     pub fn new(options: ControllerOptions, state: State) -> Self {
         let (listener, colocated_brokers) = (options.listener.clone(), options.colocated_brokers.clone());
         let tracker = BrokerTracker::new(options.me, &options.policy, listener, colocated_brokers);
@@ -85,7 +84,6 @@ impl Controller {
     }
 
     /// Takes one event and returns what the driver has to do.
-    #[must_use]
     pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
         // Observe: committed records change the replicated state, other events the observations or the leader.
         let is_tick = matches!(event, Event::Tick);
@@ -130,7 +128,6 @@ impl Controller {
     }
 
     /// Returns the replicated state, for Raft snapshots and for the store.
-    #[must_use]
     pub fn state(&self) -> &State {
         &self.state
     }
@@ -138,7 +135,6 @@ impl Controller {
     /// Returns a function that decodes a large record, if this committed entry completes one.
     ///
     /// The driver runs it on another thread, and passes [`Event::Decoded`] before the entry.
-    #[must_use]
     pub fn large_record(&self, entry: &[u8]) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
         let is_decoded = self.leader.as_ref().is_some_and(|leader| leader.records.has_decoded_intent());
         if is_decoded { None } else { self.state.large_record(entry) }
@@ -147,7 +143,6 @@ impl Controller {
     /// Replaces the replicated state by another node's snapshot. Returns what the driver has to do.
     ///
     /// A node that needs a snapshot does not lead any more, so waiting operators are told that the outcome is unknown.
-    #[must_use]
     pub fn install_state(&mut self, state: State) -> Vec<Effect> {
         self.stop_leading();
         if let NodeRole::Leader(term) = self.role {
@@ -159,31 +154,26 @@ impl Controller {
     }
 
     /// Returns this node's ID.
-    #[must_use]
     pub fn me(&self) -> NodeId {
         self.options.me
     }
 
     /// Returns what Tanist may do now.
-    #[must_use]
     pub fn mode(&self) -> Mode {
         self.options.policy.mode
     }
 
     /// Returns this node's role in the trio.
-    #[must_use]
     pub fn role(&self) -> NodeRole {
         self.role
     }
 
     /// Returns this node's view of the brokers, for metrics.
-    #[must_use]
     pub fn broker_tracker(&self) -> &BrokerTracker {
         &self.observations.tracker
     }
 
     /// Returns how much waits at this node. Nothing does if it is not the leader.
-    #[must_use]
     pub fn backlog(&self) -> Backlog {
         self.leader.as_ref().map_or_else(Backlog::default, Leader::backlog)
     }

@@ -183,7 +183,6 @@ pub struct StepResult {
 
 impl StepResult {
     /// Converts the result of the actuator.
-    #[must_use]
     pub fn new(step: &Step, result: Result<StepStatus, ApplyError>) -> Self {
         let status = match &result {
             Ok(status) => status.clone(),

@@ -55,14 +55,12 @@ pub enum Planned {
 
 impl PlanningJob {
     /// Returns whether the plan is only for reading.
-    #[must_use]
     pub fn is_preview(&self) -> bool {
         let is_preview = matches!(self.request.body, RequestBody::Change(ChangeCommand::Preview { .. }));
         is_preview || matches!(self.subject, PlanningSubject::Advice)
     }
 
     /// Makes the plan. This takes seconds in a large cluster.
-    #[must_use]
     pub fn run(self) -> Event {
         let readings = readings_after(&self.queued, self.readings);
         let (past, maintenance, policy) = (&self.past, &self.maintenance, &self.policy);

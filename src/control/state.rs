@@ -191,7 +191,6 @@ impl State {
     }
 
     /// Returns the pauses, cool-downs and open incidents that limit decisions.
-    #[must_use]
     pub fn active_constraints(&self, pause: PausedByFile, now: LogTime) -> ActiveConstraints {
         let incidents = self.incidents.iter().map(|(id, incident)| {
             let open = OpenIncident {
@@ -215,13 +214,11 @@ impl State {
     }
 
     /// Returns the brokers in maintenance.
-    #[must_use]
     pub fn active_maintenance(&self, now: LogTime) -> BTreeSet<BrokerId> {
         self.maintenance.iter().filter(|(_, work)| now < work.until).map(|(id, _)| *id).collect()
     }
 
     /// Returns the replica orders from before an incident, with the partitions that share them.
-    #[must_use]
     pub fn original_orders_of(&self, incident: IncidentId) -> Vec<OriginalAssignment> {
         let mut groups: BTreeMap<(Vec<BrokerId>, Option<BrokerId>), Vec<PartitionId>> = BTreeMap::new();
         for (partition, order) in self.original_orders.iter().filter(|(_, order)| order.incident == incident) {
@@ -247,7 +244,6 @@ impl State {
     }
 
     /// Returns whether a request was already carried out.
-    #[must_use]
     pub fn has_seen_request(&self, by: &Person, request: RequestId) -> bool {
         self.recent_requests.iter().any(|(person, id)| person == by && *id == request)
     }

@@ -16,7 +16,6 @@ pub struct LocalTimings {
 
 impl LocalTimings {
     /// Starts to measure. The first tick is due after one interval.
-    #[must_use]
     pub fn starting_at(now: Timestamp) -> Self {
         Self { tick_due_at: now.plus(TICK_INTERVAL), slowest_sync: Duration::ZERO }
     }

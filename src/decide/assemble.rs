@@ -26,7 +26,6 @@ pub struct SnapshotInputs<'a> {
     pub constraints: &'a ActiveConstraints,
 }
 
-#[must_use]
 pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
     let reports: BTreeMap<NodeId, ReceivedReport> = inputs
         .reports

@@ -143,7 +143,6 @@ pub enum PlacementRefusal {
 }
 
 /// Changes only the order of replicas, and so the preferred leaders. Copies no data.
-#[must_use]
 pub fn balance_leaders(cluster: &BalanceInput, limits: &BalanceLimits) -> Balance {
     let mut search = Search::new(cluster, &[], limits, SmallLoads::Ignore);
     search.balance(Scope::Leaders);
@@ -152,7 +151,6 @@ pub fn balance_leaders(cluster: &BalanceInput, limits: &BalanceLimits) -> Balanc
 }
 
 /// Changes leaders first, and then moves the replicas with the highest gain per copied byte.
-#[must_use]
 pub fn balance_replicas(cluster: &BalanceInput, limits: &BalanceLimits) -> Balance {
     let mut search = Search::new(cluster, &[], limits, SmallLoads::Ignore);
     search.repair();
@@ -164,7 +162,6 @@ pub fn balance_replicas(cluster: &BalanceInput, limits: &BalanceLimits) -> Balan
 }
 
 impl Balance {
-    #[must_use]
     pub fn copied_bytes(&self) -> u64 {
         self.moves.iter().fold(0, |sum, moved| sum.saturating_add(moved.copied_bytes))
     }

@@ -163,7 +163,6 @@ impl BrokerEvidence {
     }
 }
 
-#[must_use]
 pub fn detect(snapshot: &Snapshot, policy: &Policy) -> Vec<Finding> {
     let unreachable_brokers = votes::unreachable_brokers(snapshot, policy);
     known_brokers(snapshot)
@@ -172,32 +171,27 @@ pub fn detect(snapshot: &Snapshot, policy: &Policy) -> Vec<Finding> {
         .collect()
 }
 
-#[must_use]
 pub fn detect_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Finding> {
     classify(broker, votes::unreachable_brokers(snapshot, policy), snapshot, policy)
 }
 
 /// Returns `true` if a majority sees the broker as unreachable and no node contradicts.
-#[must_use]
 pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     votes::count_votes(broker, snapshot, policy).confirmed_unreachable()
 }
 
 /// Returns `true` if a majority sees the broker as healthy. The incident then ends, and a failback may begin.
-#[must_use]
 pub fn is_reachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     votes::count_votes(broker, snapshot, policy).is_reachable_for_majority()
 }
 
 /// Returns `true` if a majority gets answers from the broker. It may have answered again only just now.
-#[must_use]
 pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let votes = votes::count_votes(broker, snapshot, policy);
     votes.needed <= votes.answered
 }
 
 /// Returns `true` if the broker of an open incident has worked again since it failed, and is unreachable once more.
-#[must_use]
 pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let Some(incident) = snapshot.constraints.incidents.get(&broker) else { return false };
     let Some(failed_at) = incident.failed_at.filter(|_| incident.kind.has_stopped()) else { return false };
@@ -208,19 +202,16 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
 }
 
 /// Returns `true` if a majority has seen several long pauses of the broker in the last minutes.
-#[must_use]
 pub fn keeps_pausing(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     LONG_PAUSES_MIN <= votes::long_pauses(broker, snapshot, policy)
 }
 
 /// Returns `true` if a majority has seen a long pause of the broker in the last minutes.
-#[must_use]
 pub fn has_paused(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     0 < votes::long_pauses(broker, snapshot, policy)
 }
 
 /// Returns how long a broker's answers take, if clients notice it.
-#[must_use]
 pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
     votes::slow_answers(broker, snapshot, policy)
 }
@@ -228,7 +219,6 @@ pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> O
 /// Returns why new connections to a broker fail, although the ones that are open work.
 ///
 /// If the reason is a login that only Tanist uses, this returns nothing.
-#[must_use]
 pub fn new_connection_error(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<ProbeError> {
     let concerns_clients = |error: &ProbeError| {
         matches!(
@@ -242,7 +232,6 @@ pub fn new_connection_error(broker: BrokerId, snapshot: &Snapshot, policy: &Poli
 }
 
 /// Returns the brokers about which the nodes disagree. All nodes should probe them again at once.
-#[must_use]
 pub fn conflicting_brokers(snapshot: &Snapshot, policy: &Policy) -> Vec<BrokerId> {
     let split = |broker: &BrokerId| {
         let votes = votes::count_votes(*broker, snapshot, policy);
@@ -252,7 +241,6 @@ pub fn conflicting_brokers(snapshot: &Snapshot, policy: &Policy) -> Vec<BrokerId
 }
 
 /// Returns the brokers that refuse connections, but have no finding yet because the metadata is older than the failure.
-#[must_use]
 pub fn awaiting_topology(snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
     if snapshot.topology_source == TopologySource::Observer {
         // The metadata log is pushed, so nothing has to be requested.
@@ -354,7 +342,6 @@ fn incident_kind(incident: Option<&OpenIncident>, evidence: &BrokerEvidence) -> 
 }
 
 /// Returns the time since the first node saw the broker as unreachable.
-#[must_use]
 pub fn unreachable_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Duration {
     votes::count_votes(broker, snapshot, policy).unreachable_for
 }

@@ -36,7 +36,6 @@ pub struct DiskOutlook {
 
 impl Retention {
     /// Reads the settings of a topic. A compacted topic keeps one record of each key, so its size hardly changes.
-    #[must_use]
     pub fn of(settings: &BTreeMap<String, String>) -> Self {
         let limit = |name: &str| settings.get(name).and_then(|value| value.parse::<u64>().ok());
         if settings.get("cleanup.policy").is_some_and(|policy| policy == "compact") {
@@ -46,7 +45,6 @@ impl Retention {
     }
 
     /// Returns the size at which a replica stops growing.
-    #[must_use]
     pub fn final_bytes(self, bytes_per_s: u64) -> Option<u64> {
         let by_time = self.time.map(|time| bytes_per_s.saturating_mul(time.as_secs()));
         by_time.into_iter().chain(self.partition_bytes).min()
@@ -58,7 +56,6 @@ const NEW_TOPIC_REPLICAS: u64 = 3;
 const NEW_TOPIC_KEPT_S: u64 = 7 * 86_400;
 
 /// Forecasts each disk if this traffic arrives, and if Kafka keeps topics as `retention` says.
-#[must_use]
 pub fn disk_outlooks(
     readings: &Readings,
     traffic: Traffic,

@@ -34,13 +34,11 @@ pub enum ReplayResult {
     Differs { what: String },
 }
 
-#[must_use]
 pub fn evaluate(snapshot: &Snapshot, policy: &Policy) -> Vec<Evaluation> {
     detect(snapshot, policy).into_iter().map(|finding| evaluate_finding(finding, snapshot, policy)).collect()
 }
 
 /// Decides about one broker. `None` if it has no problem.
-#[must_use]
 pub fn evaluate_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Evaluation> {
     detect_broker(broker, snapshot, policy).map(|finding| evaluate_finding(finding, snapshot, policy))
 }
@@ -97,7 +95,6 @@ fn abstention_objection(finding: &Finding, snapshot: &Snapshot, policy: &Policy)
 }
 
 /// Removes the partitions that the decision does not depend on. The load of each broker still counts the whole cluster.
-#[must_use]
 pub fn prune(snapshot: &Snapshot, evaluation: &Evaluation) -> Snapshot {
     let broker = evaluation.finding.broker;
     // If there is no plan, and no partition is the reason for that, the decision depends on no partition.
@@ -108,7 +105,6 @@ pub fn prune(snapshot: &Snapshot, evaluation: &Evaluation) -> Snapshot {
     retain_partitions(snapshot, needed)
 }
 
-#[must_use]
 pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
     retain_partitions(snapshot, plan.undo.iter().flat_map(|original| original.partitions.iter()).collect())
 }
@@ -163,7 +159,6 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
     }
 }
 
-#[must_use]
 pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
     let again = match &decision.finding {
         Some(finding) => match evaluate_broker(finding.broker, &decision.snapshot, policy) {

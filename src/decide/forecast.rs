@@ -57,7 +57,6 @@ impl FreshFailures {
     }
 
     /// Forecasts what changes if all these brokers fail.
-    #[must_use]
     pub fn forecast(&self, topology: &Topology, failed: &BTreeSet<BrokerId>) -> Forecast {
         let together = failed.iter().map(|broker| (*broker, ())).collect();
         self.forecast_each(topology, &together).remove(&()).unwrap_or_default()
@@ -67,7 +66,6 @@ impl FreshFailures {
     ///
     /// For 20,000 partitions on 30 brokers, this takes about 10 ms, because it examines a partition only for the
     /// groups in its ISR.
-    #[must_use]
     pub fn forecast_each<G: Ord + Clone>(
         &self,
         topology: &Topology,
@@ -98,13 +96,11 @@ impl FreshFailures {
 }
 
 /// Returns each broker as a group of its own, for [`forecast_each`].
-#[must_use]
 pub fn single_brokers(topology: &Topology) -> BTreeMap<BrokerId, BrokerId> {
     topology.brokers.keys().map(|broker| (*broker, *broker)).collect()
 }
 
 /// Returns the rack of each broker that has one, for [`forecast_each`].
-#[must_use]
 pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
     let brokers = topology.brokers.iter();
     brokers.filter_map(|(broker, registration)| Some((*broker, registration.rack.clone()?))).collect()
@@ -124,7 +120,6 @@ impl Forecast {
     }
 
     /// Returns `true` if clients notice the failure.
-    #[must_use]
     pub fn stops_writes(&self) -> bool {
         !self.offline.is_empty() || !self.under_min_isr.is_empty()
     }

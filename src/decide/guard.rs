@@ -51,7 +51,6 @@ pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy
 
 /// Checks one step just before it is sent. The running plan and its cool-downs do not count as objections to its own
 /// steps.
-#[must_use]
 pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<Objection> {
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
@@ -75,7 +74,6 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
 ///
 /// The reports of nodes in poor health count here. If most brokers are down, no node may vote, and Tanist still needs
 /// to give the reason for not acting.
-#[must_use]
 pub fn too_many_unreachable(snapshot: &Snapshot, policy: &Policy) -> Option<Objection> {
     let context = GuardContext { snapshot, policy };
     blast_radius_objection(&reported_unreachable(&context), &context)

@@ -95,7 +95,6 @@ impl FreshFailures {
     }
 
     /// Returns whether a broker has stopped to replicate. One that only its clients cannot reach has not.
-    #[must_use]
     pub fn is_down(&self, broker: BrokerId) -> bool {
         self.troubles.get(&broker).is_some_and(|trouble| *trouble != BrokerTrouble::CutOff)
     }
@@ -106,7 +105,6 @@ impl FreshFailures {
     }
 
     /// Returns whether a replica is in sync and works.
-    #[must_use]
     pub fn is_in_sync(&self, id: &PartitionId, partition: &Partition, replica: BrokerId) -> bool {
         partition.isr.contains(&replica) && !self.is_down(replica) && !self.is_stuck(id, replica)
     }
@@ -116,7 +114,6 @@ impl FreshFailures {
     }
 
     /// Returns all unhealthy partitions. A single replica is healthy as long as it works.
-    #[must_use]
     pub fn unhealthy_partitions(&self, topology: &Topology) -> Vec<UnhealthyPartition> {
         let judge = |row @ (id, partition, _): PartitionWithTopic<'_>| {
             let availability = self.outlook(topology, row).now;
@@ -138,7 +135,6 @@ impl FreshFailures {
         topology.partitions_with_topics().filter_map(judge).collect()
     }
 
-    #[must_use]
     pub fn outlook(&self, topology: &Topology, row: PartitionWithTopic<'_>) -> Outlook {
         let settled = self.settled(topology, row, |_| false);
         let now = match row.1.leader.map(|leader| self.troubles.get(&leader)) {
@@ -236,7 +232,6 @@ impl FreshFailures {
 /// `before` are the replicas of partitions before an open incident, so those that have only some of them have lost the
 /// others. Kafka gives all partitions of a topic the same number of replicas, so those with fewer than most have lost some,
 /// too. Leaves out topics that somebody is reassigning, because that takes one partition after the other.
-#[must_use]
 pub fn partitions_with_lost_replicas<'a>(
     topology: &Topology,
     before: impl IntoIterator<Item = (&'a PartitionId, &'a [BrokerId])>,
@@ -253,7 +248,6 @@ pub fn partitions_with_lost_replicas<'a>(
 }
 
 /// Returns whether a partition lacks some of these replicas, and has no others instead.
-#[must_use]
 pub fn has_only_some_of(replicas: &[BrokerId], id: &PartitionId, topology: &Topology) -> bool {
     topology.partitions.get(id).is_some_and(|partition| {
         partition.replicas.len() < replicas.len() && partition.replicas.iter().all(|broker| replicas.contains(broker))
@@ -282,7 +276,6 @@ fn partitions_with_fewer_replicas(topology: &Topology) -> Vec<(PartitionId, usiz
 }
 
 /// Returns whether all replicas on a broker are in sync.
-#[must_use]
 pub fn is_in_sync(broker: BrokerId, topology: &Topology) -> bool {
     let lacks = |partition: &Partition| {
         partition.replicas.contains(&broker) && !partition.isr.contains(&broker) && !partition.reassigning

@@ -226,7 +226,6 @@ struct DigestContent<'a> {
 }
 
 /// Returns the SHA-256 that identifies a plan.
-#[must_use]
 pub fn plan_digest(plan: &Plan) -> PlanDigest {
     let content = DigestContent { origin: &plan.origin, risk: plan.risk, steps: &plan.steps, undo: &plan.undo };
     // Serialization of a plan cannot fail. The error branch only satisfies the compiler.

@@ -201,7 +201,6 @@ impl Policy {
     }
 
     /// Returns all settings with dotted keys and JSON values, as records contain them.
-    #[must_use]
     pub fn settings(&self) -> BTreeMap<String, String> {
         flatten(self)
     }
@@ -215,13 +214,11 @@ impl Policy {
     /// this time, the broker is also the last choice as a new leader.
     ///
     /// It ends at the latest when the broker leads again, so that Tanist can act if the broker fails then.
-    #[must_use]
     pub fn cool_down(&self) -> Duration {
         self.limits.cool_down_max.min(self.act.failback_after)
     }
 
     /// Returns the SHA-256 of the settings, which identifies the policy in each record.
-    #[must_use]
     pub fn digest(&self) -> Digest {
         // Serialization of a string map cannot fail. The error branch only satisfies the compiler.
         match to_canonical_bytes(&self.settings()) {
@@ -233,7 +230,6 @@ impl Policy {
 
 impl ChangePolicy {
     /// Returns the tool that manages a topic.
-    #[must_use]
     pub fn owner(&self, topic: &str) -> Option<TopicOwner> {
         let matches = |pattern: &str| match pattern.strip_suffix('*') {
             Some(beginning) => topic.starts_with(beginning),
@@ -246,7 +242,6 @@ impl ChangePolicy {
 impl DetectPolicy {
     /// Returns the longest timeout for a broker that pauses for long. With the default (6 s), Tanist is still faster
     /// than Kafka, which fences a silent broker after 7 to 10 s.
-    #[must_use]
     pub fn timeout_max(&self) -> Duration {
         self.timeout * 2
     }

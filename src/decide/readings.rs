@@ -92,7 +92,6 @@ pub struct CurrentTopology {
 
 impl Readings {
     /// Returns Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.
-    #[must_use]
     pub fn session_timeout(&self) -> Duration {
         let name = KafkaTimeout::BrokerSession.name();
         let ms = self.broker_settings.values().find_map(|settings| settings.effective.get(name)?.parse().ok());
@@ -216,7 +215,6 @@ impl Readings {
     ///
     /// The list of them is read every 30 s, and a failover must not wait for the next one. Newer metadata shows which moves
     /// have ended: Kafka ends a move as soon as all replicas are in sync.
-    #[must_use]
     pub fn moving_partitions(&self) -> BTreeSet<PartitionId> {
         let Some((listed_at, listed)) = &self.reassigning else { return BTreeSet::new() };
         let newer = self.topology.as_ref().filter(|known| *listed_at < known.confirmed_at);
@@ -240,14 +238,12 @@ impl Readings {
     }
 
     /// Returns the controllers that do not follow the active one.
-    #[must_use]
     pub fn silent_controllers(&self) -> Vec<ControllerId> {
         let is_silent = |ago: &Option<Duration>| ago.is_none_or(|ago| SILENT_CONTROLLER_AFTER < ago);
         self.voters.iter().filter(|(_, ago)| is_silent(ago)).map(|(id, _)| *id).collect()
     }
 
     /// Returns the time since a request last reached the active controller on the way that changes take.
-    #[must_use]
     pub fn controller_ok_ago(&self, now: Timestamp) -> Option<Duration> {
         self.controller_ok_at.map(|at| now.since(at))
     }
@@ -293,7 +289,6 @@ impl Readings {
     }
 
     /// Returns whether the follower runs but does not copy the partition.
-    #[must_use]
     pub fn is_stuck(&self, partition: &PartitionId, follower: BrokerId) -> bool {
         self.stuck_followers.get(partition).is_some_and(|followers| followers.contains(&follower))
     }
@@ -336,7 +331,6 @@ impl Readings {
 
     /// Returns whether Kafka can end a move although a replica that stays is out of sync. Before 4.3, it waits for that
     /// replica (KAFKA-19975).
-    #[must_use]
     pub fn moves_end_without_other_replicas(&self) -> bool {
         !self.log_dirs.is_empty() && self.log_dirs.values().all(|dirs| dirs.is_kafka_4_3())
     }

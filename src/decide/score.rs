@@ -92,7 +92,6 @@ enum TopologyFreshness {
 }
 
 impl<'a> LeaderScorer<'a> {
-    #[must_use]
     pub fn new(failed_broker: BrokerId, snapshot: &'a Snapshot, policy: &Policy) -> Self {
         let topology = snapshot.topology.as_ref();
         let brokers: BTreeMap<BrokerId, BrokerCandidate> = topology
@@ -154,7 +153,6 @@ impl<'a> LeaderScorer<'a> {
 
     /// Returns the broker that Kafka would elect if the failed broker were fenced: the first active in-sync replica in
     /// the list (`PartitionChangeBuilder.electAnyLeader`).
-    #[must_use]
     pub fn kafka_choice(&self, partition: &Partition) -> Option<BrokerId> {
         let active = |broker: &BrokerId| {
             let state = self.snapshot.topology.brokers.get(broker).map(|registration| registration.state);

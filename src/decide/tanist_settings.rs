@@ -18,7 +18,6 @@ use crate::model::topic_setting::parse_bytes;
 const MODE: &str = "act.mode";
 
 /// Returns the policy from a settings file with the values that people have changed since.
-#[must_use]
 pub fn with_changed_settings(file: &Policy, changed: &ChangedSettings) -> Policy {
     let mut policy = file.clone();
     for (name, setting) in changed {

@@ -22,7 +22,6 @@ struct LimitedCopies {
 }
 
 /// Returns the copies that a throttle delays too much. Ignores the partitions for which `is_planned` returns `true`.
-#[must_use]
 pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -> bool) -> Option<ThrottledCopies> {
     let topology = readings.topology.as_ref()?.topology.as_ref();
     // Each broker has one limit as a leader and another one as a follower.

@@ -56,7 +56,6 @@ pub struct TrackerUpdate {
 }
 
 impl BrokerTracker {
-    #[must_use]
     pub fn new(me: NodeId, policy: &Policy, path: Listener, no_vote_on: BTreeSet<BrokerId>) -> Self {
         Self {
             me,
@@ -75,7 +74,6 @@ impl BrokerTracker {
         self.policy.clone_from(&policy.detect);
     }
 
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.me
     }
@@ -245,7 +243,6 @@ impl BrokerTracker {
         self.readings.topology.as_ref().is_some_and(|topology| topology.source == TopologySource::Observer)
     }
 
-    #[must_use]
     pub fn report(&self, now: Timestamp) -> Report {
         Report {
             local_health: self.local_health.score(),
@@ -304,23 +301,19 @@ impl BrokerTracker {
         self.local_health.score() == before.local_health && self.change_keys(now, affected).eq(before.change_keys())
     }
 
-    #[must_use]
     pub fn local_health(&self) -> u8 {
         self.local_health.score()
     }
 
-    #[must_use]
     pub fn quorum_reading_count(&self) -> usize {
         self.metadata_lags.reading_count()
     }
 
-    #[must_use]
     pub fn readings(&self) -> &Readings {
         &self.readings
     }
 
     /// Returns how long this node tolerates the silence of a broker, and why.
-    #[must_use]
     pub fn detection(&self, broker: BrokerId, now: Timestamp) -> Option<DetectionView> {
         let connection = self.connections.get(&broker)?;
         Some(DetectionView {
@@ -331,7 +324,6 @@ impl BrokerTracker {
     }
 
     /// Returns whether the last irregularity of a broker was a late answer, and not a failure.
-    #[must_use]
     pub fn was_late(&self, broker: BrokerId) -> bool {
         self.connections.get(&broker).is_some_and(BrokerConnection::was_late)
     }

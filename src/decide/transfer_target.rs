@@ -14,7 +14,6 @@ use crate::model::record::{ChangesDenied, LeaderFitness, UnfitToLead};
 const CONTROLLER_OK_WITHIN: Duration = Duration::from_secs(1);
 
 /// Returns why this node should give up the leadership, if it should.
-#[must_use]
 pub fn unfit_to_lead(own: &LeaderFitness, limits: &Limits) -> Option<UnfitToLead> {
     if own.controller_ok_ago.is_none_or(|ago| METADATA_LAG_AGE_MAX < ago) {
         Some(UnfitToLead::ControllerUnreachable)
@@ -28,7 +27,6 @@ pub fn unfit_to_lead(own: &LeaderFitness, limits: &Limits) -> Option<UnfitToLead
 }
 
 /// Returns the fittest node other than `me`. `None` if no other node is fit.
-#[must_use]
 pub fn transfer_target(me: NodeId, fitness: &BTreeMap<NodeId, LeaderFitness>, limits: &Limits) -> Option<NodeId> {
     let is_fit = |fitness: &LeaderFitness| {
         fitness.local_health < limits.abstain_at_health_score

@@ -52,7 +52,6 @@ impl VoteCount {
     }
 }
 
-#[must_use]
 pub(super) fn votes_needed(snapshot: &Snapshot) -> usize {
     (snapshot.voters.len() / 2 + 1).max(2)
 }

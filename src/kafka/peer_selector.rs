@@ -22,7 +22,6 @@ impl<T> Default for PeerSelector<T> {
 impl<T: Clone + PartialEq> PeerSelector<T> {
     /// Sorts the peers: first those that answer requests, then those in `responding`, which have just answered a probe,
     /// then the one that carried out the last change.
-    #[must_use]
     pub fn by_preference(&self, mut peers: Vec<T>, responding: &[T]) -> Vec<T> {
         peers.sort_by_key(|peer| {
             (self.unresponsive.contains(peer), !responding.contains(peer), self.last_served.as_ref() != Some(peer))
@@ -51,7 +50,6 @@ impl<T: Clone + PartialEq> PeerSelector<T> {
 }
 
 /// Returns the brokers to query, starting at a position in the list. Those that answer come first.
-#[must_use]
 pub fn candidate_brokers<T>(mut peers: Vec<T>, start: usize, answers: impl Fn(&T) -> bool) -> Vec<T> {
     let length = peers.len();
     peers.rotate_left(start.checked_rem(length).unwrap_or(0));
@@ -60,7 +58,6 @@ pub fn candidate_brokers<T>(mut peers: Vec<T>, start: usize, answers: impl Fn(&T
 }
 
 /// Returns the position at which a query continues after this many attempts without an answer.
-#[must_use]
 pub fn rotation_offset(attempt: usize) -> usize {
     attempt.saturating_mul(BROKERS_PER_QUERY)
 }

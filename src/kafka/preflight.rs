@@ -38,7 +38,6 @@ impl ReadyPartition {
     /// The first one removes the broker from the replicas, which also elects the new leader. The others add it again, in
     /// two different orders. Kafka ignores the order that it has already, so one of them always takes effect, even if
     /// Tanist has read outdated metadata or repeats the request.
-    #[must_use]
     pub fn without(&self, failed: BrokerId) -> [Reassignment; 3] {
         let in_sync = self.in_sync.iter().copied().filter(|broker| *broker != failed).collect();
         let lists = [in_sync, second_order(&self.replicas, failed), self.replicas.clone()];
@@ -48,7 +47,6 @@ impl ReadyPartition {
 
 /// Returns the other order of the replicas that the request contains. They have it afterwards if Kafka had the new order
 /// already. If there are at least three replicas, the failed one does not come first.
-#[must_use]
 pub fn second_order(replicas: &[BrokerId], failed: BrokerId) -> Vec<BrokerId> {
     let by = if 2 < replicas.len() && replicas.get(1) == Some(&failed) { 2 } else { 1 };
     let (end, begin) = replicas.split_at(by.min(replicas.len()));
@@ -56,7 +54,6 @@ pub fn second_order(replicas: &[BrokerId], failed: BrokerId) -> Vec<BrokerId> {
 }
 
 /// Returns brokers that should not receive the request: the failed broker, or leaders that the action replaces.
-#[must_use]
 pub fn brokers_to_avoid(action: &Action) -> BTreeSet<BrokerId> {
     if let Action::RemoveFromIsr { broker, .. } | Action::Unregister { broker, .. } = action {
         return BTreeSet::from([*broker]);
@@ -67,7 +64,6 @@ pub fn brokers_to_avoid(action: &Action) -> BTreeSet<BrokerId> {
 }
 
 /// Combines the results for all partitions into the status of a step that was sent.
-#[must_use]
 pub fn step_status(done: &[PartitionId], skipped: &[(StepRefusal, PartitionId)]) -> StepStatus {
     let reasons: BTreeSet<StepRefusal> = skipped.iter().map(|(reason, _)| *reason).collect();
     let partitions =
@@ -80,13 +76,11 @@ pub fn step_status(done: &[PartitionId], skipped: &[(StepRefusal, PartitionId)])
 
 /// Returns `true` if there is time to request the reassignments in progress first. During an outage there is not. Then
 /// only a changed replica list reveals a reassignment.
-#[must_use]
 pub fn may_check_reassignments(step: &Step) -> bool {
     !step.preconditions.iter().any(|expected| matches!(expected, Precondition::StillUnreachable(_)))
 }
 
 /// Compares the moves of an action with new metadata.
-#[must_use]
 pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
     let mut result = PreflightResult::default();
     for moved in action.moves() {

@@ -25,7 +25,6 @@ pub struct RateLimiter {
 
 impl RateLimiter {
     /// Starts with a full bucket.
-    #[must_use]
     pub fn new(now: Timestamp) -> Self {
         Self { saved_time: FULL, refilled_at: now }
     }

@@ -51,7 +51,6 @@ pub type NewSettings = BTreeMap<SettingOwner, BTreeMap<String, Option<String>>>;
 
 impl Request {
     /// Returns whether the request can change Kafka.
-    #[must_use]
     pub fn is_change(&self) -> bool {
         !matches!(self, Self::Metadata(_) | Self::DescribeCluster | Self::ListReassignments)
     }
@@ -101,7 +100,6 @@ pub enum Reply {
 }
 
 /// Returns whether an error code means that a permission or a login is missing.
-#[must_use]
 pub fn is_denial(code: ResponseError) -> bool {
     matches!(
         code,

@@ -63,7 +63,6 @@ pub struct ReadBackResult {
 
 impl ReadBackResult {
     /// Returns whether all brokers answered.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.topologies_wanted <= self.topologies.len()
     }
@@ -94,12 +93,10 @@ pub(super) struct PeerPreference<P> {
 }
 
 impl<C: Client> StepSender<C> {
-    #[must_use]
     pub fn new(client: C) -> Self {
         Self { client, selector: Mutex::default() }
     }
 
-    #[must_use]
     pub fn client(&self) -> &C {
         &self.client
     }

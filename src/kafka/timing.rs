@@ -63,7 +63,6 @@ impl PollIntervals {
     ///
     /// It grows with the number of partitions, because an answer for 200,000 partitions has megabytes. If this node reads the metadata log, it needs these requests less often. They cost the brokers time, above all
     /// during a failover.
-    #[must_use]
     pub fn next_metadata(&self, observed: bool, partitions: usize) -> Duration {
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
         let interval = PARTITION_METADATA_INTERVAL.saturating_mul(partitions).min(METADATA_INTERVAL_MAX);
@@ -75,7 +74,6 @@ impl PollIntervals {
     ///
     /// If the broker did not answer, it is asked again soon, so that `status` does not call a recovered broker
     /// unavailable.
-    #[must_use]
     pub fn next_log_dirs(&self, error: Option<ProbeError>) -> Duration {
         let refused = matches!(error, Some(ProbeError::Denied | ProbeError::Throttled | ProbeError::Unsupported));
         if error.is_none() || refused { self.background } else { self.offsets.min(self.background) }
@@ -83,7 +81,6 @@ impl PollIntervals {
 
     /// Returns the time until the next check whether a broker accepts another connection, after one that ended with
     /// this error. A failure is confirmed soon, because clients depend on it.
-    #[must_use]
     pub fn next_new_connection(&self, error: Option<ProbeError>) -> Duration {
         if error.is_none() { self.new_connection } else { self.offsets.min(self.new_connection) }
     }
@@ -110,7 +107,6 @@ impl TakeoverPause {
     }
 
     /// Returns the rest of the pause, or zero.
-    #[must_use]
     pub fn remaining(&self, now: Timestamp) -> Duration {
         self.started_at.map_or(Duration::ZERO, |started_at| TAKEOVER_PAUSE.saturating_sub(now.since(started_at)))
     }

@@ -46,7 +46,6 @@ impl TopicPlan {
     /// All partitions have the same replica list, so that one broker takes over all of them. With two
     /// new leaders, each could fetch from the other before the other has learned that it leads. Kafka's fetch backoff
     /// then adds a second to most failovers.
-    #[must_use]
     pub fn led_by(name: &str, leader: BrokerId, partitions: usize, brokers: &[BrokerId]) -> Self {
         let others = brokers.iter().copied().filter(|broker| *broker != leader);
         let replicas: Vec<BrokerId> = [leader].into_iter().chain(others).take(REPLICATION_FACTOR).collect();

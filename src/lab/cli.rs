@@ -136,7 +136,6 @@ impl UpArgs {
 }
 
 /// Runs the command line. Returns 0 if the command succeeded, 1 if it failed, and 2 for wrong usage.
-#[must_use]
 pub fn run() -> ExitCode {
     let command = Cli::parse().command;
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {

@@ -79,53 +79,44 @@ impl Cluster {
         Ok(cluster)
     }
 
-    #[must_use]
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
-    #[must_use]
     pub fn options(&self) -> &ClusterOptions {
         &self.options
     }
 
     /// Returns the certificates and passwords for the listeners of Tanist's nodes.
-    #[must_use]
     pub fn secrets(&self) -> &Secrets {
         &self.secrets
     }
 
     /// Returns the cluster's folder. Each node keeps its files in `node-<id>`.
-    #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    #[must_use]
     pub fn brokers(&self) -> Vec<BrokerId> {
         self.nodes.iter().filter(|(_, node)| node.roles.is_broker()).map(|(id, _)| BrokerId(*id)).collect()
     }
 
-    #[must_use]
     pub fn controller_ids(&self) -> Vec<ControllerId> {
         self.nodes.iter().filter(|(_, node)| node.roles.is_controller()).map(|(id, _)| ControllerId(*id)).collect()
     }
 
     /// Returns each broker's advertised address on this listener, which is the address of a proxy.
-    #[must_use]
     pub fn bootstrap(&self, listener: Listener) -> Vec<SocketAddr> {
         self.brokers().into_iter().filter_map(|broker| self.broker_address(broker, listener)).collect()
     }
 
     /// Returns a broker's advertised address on this listener, or `None` if there is no such broker.
-    #[must_use]
     pub fn broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
         self.links.advertised(Route::Client(broker, listener)).ok()
     }
 
     /// Returns the address of each controller. A Tanist node gets proxies that faults can affect; clients get the
     /// direct address.
-    #[must_use]
     pub fn controller_addresses(&self, listener: Listener) -> Vec<SocketAddr> {
         self.controller_ids()
             .into_iter()
@@ -139,33 +130,27 @@ impl Cluster {
     }
 
     /// Returns a broker's direct address on this listener. Network faults do not affect it.
-    #[must_use]
     pub fn direct_broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
         self.links.port_address(NodePort::Client(broker, listener)).ok()
     }
 
-    #[must_use]
     pub fn broker_request_count(&self, broker: BrokerId, listener: Listener) -> Option<u64> {
         self.links.request_count(Route::Client(broker, listener))
     }
 
-    #[must_use]
     pub fn controller_request_count(&self, controller: ControllerId, node: NodeId) -> Option<u64> {
         self.links.request_count(Route::Controller(controller, Caller::Tanist(node)))
     }
 
     /// Returns how many connections a Tanist node has opened to brokers and controllers.
-    #[must_use]
     pub fn connection_count(&self, node: NodeId) -> u64 {
         self.links.connection_count(node)
     }
 
-    #[must_use]
     pub fn broker_pid(&self, broker: BrokerId) -> Option<u32> {
         self.process(broker.0).ok().filter(|process| process.exit_status().is_none()).map(|process| process.pid())
     }
 
-    #[must_use]
     pub fn controller_pid(&self, controller: ControllerId) -> Option<u32> {
         self.process(controller.0).ok().filter(|process| process.exit_status().is_none()).map(|process| process.pid())
     }

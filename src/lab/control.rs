@@ -79,7 +79,6 @@ pub struct ControllerEntry {
 }
 
 impl Description {
-    #[must_use]
     pub fn of(cluster: &Cluster) -> Self {
         let brokers = cluster.brokers().into_iter().map(|id| BrokerEntry {
             id,

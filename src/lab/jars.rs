@@ -47,7 +47,6 @@ impl Jars {
         Ok(jars)
     }
 
-    #[must_use]
     pub fn java_arguments(&self) -> [String; 3] {
         let logging = self.folder.join(self.logging_file());
         let option = if self.is_3x() { "log4j.configuration" } else { "log4j2.configurationFile" };

@@ -92,12 +92,10 @@ impl Link {
         Self { address, mode, shared, supervisor }
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    #[must_use]
     pub fn mode(&self) -> LinkMode {
         *self.mode.borrow()
     }
@@ -107,13 +105,11 @@ impl Link {
         self.mode.send_modify(change);
     }
 
-    #[must_use]
     pub fn request_count(&self) -> u64 {
         self.shared.requests.frames()
     }
 
     /// Returns how many connections the proxy has accepted.
-    #[must_use]
     pub fn connection_count(&self) -> u64 {
         self.shared.connections.load(Ordering::Relaxed)
     }

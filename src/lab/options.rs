@@ -72,12 +72,10 @@ impl Default for ClusterOptions {
 }
 
 impl ClusterOptions {
-    #[must_use]
     pub fn login(&self, node: NodeId) -> Login {
         self.logins.get(&node).copied().unwrap_or_default()
     }
 
-    #[must_use]
     pub fn tuned() -> Self {
         Self { timeouts: KafkaTimeouts::Tuned, ..Self::default() }
     }

@@ -46,7 +46,6 @@ impl Secrets {
         Ok(secrets)
     }
 
-    #[must_use]
     pub fn path(&self, name: &str) -> PathBuf {
         self.folder.join(name)
     }

@@ -45,7 +45,6 @@ pub(crate) fn nodes(options: &ClusterOptions) -> BTreeMap<i32, ProcessRoles> {
     nodes
 }
 
-#[must_use]
 pub(crate) fn rack(broker: BrokerId) -> char {
     match broker.0 % 3 {
         1 => 'a',

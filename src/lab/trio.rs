@@ -51,7 +51,6 @@ pub enum ControllerAccess {
 
 impl TrioOptions {
     /// Returns the options of a trio in mode `auto`, with short times for tests.
-    #[must_use]
     pub fn auto(program: impl Into<PathBuf>) -> Self {
         Self {
             program: program.into(),
@@ -62,7 +61,6 @@ impl TrioOptions {
     }
 
     /// Adds a setting, or replaces the one with the same key.
-    #[must_use]
     pub fn with_setting(mut self, name: &str, value: &str) -> Self {
         self.settings.retain(|line| line.split(" = ").next() != Some(name));
         self.settings.push(format!("{name} = {value}"));
@@ -151,7 +149,6 @@ impl Trio {
         Ok(Self { options, nodes, links, spawner: ProcessSpawner::start()?, folder: folder.to_owned() })
     }
 
-    #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
     }
@@ -202,12 +199,10 @@ impl Trio {
         }
     }
 
-    #[must_use]
     pub fn pid(&self, id: u8) -> Option<u32> {
         lock(&self.node(id).ok()?.process).as_ref().map(Process::pid)
     }
 
-    #[must_use]
     pub fn log_tail(&self, id: u8) -> String {
         self.node(id).map_or_else(
             |error| error.to_string(),
@@ -215,7 +210,6 @@ impl Trio {
         )
     }
 
-    #[must_use]
     pub fn program(&self) -> &Path {
         &self.options.program
     }

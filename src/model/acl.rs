@@ -22,18 +22,15 @@ pub enum FirstAcl {
 }
 
 impl AclResource {
-    #[must_use]
     pub fn all_topics() -> Self {
         Self::Topic("*".to_owned())
     }
 
-    #[must_use]
     pub fn is_topic(&self) -> bool {
         *self != Self::Cluster
     }
 
     /// Returns the resources to which anybody can add ACLs without locking out others. `with_acls` already have some.
-    #[must_use]
     pub fn safe_to_extend(cluster: FirstAcl, topics: FirstAcl, with_acls: BTreeSet<Self>) -> BTreeSet<Self> {
         let mut safe = with_acls;
         if cluster == FirstAcl::Harmless {

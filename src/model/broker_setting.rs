@@ -60,7 +60,6 @@ pub const BROKER_SETTINGS: [BrokerSetting; 9] = [
     )),
 ];
 
-#[must_use]
 pub fn broker_setting(name: &str) -> Option<&'static BrokerSetting> {
     BROKER_SETTINGS.iter().find(|known| known.setting.name == name)
 }

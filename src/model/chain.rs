@@ -23,7 +23,6 @@ use super::ids::{Digest, RecordIndex};
 /// The hash before record 1.
 pub const GENESIS_HASH: Digest = Digest([0; 32]);
 
-#[must_use]
 pub fn sha256(bytes: &[u8]) -> Digest {
     Digest(Sha256::digest(bytes).into())
 }
@@ -41,13 +40,11 @@ impl ChainHead {
     /// The head of a chain without records.
     pub const GENESIS: Self = Self { index: RecordIndex(0), hash: GENESIS_HASH };
 
-    #[must_use]
     pub fn next_index(&self) -> RecordIndex {
         RecordIndex(self.index.0.saturating_add(1))
     }
 
     /// Returns the head after a record with these canonical bytes was appended.
-    #[must_use]
     pub fn extend(&self, bytes: &[u8]) -> Self {
         let index = self.next_index();
         let hash =

@@ -164,7 +164,6 @@ pub struct ChangePlan {
 
 impl ChangePlan {
     /// Returns how many partitions get other replicas or leaders. Those that get both count twice.
-    #[must_use]
     pub fn partition_count(&self) -> usize {
         let count = |step: &ChangeStep| match step {
             ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.len(),
@@ -183,20 +182,17 @@ impl ChangePlan {
     }
 
     /// Returns whether Tanist can restore the replicas, leaders and settings from before. Deleted records stay deleted.
-    #[must_use]
     pub fn can_undo(&self) -> bool {
         let adds = |step| matches!(step, &ChangeStep::AddPartitions { .. } | &ChangeStep::CreateTopic { .. });
         !self.steps.iter().any(adds) && self.tanist_setting().is_none()
     }
 
     /// Returns whether the plan changes the role or the token of a person.
-    #[must_use]
     pub fn is_about_person(&self) -> bool {
         self.tanist_setting().is_some_and(|(name, ..)| PersonSetting::from_name(name).is_some())
     }
 
     /// Returns the name, the old value and the new value if the plan changes a setting of Tanist itself.
-    #[must_use]
     pub fn tanist_setting(&self) -> Option<(&String, &Option<String>, &Option<String>)> {
         match self.steps.as_slice() {
             [ChangeStep::ChangeTanist { name, from, to }] => Some((name, from, to)),
@@ -255,7 +251,6 @@ pub enum SettingOwner {
 }
 
 impl SettingOwner {
-    #[must_use]
     pub fn topic(self) -> Option<TopicId> {
         match self {
             Self::Topic(topic) => Some(topic),
@@ -265,13 +260,11 @@ impl SettingOwner {
 }
 
 impl ReplicaChange {
-    #[must_use]
     pub fn copies_data(&self) -> bool {
         self.added().next().is_some()
     }
 
     /// Returns `false` if only the order of the replicas changes.
-    #[must_use]
     pub fn moves_replicas(&self) -> bool {
         self.copies_data() || self.removed().next().is_some()
     }
@@ -288,12 +281,10 @@ impl ReplicaChange {
 }
 
 impl ChangeStep {
-    #[must_use]
     pub fn is_not_empty(&self) -> bool {
         !matches!(self, Self::ChangeSettings { settings } if settings.is_empty())
     }
 
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Reassign { .. } => "Reassign",
@@ -399,7 +390,6 @@ pub enum ChangeWarning {
 impl ChangeWarning {
     /// Returns whether a person has to approve the change even if it can be undone, because writes can fail or records
     /// can be lost before that.
-    #[must_use]
     pub fn needs_approval(&self) -> bool {
         match self {
             Self::NoCopyToSpare { .. }

@@ -116,7 +116,6 @@ pub enum Outage {
 
 impl Outage {
     /// Returns `None` if it lasts until somebody repairs the broker.
-    #[must_use]
     pub fn time(self) -> Option<Duration> {
         match self {
             Self::About(time) | Self::Measured(time) => Some(time),
@@ -178,7 +177,6 @@ impl Ability {
     ];
 
     /// Returns the operation and the resource of the ACL that it needs.
-    #[must_use]
     pub fn right(self) -> (&'static str, &'static str) {
         match self {
             Self::ReadMetadata | Self::ReadLogEnds => ("Describe", "all topics"),
@@ -206,7 +204,6 @@ impl Ability {
 
 impl BrokerFailure {
     /// Returns the failure that a finding stands for, or `None` if it does not stop clients.
-    #[must_use]
     pub fn from_finding(kind: FindingKind) -> Option<Self> {
         match kind {
             FindingKind::BrokerCrashed | FindingKind::LeaderUnreachable => Some(Self::Crash),
@@ -222,14 +219,12 @@ impl BrokerFailure {
     }
 
     /// Estimates how long writes with acks=all wait after a crash, if Tanist's mode is `auto` and it has all rights.
-    #[must_use]
     pub fn crash_with_tanist(partitions: u64) -> Duration {
         Duration::from_millis(CrashOutage::of(partitions).acks_all_ms)
     }
 
     /// Estimates how long clients wait if Kafka is left alone. `partitions` are those of the broker, as leader or follower.
     /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
-    #[must_use]
     pub fn outage_without_tanist(self, partitions: u64, session_timeout: Duration) -> Outage {
         match self {
             Self::Crash | Self::Hang => Outage::About(CrashOutage::of(partitions).kafka_alone(session_timeout)),
@@ -240,7 +235,6 @@ impl BrokerFailure {
 
 impl Checkup {
     /// Returns whether the user lacks a right that failovers need.
-    #[must_use]
     pub fn lacks_rights(&self) -> bool {
         self.missing_rights().any(|ability| !ability.is_optional())
     }
@@ -250,13 +244,11 @@ impl Checkup {
         missing.map(|(ability, _)| *ability)
     }
 
-    #[must_use]
     pub fn may(&self, ability: Ability) -> bool {
         self.access.get(&ability) == Some(&Access::Allowed)
     }
 
     /// Returns how long clients wait after each failure, without Tanist and in its mode `auto`.
-    #[must_use]
     pub fn outlooks(&self) -> Vec<Outlook> {
         let may_act = self.may(Ability::MoveLeadership);
         let times = CrashOutage::of(self.partitions_per_broker);
@@ -283,7 +275,6 @@ impl Checkup {
     }
 
     /// Returns what would shorten outages. Leaves out what this cluster does not offer.
-    #[must_use]
     pub fn improvements(&self) -> BTreeSet<Improvement> {
         let missing = self.missing_rights().filter(|ability| !ability.is_only_for_changes());
         let mut found: BTreeSet<Improvement> = missing.map(Improvement::Grant).collect();

@@ -97,7 +97,6 @@ pub struct CatchUpResult {
 
 impl FindingKind {
     /// Returns `true` if clients cannot reach the broker, and it was not shut down.
-    #[must_use]
     pub fn is_failure(self) -> bool {
         matches!(
             self,
@@ -106,12 +105,10 @@ impl FindingKind {
     }
 
     /// Returns `true` if the broker's process does not serve clients, for whatever reason.
-    #[must_use]
     pub fn has_stopped(self) -> bool {
         self.is_failure() || matches!(self, Self::BrokerShutDown | Self::BrokerRecovering)
     }
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::BrokerRecovering => "BrokerRecovering",

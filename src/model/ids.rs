@@ -138,7 +138,6 @@ pub struct Person(pub String);
 
 impl Person {
     /// Returns the name under which Tanist records its own requests.
-    #[must_use]
     pub fn tanist() -> Self {
         Self("Tanist".to_owned())
     }
@@ -193,7 +192,6 @@ pub struct PartitionId {
 
 impl PartitionId {
     /// Returns the range that contains all partitions of a topic.
-    #[must_use]
     pub fn all_of(topic: TopicId) -> RangeInclusive<Self> {
         Self { topic, number: i32::MIN }..=Self { topic, number: i32::MAX }
     }
@@ -220,7 +218,6 @@ pub struct Digest(pub [u8; 32]);
 
 impl Digest {
     /// Returns the first 12 hex digits, which is the form that people read and type.
-    #[must_use]
     pub fn short(&self) -> String {
         let mut text = hex::encode(self.0);
         text.truncate(12);

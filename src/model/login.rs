@@ -19,7 +19,6 @@ pub enum SaslMechanism {
 }
 
 impl SaslMechanism {
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -68,7 +67,6 @@ pub enum LoginFailure {
 
 impl LoginFailure {
     /// Returns a short name for people.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::UnusableFile => "unusable file",

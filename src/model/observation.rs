@@ -76,7 +76,6 @@ pub enum Fact {
 
 impl Fact {
     /// Returns the broker whose connection the observation is about, if any.
-    #[must_use]
     pub fn broker(&self) -> Option<BrokerId> {
         match self {
             Self::Ping { broker, .. } | Self::Connection { broker, .. } | Self::NewConnection { broker, .. } => {
@@ -336,7 +335,6 @@ pub enum Reachability {
 }
 
 impl Reachability {
-    #[must_use]
     pub fn is_unreachable(self) -> bool {
         matches!(self, Self::Refused | Self::TimedOut)
     }
@@ -369,7 +367,6 @@ pub enum MetadataLagState {
 }
 
 impl MetadataLagState {
-    #[must_use]
     pub fn is_lagging(self) -> bool {
         matches!(self, Self::Lagging(_) | Self::Missing)
     }

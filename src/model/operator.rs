@@ -411,7 +411,6 @@ pub enum AnsweredBy {
 
 impl AnsweredBy {
     /// Returns whether other nodes pass the request on to the leader.
-    #[must_use]
     pub fn needs_leader(self) -> bool {
         matches!(self, Self::LeadersController | Self::LeadersMonitor)
     }
@@ -430,7 +429,6 @@ pub struct RequestRule {
 
 impl RequestBody {
     /// Returns whether Tanist has to plan a change before it can answer.
-    #[must_use]
     pub fn needs_plan(&self) -> bool {
         matches!(self, Self::Change(command) if command.needs_plan())
     }
@@ -449,7 +447,6 @@ impl RequestBody {
 
     /// Returns who answers this request, who may send it and how long the answer may take. This is the only list of all
     /// requests.
-    #[must_use]
     pub fn rule(&self) -> RequestRule {
         let (answered_by, role) = match self {
             Self::Status

@@ -19,7 +19,6 @@ pub const DIGEST_PREFIX: &str = "sha256:";
 pub const NAME_CHARS_MAX: usize = 128;
 
 /// Returns whether a person can have this name. Tanist's own name is taken, because its requests need fewer approvals.
-#[must_use]
 pub fn is_valid_name(name: &str) -> bool {
     (1..=NAME_CHARS_MAX).contains(&name.chars().count())
         && !name.chars().any(char::is_control)
@@ -36,7 +35,6 @@ pub enum PersonSetting {
 }
 
 impl PersonSetting {
-    #[must_use]
     pub fn name(&self) -> String {
         match self {
             Self::Role(person) => format!("{ROLES}{person}"),
@@ -44,7 +42,6 @@ impl PersonSetting {
         }
     }
 
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         let person = |name: &str| is_valid_name(name).then(|| Person(name.to_owned()));
         let role = name.strip_prefix(ROLES).and_then(person).map(Self::Role);

@@ -33,12 +33,10 @@ impl<T: Copy> PerReplica<T> {
         }
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    #[must_use]
     pub fn get(&self, partition: &PartitionId, broker: BrokerId) -> Option<T> {
         find(self.0.get(&broker)?, partition)
     }
@@ -53,7 +51,6 @@ impl<T: Copy> PerReplica<T> {
         self.0.keys().copied()
     }
 
-    #[must_use]
     pub fn for_partitions(&self, partitions: &BTreeSet<PartitionId>) -> Self {
         let mut kept = Self::default();
         for (broker, own) in &self.0 {
@@ -66,7 +63,6 @@ impl<T: Copy> PerReplica<T> {
     }
 
     /// Returns a faster lookup for callers that go through the partitions in ascending order.
-    #[must_use]
     pub fn sorted_lookup(&self) -> SortedLookup<'_, T> {
         SortedLookup(self.0.iter().map(|(broker, own)| (*broker, &***own)).collect())
     }

@@ -18,7 +18,6 @@ pub struct Places<C> {
 }
 
 impl<C> Places<C> {
-    #[must_use]
     pub fn new(all_max: usize, per_machine_max: usize) -> Self {
         Self { all_max, per_machine_max, machines: BTreeMap::new(), next_number: 0 }
     }

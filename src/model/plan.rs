@@ -134,20 +134,17 @@ impl Move {
     ///
     /// A broker that was stopped or cut off from the controllers can return old metadata for minutes. During a
     /// failback, the old leader is the wanted one, so old metadata would look like success.
-    #[must_use]
     pub fn is_not_newer_than(&self, current: &Partition) -> bool {
         self.leader_epoch <= current.leader_epoch
     }
 
     /// Returns `true` if no replica keeps its place in the list.
-    #[must_use]
     pub fn changes_every_place(&self) -> bool {
         self.old_replicas.iter().zip(&self.new_replicas).all(|(old, new)| old != new)
     }
 
     /// Returns `true` if `current` shows the new leader. If the leader had to change, its epoch must be higher than in
     /// the plan.
-    #[must_use]
     pub fn is_elected_in(&self, current: &Partition) -> bool {
         let is_recent = if self.leader == Some(self.new_leader) {
             self.is_not_newer_than(current)
@@ -199,7 +196,6 @@ pub enum ExpectedState {
 }
 
 impl Action {
-    #[must_use]
     pub fn expected_state(&self) -> ExpectedState {
         match self {
             Self::RemoveFromIsr { .. } | Self::ReorderAndElect { .. } | Self::ElectPreferred { .. } => {
@@ -210,7 +206,6 @@ impl Action {
         }
     }
 
-    #[must_use]
     pub fn risk(&self) -> Risk {
         match self {
             Self::RemoveFromIsr { .. } | Self::ReorderAndElect { .. } | Self::ElectPreferred { .. } => Risk::Reversible,
@@ -218,7 +213,6 @@ impl Action {
         }
     }
 
-    #[must_use]
     pub fn moves(&self) -> &[Move] {
         match self {
             Self::RemoveFromIsr { moves, .. } | Self::ReorderAndElect { moves } | Self::ElectPreferred { moves } => {
@@ -228,7 +222,6 @@ impl Action {
         }
     }
 
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::RemoveFromIsr { .. } => "RemoveFromIsr",

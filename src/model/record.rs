@@ -182,7 +182,6 @@ pub enum Resolution {
 }
 
 impl Body {
-    #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Initialized { .. } => "initialized",

@@ -106,7 +106,6 @@ pub enum Objection {
 
 impl Objection {
     /// Returns `true` if the objection passes by itself, so that no alert is needed.
-    #[must_use]
     pub fn is_temporary(&self) -> bool {
         matches!(
             self,
@@ -119,7 +118,6 @@ impl Objection {
         )
     }
 
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::NoMajority { .. } => "NoMajority",

@@ -225,12 +225,10 @@ macro_rules! settings {
 pub(crate) use settings;
 
 /// Short forms for the entries of [`settings!`].
-#[must_use]
 pub const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-#[must_use]
 pub const fn secs(count: u64) -> Duration {
     Duration::from_secs(count)
 }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::ids::Rack;
 
 /// Returns the most similar names. The best one comes first.
-#[must_use]
 pub fn similar<'a>(name: &str, names: impl IntoIterator<Item = &'a str>, count: usize) -> Vec<&'a str> {
     let mut rated: Vec<_> = names.into_iter().map(|other| (strsim::jaro_winkler(name, other), other)).collect();
     rated.sort_by(|(one, name), (other, other_name)| other.total_cmp(one).then(name.cmp(other_name)));
@@ -14,7 +13,6 @@ pub fn similar<'a>(name: &str, names: impl IntoIterator<Item = &'a str>, count: 
 
 /// Returns the rack that somebody means: the one with this name, or the only one that ends with it. So `b` stands for
 /// `eu-west-1b`.
-#[must_use]
 pub fn meant_rack<'a>(name: &str, racks: impl IntoIterator<Item = &'a Rack>) -> Option<&'a Rack> {
     let racks: BTreeSet<&Rack> = racks.into_iter().collect();
     let name = name.to_lowercase();

@@ -59,7 +59,6 @@ pub struct Snapshot {
 impl Snapshot {
     /// Returns `true` if Kafka's metadata certainly names the log directory of at least one replica. Otherwise, a request
     /// that names the partition several times can halt Kafka's controllers.
-    #[must_use]
     pub fn knows_directory(&self, id: &PartitionId, partition: &Partition) -> bool {
         let is_known = |broker| self.known_directories.get(broker).is_none_or(|known| known.contains(id));
         partition.replicas.iter().any(is_known)

@@ -53,7 +53,6 @@ pub const TANIST_SETTINGS: [TanistSetting; 5] = [
     ),
 ];
 
-#[must_use]
 pub fn tanist_setting(name: &str) -> Option<&'static TanistSetting> {
     TANIST_SETTINGS.iter().find(|setting| setting.name == name)
 }

@@ -183,7 +183,6 @@ pub const TOPIC_SETTINGS: [KafkaSetting; 16] = [
     ),
 ];
 
-#[must_use]
 pub fn topic_setting(name: &str) -> Option<&'static KafkaSetting> {
     TOPIC_SETTINGS.iter().find(|setting| setting.name == name)
 }
@@ -209,7 +208,6 @@ impl KafkaSetting {
     }
 
     /// Returns the valid values as text.
-    #[must_use]
     pub fn allowed(&self) -> String {
         match self.values {
             ValidValues::Time { min_ms: UNLIMITED } => "a time such as 7d or 12h, or -1 for no limit".to_owned(),
@@ -223,7 +221,6 @@ impl KafkaSetting {
     }
 
     /// Returns how clients can suffer if the value changes. `None` is an unknown value.
-    #[must_use]
     pub fn harm(&self, from: Option<&str>, to: Option<&str>) -> Option<Harm> {
         let amount = |text: &str| text.parse().ok().map(|value: i64| if value < 0 { i64::MAX } else { value });
         let is_lower = to.and_then(amount).unwrap_or(0) < from.and_then(amount).unwrap_or(i64::MAX);
@@ -256,7 +253,6 @@ fn parse_ms(text: &str) -> Option<i64> {
 }
 
 /// Returns a number of bytes: `10GB`, `512 MiB`, `1000` or `-1`.
-#[must_use]
 pub fn parse_bytes(text: &str) -> Option<i64> {
     const UNITS: [(&str, i64); 9] = [
         ("kib", 1 << 10),

@@ -53,7 +53,6 @@ pub enum BrokerState {
 impl BrokerState {
     /// Returns `true` if Kafka does not use the broker. Kafka 3.9 lists only unfenced brokers, so `Unknown` counts as
     /// well.
-    #[must_use]
     pub fn is_out_of_service(self) -> bool {
         matches!(self, Self::Fenced | Self::Unregistered | Self::Unknown)
     }
@@ -85,19 +84,16 @@ pub struct Partition {
 impl Partition {
     /// Returns how many replicas must be in sync for acks=all writes, if `min.insync.replicas` is known. Kafka limits it
     /// to the replication factor.
-    #[must_use]
     pub fn min_isr(&self, topic: Option<&Topic>) -> Option<usize> {
         Some(usize::from(topic?.min_isr?).min(self.replicas.len()))
     }
 
     /// Returns whether the partition accepts writes without one of its replicas, if all others are in sync.
-    #[must_use]
     pub fn has_spare_replica(&self, topic: Option<&Topic>) -> bool {
         self.min_isr(topic).unwrap_or(1) < self.replicas.len()
     }
 
     /// Returns the brokers with all acknowledged records.
-    #[must_use]
     pub fn complete_copies(&self) -> &BTreeSet<BrokerId> {
         if self.isr.is_empty() { &self.elr } else { &self.isr }
     }
@@ -107,7 +103,6 @@ impl Partition {
 pub type PartitionWithTopic<'a> = (&'a PartitionId, &'a Partition, Option<&'a Topic>);
 
 /// Returns whether both lists contain the same brokers, in any order.
-#[must_use]
 pub fn has_same_brokers(these: &[BrokerId], those: &[BrokerId]) -> bool {
     these.len() == those.len() && these.iter().all(|broker| those.contains(broker))
 }
@@ -115,7 +110,6 @@ pub fn has_same_brokers(these: &[BrokerId], those: &[BrokerId]) -> bool {
 #[cfg(test)]
 impl Partition {
     /// Raises the leader epoch if the leader differs from the one in `before`.
-    #[must_use]
     pub(crate) fn with_epoch_after(mut self, before: Option<&Self>) -> Self {
         if let Some(before) = before.filter(|before| before.leader != self.leader) {
             self.leader_epoch = self.leader_epoch.max(LeaderEpoch(before.leader_epoch.0 + 1));
@@ -145,14 +139,12 @@ pub struct PartitionRange(pub i32, pub i32);
 
 impl Topology {
     /// Returns the topics that somebody may have meant by a name that does not exist. The best one comes first.
-    #[must_use]
     pub fn topics_like(&self, name: &str) -> Vec<String> {
         let names = self.topics.values().filter(|topic| !topic.internal).map(|topic| topic.name.as_str());
         similar(name, names, SIMILAR_MAX).into_iter().map(str::to_owned).collect()
     }
 
     /// Returns whether a broker is registered, and neither fenced nor shutting down.
-    #[must_use]
     pub fn is_active(&self, broker: BrokerId) -> bool {
         self.brokers.get(&broker).is_some_and(|known| known.state == BrokerState::Active)
     }
@@ -173,7 +165,6 @@ impl Topology {
     }
 
     /// Returns the partitions of each broker. If `only` is not empty, returns only those partitions.
-    #[must_use]
     pub fn partitions_by_broker(&self, only: &BTreeSet<PartitionId>) -> BTreeMap<BrokerId, Vec<PartitionId>> {
         let mut hosted: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
         let mut take = |id: &PartitionId, partition: &Partition| {
@@ -195,17 +186,14 @@ impl PartitionSet {
             .flat_map(|(topic, range)| (range.0..=range.1).map(move |number| PartitionId { topic: *topic, number }))
     }
 
-    #[must_use]
     pub fn len(&self) -> usize {
         self.0.iter().map(|(_, range)| usize::try_from(i64::from(range.1) - i64::from(range.0) + 1).unwrap_or(0)).sum()
     }
 
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.iter().next().is_none()
     }
 
-    #[must_use]
     pub fn contains(&self, partition: &PartitionId) -> bool {
         let from = self.0.partition_point(|(topic, _)| *topic < partition.topic);
         let of_topic = self.0.iter().skip(from).take_while(|(topic, _)| *topic == partition.topic);

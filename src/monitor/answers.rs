@@ -39,7 +39,6 @@ impl Monitor {
     ///
     /// `status` says what Tanist is doing and which brokers do not answer. A restart check needs metadata from after
     /// `asked_at`.
-    #[must_use]
     pub fn answer(
         &self,
         request: &RequestBody,

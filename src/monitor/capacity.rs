@@ -15,7 +15,6 @@ const TOPICS_MAX: usize = 300;
 
 impl Monitor {
     /// Returns sizes, the present traffic, and a forecast. `None` if the metadata is not known yet.
-    #[must_use]
     pub fn capacity(&self, traffic: Traffic) -> Option<CapacityView> {
         let readings = &self.readings;
         let topology = &readings.topology.as_ref()?.topology;

@@ -33,7 +33,6 @@ impl ClusterState {
 
 impl Monitor {
     /// Returns `None` if the metadata is not known yet.
-    #[must_use]
     pub fn cluster_state(&self) -> Option<ClusterState> {
         Some(ClusterState {
             topology: Arc::clone(&self.readings.topology.as_ref()?.topology),
@@ -43,7 +42,6 @@ impl Monitor {
     }
 
     /// Returns the current state of a partition.
-    #[must_use]
     pub fn partition(&self, name: &NamedPartition) -> Option<&Partition> {
         let topology = &self.readings.topology.as_ref()?.topology;
         let (topic, _) = topology.topics.iter().find(|(_, topic)| topic.name == name.topic)?;
@@ -52,7 +50,6 @@ impl Monitor {
 }
 
 /// Returns what has changed, causes before effects.
-#[must_use]
 pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange> {
     let mut found = Vec::new();
     if let (Some(from), Some(to)) = (before.controller, after.controller)
@@ -188,7 +185,6 @@ fn setting_changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterCh
 }
 
 /// Returns the event if it matches, with only the partitions that match.
-#[must_use]
 pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEvent> {
     let EventFilter { since: _, topic, partition, broker } = filter;
     let is_broker = |candidate: BrokerId| broker.is_none_or(|wanted| wanted == candidate);
@@ -233,7 +229,6 @@ pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEv
 /// Returns who led a partition at a time, by undoing the later changes.
 ///
 /// `events` are all recorded changes of this partition, in their order, and `now` is its current state.
-#[must_use]
 pub fn past_state(number: i32, at_wall_ms: u64, events: &[ClusterEvent], now: Option<&Partition>) -> PastState {
     let mut leader = now.map(|partition| partition.leader);
     let mut isr = now.map(|partition| partition.isr.clone());

@@ -86,7 +86,6 @@ impl Monitor {
     }
 
     /// Returns what clients feel now, the worst first. `status` says which brokers do not answer, and since when.
-    #[must_use]
     pub fn impacts(&self, status: &StatusView, now: Timestamp) -> Vec<Impact> {
         let Some(topology) = self.readings.topology.as_ref().map(|current| &current.topology) else {
             return Vec::new();

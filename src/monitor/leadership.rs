@@ -9,7 +9,6 @@ use crate::model::operator::leadership::LeadershipView;
 impl Monitor {
     /// Returns why the broker leads many more or fewer partitions than the others. `None` if it does not, or if nothing is
     /// known.
-    #[must_use]
     pub fn leadership(&self, broker: BrokerId) -> Option<LeadershipView> {
         let topology = &self.readings.topology.as_ref()?.topology;
         let (mut led, mut all, mut preferred) = (0_u32, 0_u32, 0_u32);

@@ -69,7 +69,6 @@ pub struct TopicMetrics {
 
 impl Monitor {
     /// Log ends that are older than `log_end_age_max` do not count for lags.
-    #[must_use]
     pub fn metrics(&self, now: Timestamp, log_end_age_max: Duration, replicas_min: u32) -> ClusterMetrics {
         let current = self.readings.topology.as_ref();
         let confirmed_at = current.map(|current| current.confirmed_at).or(self.started_at);
@@ -94,7 +93,6 @@ impl Monitor {
     }
 
     /// Returns the newest metadata and log ends, which other tasks can read without locking the monitor.
-    #[must_use]
     pub fn topic_metrics(&self) -> Option<TopicMetrics> {
         let topology = Arc::clone(&self.readings.topology.as_ref()?.topology);
         let mut log_ends = PerReplica::default();

@@ -9,7 +9,6 @@ use crate::model::operator::{NotFound, RequestBody, TopicName};
 impl Monitor {
     /// Returns what does not exist, with the nearest names. The past can contain names that the cluster no longer has, so
     /// ask only if there was no answer.
-    #[must_use]
     pub fn unknown_name(&self, request: &RequestBody) -> Option<NotFound> {
         let (topic, partition, broker) = match request {
             RequestBody::Events(filter) => (filter.topic.as_ref(), filter.partition.as_ref(), filter.broker),

@@ -91,7 +91,6 @@ impl PauseHistory {
 
     /// Advises longer timeouts. In mode `auto`, Tanist itself takes silent brokers out of the ISR, which says nothing about
     /// Kafka's timeout.
-    #[must_use]
     pub fn advice(self, mode: Mode) -> Vec<Advice> {
         let replica_lag = self.out_of_sync.advice(KafkaTimeout::ReplicaLag).filter(|_| mode != Mode::Auto);
         self.fenced.advice(KafkaTimeout::BrokerSession).into_iter().chain(replica_lag).collect()

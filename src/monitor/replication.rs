@@ -44,7 +44,6 @@ pub(super) struct LagReader<'a> {
 impl Monitor {
     /// Returns all brokers with their replicas. `silent` are those that do not answer: the nodes notice that earlier than
     /// Kafka. Log ends that are older than `log_end_age_max` do not count.
-    #[must_use]
     pub fn brokers(&self, silent: &BTreeSet<BrokerId>, now: Timestamp, log_end_age_max: Duration) -> OperatorResponse {
         let Some(current) = &self.readings.topology else {
             return OperatorResponse::Refused(RequestRefusal::NoMetadata);
@@ -91,7 +90,6 @@ impl Monitor {
     }
 
     /// Lists partitions. Log ends that are older than `log_end_age_max` do not count.
-    #[must_use]
     pub fn partitions(
         &self,
         query: &PartitionQuery,

@@ -35,7 +35,6 @@ struct RestartEffect {
 
 impl Monitor {
     /// Returns whether the cluster metadata was read or confirmed after this time.
-    #[must_use]
     pub fn has_metadata_since(&self, at: Timestamp) -> bool {
         self.readings.topology.as_ref().is_some_and(|current| at <= current.confirmed_at)
     }
@@ -44,7 +43,6 @@ impl Monitor {
     ///
     /// `status` contributes what Tanist itself is doing, and which brokers it cannot reach. The metadata must be from
     /// after the question. Log ends that are older than `log_end_age_max` do not count.
-    #[must_use]
     pub fn restart_check(
         &self,
         check: RestartCheck,
@@ -104,7 +102,6 @@ impl Monitor {
 
     /// Returns the failures that Kafka's metadata may not show yet. Followers in the ISR that lag count as not copying. Log
     /// ends that are older than `log_end_age_max` do not count.
-    #[must_use]
     pub fn fresh_failures(&self, status: &StatusView, now: Timestamp, log_end_age_max: Duration) -> FreshFailures {
         let mut fresh = FreshFailures::of(&status.brokers, &self.readings);
         let lags = self.lags(now, log_end_age_max);

@@ -48,7 +48,6 @@ pub struct UnknownTarget {
 
 impl Monitor {
     /// Returns all risks, or `None` if the metadata is not known yet.
-    #[must_use]
     pub fn risks(&self, status: &StatusView, now: Timestamp, settings: AnswerSettings) -> Option<RisksView> {
         let current = self.readings.topology.as_ref()?;
         let topology = current.topology.as_ref();
@@ -78,7 +77,6 @@ impl Monitor {
     }
 
     /// Forecasts what stops if all these brokers and racks fail now. Returns `None` if the metadata is not known yet.
-    #[must_use]
     pub fn forecast(
         &self,
         failed: &BTreeSet<FailureTarget>,

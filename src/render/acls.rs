@@ -27,7 +27,6 @@ const ANONYMOUS: &str = "User:ANONYMOUS";
 ///
 /// `controllers_user` is the user that sends changes, unless it is `user`. ACLs are only added to the resources in `safe`,
 /// because the first ACL of any other one could lock out all other users.
-#[must_use]
 pub fn acls(
     bootstrap: &str,
     user: &str,

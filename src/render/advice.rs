@@ -45,7 +45,6 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> String {
 }
 
 /// Says what is wrong, and what the change would achieve.
-#[must_use]
 pub fn advice_text(advice: &Advice) -> String {
     let effect = effect(&advice.problem).map(|effect| format!(" After a change, {effect}.")).unwrap_or_default();
     problem(&advice.problem) + &effect

@@ -134,7 +134,6 @@ impl AlertText {
 }
 
 /// Describes a change after which something is worse. `undo` is the change with which Tanist undoes it.
-#[must_use]
 pub fn harmful_change(change: ChangeId, plan: &ChangePlan, effect: &ChangeEffect, undo: Option<ChangeId>) -> AlertText {
     let next = match undo {
         Some(undo) => format!("Tanist undoes it with {undo}, because that copies no data."),
@@ -146,7 +145,6 @@ pub fn harmful_change(change: ChangeId, plan: &ChangePlan, effect: &ChangeEffect
 }
 
 /// Describes an approved change that has ended too early.
-#[must_use]
 pub fn stopped_change(change: ChangeId, status: &ChangeStatus, request: &ChangeRequest) -> AlertText {
     let details = vec![
         match status {
@@ -161,7 +159,6 @@ pub fn stopped_change(change: ChangeId, status: &ChangeStatus, request: &ChangeR
 }
 
 /// Describes copies that a throttle delays too much.
-#[must_use]
 pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
     const DAY: u64 = 86_400;
     let partitions = few_or_count(&copies.partitions, topology);
@@ -188,7 +185,6 @@ pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
 }
 
 /// Describes failed brokers: first what clients notice, then the cause.
-#[must_use]
 pub fn outage(outage: &Outage<'_>) -> AlertText {
     let down: Vec<&FailedBroker> = outage.brokers.iter().filter(|broker| broker.recovery == Recovery::Down).collect();
     let has_failed_over = matches!(outage.response, Response::FailedOver { .. });
@@ -289,7 +285,6 @@ fn is_down(kind: FindingKind) -> bool {
 }
 
 /// Describes brokers that work at the moment, but keep pausing.
-#[must_use]
 pub fn pauses(brokers: impl IntoIterator<Item = BrokerId>) -> AlertText {
     let names: Vec<BrokerId> = brokers.into_iter().collect();
     let keep = if names.len() == 1 { "keeps" } else { "keep" };
@@ -297,7 +292,6 @@ pub fn pauses(brokers: impl IntoIterator<Item = BrokerId>) -> AlertText {
 }
 
 /// Describes brokers that answer, but slowly. The slowest takes this long.
-#[must_use]
 pub fn slow_brokers<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>, response_time: Duration) -> AlertText {
     let title = format!("requests to {} take about {}", join_and(brokers), duration_text(response_time));
     let details = vec![
@@ -445,14 +439,12 @@ pub(super) fn capitalized(text: &str) -> String {
 }
 
 /// Describes a problem that has just disappeared.
-#[must_use]
 pub fn over(alert: &Notification) -> AlertText {
     let title = alert.title.strip_prefix(OVER).unwrap_or(&alert.title);
     AlertText::new(format!("{OVER}{title}"), vec![ENDS_SOON.to_owned()])
 }
 
 /// Describes brokers whose incidents have ended.
-#[must_use]
 pub fn recovered(brokers: &[BrokerId]) -> AlertText {
     AlertText::new(in_sync_title(brokers), vec![ENDS_SOON.to_owned()])
 }
@@ -464,7 +456,6 @@ fn in_sync_title(brokers: &[BrokerId]) -> String {
 
 /// Describes partitions that do not work although no broker has an incident. `error` says why Tanist cannot read the
 /// metadata.
-#[must_use]
 pub fn cluster(
     partitions: &AffectedPartitions,
     stuck: &StuckFollowers,
@@ -508,7 +499,6 @@ fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     }
 }
 
-#[must_use]
 pub fn no_copy_to_spare(partitions: &PartitionSet, topology: &Topology) -> AlertText {
     let has = if partitions.len() == 1 { "has" } else { "have" };
     AlertText::new(
@@ -522,7 +512,6 @@ pub fn no_copy_to_spare(partitions: &PartitionSet, topology: &Topology) -> Alert
 
 /// Describes partitions that have fewer replicas than the others of their topics. `last` are those with a single one.
 /// `requests` would add the others.
-#[must_use]
 pub fn lost_replicas(
     partitions: &PartitionSet,
     last: &PartitionSet,
@@ -543,7 +532,6 @@ pub fn lost_replicas(
 }
 
 /// Describes partitions whose leader lacks acknowledged records.
-#[must_use]
 pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topology) -> AlertText {
     let records = lost.values().fold(0_u64, |sum, loss| sum.saturating_add(loss.records));
     let partitions: PartitionSet = lost.keys().copied().collect();
@@ -573,7 +561,6 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
     AlertText::new(title, details)
 }
 
-#[must_use]
 pub fn no_active_controller() -> AlertText {
     AlertText::new(
         "Kafka has no active controller, so no partition can get a new leader".to_owned(),
@@ -587,7 +574,6 @@ pub fn no_active_controller() -> AlertText {
 }
 
 /// Describes controllers that are down. `has_spare` says whether another one may fail.
-#[must_use]
 pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
     let names = join_and(down);
     let title = match down {
@@ -601,7 +587,6 @@ pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
 
 /// Describes brokers to which new connections fail, with the reasons. `concerns_all` says whether no other broker works.
 /// `login_failures` are the texts about this from [`login_failed`].
-#[must_use]
 pub fn new_connections_fail(
     brokers: &BTreeMap<BrokerId, ProbeError>,
     concerns_all: bool,
@@ -626,7 +611,6 @@ pub fn new_connections_fail(
 
 /// Describes a node that knows no leader. `reachable` are the nodes that it reaches, including itself. It cannot know
 /// whether the others still reach each other.
-#[must_use]
 pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
     AlertText::new(
         format!("{} cannot reach the other Tanist nodes", join_and(reachable)),
@@ -639,7 +623,6 @@ pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
     )
 }
 
-#[must_use]
 pub fn silent_node(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the Tanist node {node} does not report"),
@@ -651,7 +634,6 @@ pub fn silent_node(node: NodeId) -> AlertText {
 }
 
 /// Describes nodes whose changes Kafka refuses.
-#[must_use]
 pub fn changes_denied(nodes: &BTreeSet<NodeId>) -> AlertText {
     AlertText::new(
         format!("Kafka refuses changes from {}", join_and(nodes)),
@@ -664,7 +646,6 @@ pub fn changes_denied(nodes: &BTreeSet<NodeId>) -> AlertText {
 }
 
 /// Describes nodes that cannot log in to Kafka. Each reason also says what to do.
-#[must_use]
 pub fn login_failed(nodes: &BTreeSet<NodeId>, reasons: BTreeSet<String>) -> AlertText {
     let consequence = "Until then, Tanist may not notice that a broker fails.".to_owned();
     AlertText::new(
@@ -674,14 +655,12 @@ pub fn login_failed(nodes: &BTreeSet<NodeId>, reasons: BTreeSet<String>) -> Aler
 }
 
 /// Describes certificates that nodes need to connect to Kafka. Each text names one and says what to do.
-#[must_use]
 pub fn certificate_expires(nodes: &BTreeSet<NodeId>, certificates: BTreeSet<String>) -> AlertText {
     let subject = if certificates.len() == 1 { "a certificate expires" } else { "certificates expire" };
     let title = format!("{subject} soon, and {} cannot connect then", join_and(nodes));
     AlertText::new(title, certificates.into_iter().collect())
 }
 
-#[must_use]
 pub fn paused_for_long() -> AlertText {
     AlertText::new(
         "Tanist has been paused for more than 4 hours".to_owned(),
@@ -689,7 +668,6 @@ pub fn paused_for_long() -> AlertText {
     )
 }
 
-#[must_use]
 pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
@@ -698,7 +676,6 @@ pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
 }
 
 /// Returns the line about an alert for the log of a node.
-#[must_use]
 pub fn alert_log_line(alert: &Notification) -> String {
     format!("alert {} ({}): {}", alert.key, level_name(alert.level), alert_text(alert))
 }
@@ -709,7 +686,6 @@ pub(super) fn alert_line(alert: &Notification) -> String {
 }
 
 /// Returns the open alerts, the most urgent first.
-#[must_use]
 pub fn open_alerts(alerts: &[Notification], style: Style) -> String {
     if alerts.is_empty() {
         return "There are no open alerts.\n".to_owned();

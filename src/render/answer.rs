@@ -26,7 +26,6 @@ use super::sentences;
 use super::status::{maintenance_lines, status};
 
 /// Returns an answer as text that ends in a line break.
-#[must_use]
 pub fn answer(answer: &OperatorResponse, style: Style) -> String {
     let line = |text: String| wrap(&text, style);
     match answer {

@@ -39,7 +39,6 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> String {
 }
 
 /// Says in one sentence whether a disk fills up.
-#[must_use]
 pub fn headline(view: &CapacityView) -> String {
     let mut traffic = match view.traffic.times {
         1 => "At the present traffic".to_owned(),
@@ -65,7 +64,6 @@ pub fn headline(view: &CapacityView) -> String {
 }
 
 /// Says how long Kafka keeps the records of a topic.
-#[must_use]
 pub fn kept_for(topic: &TopicSize) -> String {
     match topic.retention {
         None => "no limit".to_owned(),

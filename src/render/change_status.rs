@@ -42,7 +42,6 @@ pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> String {
 }
 
 /// Names who has requested a change.
-#[must_use]
 pub fn requester(summary: &ChangeSummary) -> String {
     let by = escape(&summary.by.0);
     if summary.by_assistant { format!("an assistant for {by}") } else { by }
@@ -92,7 +91,6 @@ pub(super) fn change(view: &ChangeView, style: Style) -> String {
 }
 
 /// Compares what a change has done with the forecast, once that is known.
-#[must_use]
 pub fn change_effect(view: &ChangeView, style: Style) -> Option<String> {
     view.effect.as_ref().map(|effect| effect_table(&view.plan.preview, effect, style))
 }
@@ -113,7 +111,6 @@ fn name(id: Option<ChangeId>) -> String {
 }
 
 /// Says how far a change is: "is running; 3 of 12 partitions are copied".
-#[must_use]
 pub fn status(change: &ChangeSummary) -> String {
     let copied =
         change.copying.map(|(left, total)| format!("{} of {total} partitions are copied", total - left.min(total)));

@@ -28,7 +28,6 @@ const MOVES_MAX: usize = 8;
 const NAMES_MAX: usize = 8;
 
 /// Returns the command that makes the request.
-#[must_use]
 pub fn request_command(request: &ChangeRequest) -> String {
     let internal = |internal: bool| if internal { " --internal" } else { "" };
     let words = match request {
@@ -94,7 +93,6 @@ pub(super) fn difference(old: &ChangePlan, new: &ChangePlan, names: &Topology, s
 }
 
 /// Returns what a change does and costs, each line with its label. Leaves out the command that undoes it.
-#[must_use]
 pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, String)> {
     let names = Topology { topics: view.topics.clone(), ..Topology::default() };
     let mut lines = plan_lines(&view.plan, view.summary.id, &names);
@@ -478,7 +476,6 @@ fn changed_since(since: &ChangedSince) -> String {
 }
 
 /// Returns why there is no plan, and the nearest request that is possible.
-#[must_use]
 pub fn refusal_text(refusal: &ChangeRefusal) -> String {
     let nearest = match refusal {
         ChangeRefusal::TooManyPartitions { nearest, .. } => Some(nearest),

@@ -7,7 +7,6 @@ use super::formatting::{count_text, escape, join_and, table, table_text, wrap};
 use crate::model::checkup::{Ability, Access, BrokerFailure, Checkup, Improvement, ModeSource, Outage};
 use crate::model::operator::view::Mode;
 
-#[must_use]
 pub fn checkup(checkup: &Checkup, style: Style) -> String {
     let mode_source = match checkup.settings.mode_source {
         ModeSource::Default => "by default",
@@ -47,7 +46,6 @@ pub fn checkup(checkup: &Checkup, style: Style) -> String {
 }
 
 /// Answers the question that people have: is Tanist ready for a failure?
-#[must_use]
 pub fn verdict(checkup: &Checkup) -> &'static str {
     match (checkup.settings.mode, checkup.access.get(&Ability::MoveLeadership)) {
         _ if !checkup.may(Ability::ReadMetadata) => "Tanist cannot watch this cluster",

@@ -37,7 +37,6 @@ pub(super) fn events(view: &EventsView, style: Style) -> String {
 }
 
 /// Returns the time and the description of each change, oldest first.
-#[must_use]
 pub fn event_rows(view: &EventsView) -> Vec<(String, String)> {
     let moments = view.events.chunk_by(|one, next| one.wall_ms == next.wall_ms);
     let rows = moments.flat_map(|moment| {
@@ -178,7 +177,6 @@ fn partitions_text(partitions: &NamedPartitions) -> String {
 }
 
 /// Says who led a partition at a time in the past.
-#[must_use]
 pub fn past_partition(view: &PastPartitionView) -> String {
     let (partition, at) = (escape(&view.partition.to_string()), utc_seconds(view.at_wall_ms));
     match &view.state {

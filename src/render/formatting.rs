@@ -46,7 +46,6 @@ pub(super) fn shell_word(text: &str) -> String {
 }
 
 /// Returns a duration in one or two units, without a second unit that is zero.
-#[must_use]
 pub fn duration_text(span: Duration) -> String {
     let two_units = |whole: u64, unit: &str, rest: u64, smaller: &str| {
         if rest == 0 { format!("{whole} {unit}") } else { format!("{whole} {unit} {rest} {smaller}") }
@@ -64,7 +63,6 @@ pub fn duration_text(span: Duration) -> String {
 }
 
 /// Returns a time in UTC, with the date unless it is today.
-#[must_use]
 pub(super) fn time_text(wall_ms: u64, now_wall_ms: u64) -> String {
     const DAY_MS: u64 = 86_400_000;
     let text = utc_text(wall_ms);
@@ -80,7 +78,6 @@ pub(super) fn micros_text(us: u64) -> String {
 }
 
 /// Returns a number of bytes in decimal units, as disk vendors and `df -H` do.
-#[must_use]
 pub fn bytes_text(bytes: u64) -> String {
     const GB: u64 = 1_000_000_000;
     match bytes {

@@ -8,7 +8,6 @@ use super::formatting::{count_text, join_and, time_text};
 use super::risks::{have, partitions, refuse};
 
 /// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is down. Start b2."
-#[must_use]
 pub fn impact_text(impact: &Impact, now_wall_ms: u64) -> String {
     let (reason, next) = reason_and_next(impact, now_wall_ms);
     format!("{}{reason}.{next}", what(impact))
@@ -90,7 +89,6 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, String) {
 }
 
 /// Says why a broker leads more or fewer partitions than the others, and what to do.
-#[must_use]
 pub(crate) fn leadership_text(view: &LeadershipView) -> String {
     let LeadershipView { broker, led, mean, preferred, leads_for, led_by } = view;
     let lent: u32 = led_by.values().sum();

@@ -112,7 +112,6 @@ pub struct RecordText {
 
 /// Tells an incident from its records, oldest first: its last failure, and all records. Returns `None` if they do not begin
 /// with an incident.
-#[must_use]
 pub fn incident_story(entries: &[AuditEntry], now_wall_ms: u64, session_timeout: Duration) -> Option<IncidentStory> {
     let records: Vec<&Record> = entries.iter().map(|entry| &entry.record).collect();
     let last_failure = failures_in(&records).next_back()?;
@@ -173,7 +172,6 @@ fn reason(report: &IncidentReport) -> String {
 }
 
 /// Says in a few words what Tanist did, for lists.
-#[must_use]
 pub fn response_text(report: &IncidentReport) -> String {
     match &report.response {
         IncidentResponse::MovedLeadership { new_leaders, .. } if new_leaders.is_empty() => {
@@ -198,7 +196,6 @@ pub fn response_text(report: &IncidentReport) -> String {
 }
 
 /// Says how long clients wait for Kafka alone.
-#[must_use]
 pub fn kafka_alone_text(outage: Option<Outage>) -> String {
     match outage {
         None => "-".to_owned(),
@@ -321,7 +318,6 @@ fn choice_text(choice: &LeaderChoice, names: &TopicNames) -> ChoiceText {
 }
 
 /// Returns each record as a line, with the complete record behind it.
-#[must_use]
 pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText> {
     let subjects = subjects(entries);
     let mut names = TopicNames::default();
@@ -396,7 +392,6 @@ fn page_time(page: &PageReport, now_wall_ms: u64) -> Duration {
 }
 
 /// Names the consumer groups that an incident affects.
-#[must_use]
 pub fn consumer_groups(view: &ConsumerGroupsView) -> String {
     const NAMED_MAX: usize = 20;
     let ConsumerGroupsView { groups, silent_brokers } = view;
@@ -415,7 +410,6 @@ pub fn consumer_groups(view: &ConsumerGroupsView) -> String {
 }
 
 /// Says how long the partitions of a broker had no leader that worked.
-#[must_use]
 pub fn outage_text(report: &IncidentReport, now_wall_ms: u64) -> String {
     match report.outage(now_wall_ms) {
         Some(time) if matches!(report.response, IncidentResponse::MovedLeadership { .. }) => duration_text(time),
@@ -427,7 +421,6 @@ pub fn outage_text(report: &IncidentReport, now_wall_ms: u64) -> String {
 }
 
 /// Sums up a period: how many brokers failed, and how long clients waited with and without Tanist.
-#[must_use]
 pub fn totals(view: &IncidentsView) -> String {
     let asked = view.now_wall_ms.saturating_sub(u64::try_from(view.since.as_millis()).unwrap_or(u64::MAX));
     let oldest = view.incidents.last().map(|oldest| oldest.began_wall_ms).filter(|_| view.has_more);
@@ -473,7 +466,6 @@ pub fn totals(view: &IncidentsView) -> String {
 }
 
 /// Returns a report about one incident in Markdown, for a post-mortem.
-#[must_use]
 pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
     let report = &story.report;
     let mut text = format!("# {}: {}\n\n{}", report.id, sentences::problem(report.kind, report.broker), story.headline);

@@ -23,7 +23,6 @@ pub fn answer(answer: &OperatorResponse) -> Result<String, serde_json::Error> {
 }
 
 /// Returns the result of a local command, or an error, as one line of JSON.
-#[must_use]
 pub fn line(kind: &str, content: Value) -> String {
     let mut line = Map::new();
     line.insert("version".to_owned(), OPERATOR_VERSION.into());

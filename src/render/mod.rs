@@ -63,13 +63,11 @@ pub use risks::risk_text;
 pub use why::{MINUTE_MS, ReadFrom, moment_ms, why};
 
 /// Returns a time of today, such as "02:46:44 UTC".
-#[must_use]
 pub fn clock_text(wall_ms: u64) -> String {
     formatting::time_text(wall_ms, wall_ms)
 }
 
 /// Returns a time in UTC, with the date unless it is today.
-#[must_use]
 pub fn time_text(wall_ms: u64, now_wall_ms: u64) -> String {
     formatting::time_text(wall_ms, now_wall_ms)
 }
@@ -94,7 +92,6 @@ pub enum Colour {
 
 impl Style {
     /// Returns the style for files and pipes.
-    #[must_use]
     pub fn plain(width: u16) -> Self {
         Self { width, colour: Colour::Plain }
     }

@@ -54,7 +54,6 @@ pub struct IncidentAnswers {
 }
 
 /// `partition_count` is the number of all partitions. `failures` forecasts what the next failure stops, the worst first.
-#[must_use]
 pub fn overview(view: &StatusView, partition_count: Option<u32>, failures: &[FailureForecast]) -> Overview {
     let (urgency, headline, more) = verdict(view, partition_count, failures);
     let incidents = view.incidents.iter().map(|incident| answers(incident, view)).collect();

@@ -21,7 +21,6 @@ pub(super) fn people(view: &PeopleView, style: Style) -> String {
 }
 
 /// Says who has given a role.
-#[must_use]
 pub fn role_source(source: &RoleSource) -> String {
     match source {
         RoleSource::Default => "-".to_owned(),

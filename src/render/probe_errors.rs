@@ -23,7 +23,6 @@ pub(super) fn probe_error_lines(unavailable: &BTreeSet<UnavailableProbe>, cluste
 }
 
 /// Returns one line that says what a node cannot check, why, and how to fix it.
-#[must_use]
 pub fn probe_error_line(probe: ProbeKind, why: ProbeError) -> String {
     let (subject, reason) = (probe_subject(probe), probe_error_name(why));
     format!("this node cannot check {subject} ({reason}): {}", remedy(why, None))

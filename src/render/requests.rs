@@ -9,7 +9,6 @@ use crate::model::change::{BalanceGoal, ChangeRequest, PartitionCount, TopicProf
 use crate::model::people::PersonSetting;
 
 /// Returns the request as a full sentence.
-#[must_use]
 pub fn request_text(request: &ChangeRequest) -> String {
     let reason = match request {
         ChangeRequest::TanistSetting { reason: Some(reason), .. } => format!(" ({})", quoted(reason.text())),

@@ -31,7 +31,6 @@ pub(super) fn restart_check(view: &RestartCheckView, style: Style) -> String {
 }
 
 /// Says as sentences why the broker must not be restarted now.
-#[must_use]
 pub fn objections(view: &RestartCheckView) -> String {
     let sentences = view.reasons.iter().map(|reason| full_sentence(&reason_text(reason, view.broker)));
     sentences.collect::<Vec<_>>().join(" ")

@@ -9,7 +9,6 @@ use crate::model::review::{
 use super::formatting::{escape, join_and, micros_text};
 
 /// Returns the model's verdict with its reasons, or one sentence that says why there is none.
-#[must_use]
 pub fn review_lines(review: &Review) -> Vec<String> {
     let name = &|broker: BrokerId| broker.to_string();
     let reply = match &review.answer {

@@ -51,7 +51,6 @@ pub(super) fn risks(view: &RisksView, style: Style) -> String {
 }
 
 /// Returns a risk and its remedy as full sentences.
-#[must_use]
 pub fn risk_text(risk: &Risk) -> String {
     format!("{} {}", problem(risk), remedy(risk))
 }

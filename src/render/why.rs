@@ -38,7 +38,6 @@ impl ReadFrom {
     pub const START: Self = Self(RecordIndex(1));
 
     /// Returns the first record that was read, or the start if the audit log is empty.
-    #[must_use]
     pub fn from(first: Option<RecordIndex>) -> Self {
         first.map_or(Self::START, Self)
     }
@@ -81,7 +80,6 @@ impl ExplanationDraft {
 /// Answers a question from records that are sorted by their index.
 ///
 /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
-#[must_use]
 pub fn why(
     question: &WhyQuestion,
     records: &[(RecordIndex, Record)],
@@ -200,7 +198,6 @@ fn resolve_moment(moment: Moment, records: &[(RecordIndex, Record)]) -> Option<u
 }
 
 /// Returns the wall-clock time in milliseconds that a person means if the newest record is from `newest_ms`.
-#[must_use]
 pub fn moment_ms(moment: Moment, newest_ms: u64) -> Option<u64> {
     match moment {
         Moment::DateTime(at) => utc_ms(at),

@@ -55,7 +55,6 @@ pub struct BugScan {
 impl BugScan {
     /// Returns where a bug is detected. Prefers the scenario of the last scan, then a scenario in which only one check
     /// detects it, then any scenario, then a seed.
-    #[must_use]
     pub fn detect(&self, injected: InjectedBug) -> Option<DetectedBug> {
         let known = self.previous.iter().find(|row| row.bug == injected).map(|row| row.reproducer.clone());
         let known = known.filter(|reproducer| matches!(reproducer, Reproducer::Scenario(_)));
@@ -99,13 +98,11 @@ impl BugScan {
     }
 
     /// Plays a scenario or seed with a bug, without the check `muted`, and returns the violation.
-    #[must_use]
     pub fn play(&self, bug: InjectedBug, reproducer: &Reproducer, muted: Option<&str>) -> Option<Violation> {
         self.play_with_settings_for(bug, bug, reproducer, muted)
     }
 
     /// Plays a scenario or seed with the settings for a bug but without the bug itself, and returns the violation.
-    #[must_use]
     pub fn play_without_bug(&self, bug: InjectedBug, reproducer: &Reproducer) -> Option<Violation> {
         self.play_with_settings_for(bug, InjectedBug::None, reproducer, None)
     }
@@ -159,7 +156,6 @@ fn settings_for(setting: WorldSettings, bug: InjectedBug) -> WorldSettings {
     }
 }
 
-#[must_use]
 pub fn render_page(rows: &[DetectedBug]) -> String {
     let mut text = String::from(
         "# Injected bugs: which check finds which bug\n\n\
@@ -196,7 +192,6 @@ pub fn render_page(rows: &[DetectedBug]) -> String {
 }
 
 /// Reads the rows of a page that [`render_page`] wrote. Returns `None` if a row is invalid.
-#[must_use]
 pub fn parse_page(page: &str) -> Option<Vec<DetectedBug>> {
     page.lines().filter(|line| line.starts_with("| `")).map(parse_row).collect()
 }

@@ -70,7 +70,6 @@ pub enum DemoReply {
 impl Demo {
     /// Starts a cluster with four brokers and six partitions. Short waits let people watch the failback. Wall clocks show
     /// `wall_ms` at the start.
-    #[must_use]
     pub fn new(seed: u64, wall_ms: u64) -> Self {
         let setting = WorldSettings {
             seed,
@@ -116,13 +115,11 @@ impl Demo {
     }
 
     /// Returns the violated invariant, if there is one.
-    #[must_use]
     pub fn violation(&self) -> Option<String> {
         self.player.violation().map(ToString::to_string)
     }
 
     /// Returns what Tanist may do.
-    #[must_use]
     pub fn mode(&self) -> Mode {
         self.settings.mode
     }
@@ -135,19 +132,16 @@ impl Demo {
     }
 
     /// Returns what a node knows about the Kafka cluster.
-    #[must_use]
     pub fn monitor(&self, node: NodeId) -> SharedMonitor {
         self.player.world().and_then(|world| world.monitor(node)).unwrap_or_default()
     }
 
     /// Returns the settings of Tanist that people have changed, as a node knows them.
-    #[must_use]
     pub fn changed_settings(&self, node: NodeId) -> Option<&ChangedSettings> {
         Some(&self.player.world()?.state_of(node)?.settings)
     }
 
     /// Returns the time of a node's own clocks.
-    #[must_use]
     pub fn time_of(&self, node: NodeId) -> Now {
         let time = self.player.world().and_then(|world| world.time_of(node));
         time.unwrap_or(Now { at: Timestamp(0), wall_ms: 0 })
@@ -266,7 +260,6 @@ impl Demo {
     }
 
     /// Describes the state of the cluster and of Tanist.
-    #[must_use]
     pub fn status(&self) -> Vec<String> {
         let Some(world) = self.player.world() else { return Vec::new() };
         let truth = world.kafka().truth();
@@ -304,7 +297,6 @@ impl Demo {
     }
 
     /// Says whether acknowledged records were lost, and how often Tanist changed the cluster.
-    #[must_use]
     pub fn summary(&self) -> String {
         let Some(world) = self.player.world() else { return String::new() };
         let (changes, lost) = (world.statistics().change_requests, world.kafka().truth().lost_ranges().len());

@@ -21,7 +21,6 @@ macro_rules! injected_bugs {
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
             /// Returns the name for the command line and for `docs/injected-bugs.md`.
-            #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
                     Self::None => "none",
@@ -29,7 +28,6 @@ macro_rules! injected_bugs {
                 }
             }
 
-            #[must_use]
             pub fn what(self) -> &'static str {
                 match self {
                     Self::None => "Nothing.",

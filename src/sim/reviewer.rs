@@ -33,7 +33,6 @@ const DEADLINE: Duration = Duration::from_secs(30);
 
 impl SimulatedReviewer {
     /// Returns the name in scenario files.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -47,7 +46,6 @@ impl SimulatedReviewer {
     }
 
     /// Returns the behaviour with this name.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         let all =
             [Self::Off, Self::Approves, Self::Vetoes, Self::Escalates, Self::Hangs, Self::AnswersGarbage, Self::Random];

@@ -9,13 +9,11 @@ pub struct SimRng {
 }
 
 impl SimRng {
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self { state: seed }
     }
 
     /// Returns the stream for a purpose. It depends only on the seed and the name of the purpose.
-    #[must_use]
     pub fn for_purpose(seed: u64, purpose: &str) -> Self {
         // FNV-1a hash of the name.
         let name = purpose

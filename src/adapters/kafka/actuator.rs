@@ -31,7 +31,6 @@ pub struct KafkaActuator(kafka::StepSender<TcpClient>);
 
 impl KafkaActuator {
     /// Creates an actuator without opening connections. `role` reports this node's role in the trio.
-    #[must_use]
     pub fn new(options: ClientOptions, role: watch::Receiver<NodeRole>) -> Self {
         Self(kafka::StepSender::new(TcpClient::new(options, role)))
     }

@@ -57,7 +57,6 @@ struct KnownCluster {
 }
 
 impl TcpClient {
-    #[must_use]
     pub fn new(options: ClientOptions, role: watch::Receiver<NodeRole>) -> Self {
         let rights = Mutex::new(options.connect.rights);
         Self(Arc::new(Shared { options, role, rights, open: Mutex::default(), known: Mutex::default() }))

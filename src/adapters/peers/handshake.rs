@@ -56,7 +56,6 @@ impl Refusal {
 
 impl Refusal {
     /// Returns whether the node was refused only because its ID is missing in `peers` of the other node.
-    #[must_use]
     pub fn is_unknown_node(&self) -> bool {
         self.reason == Reason::UnknownNode
     }

@@ -130,7 +130,6 @@ impl PeerLinks {
         Ok(links)
     }
 
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -177,7 +176,6 @@ impl PeerLinks {
         let _stopped = (&mut self.listener).await;
     }
 
-    #[must_use]
     pub fn status(&self) -> BTreeMap<NodeId, LinkStatus> {
         lock(&self.shared.outgoing).iter().map(|(node, link)| (*node, link.outbox.status())).collect()
     }

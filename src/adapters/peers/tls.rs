@@ -86,7 +86,6 @@ impl LoadedTls {
 }
 
 /// Returns the DNS name that a node's certificate must contain.
-#[must_use]
 pub fn certificate_name(node: NodeId) -> String {
     format!("node-{}", node.0)
 }

@@ -108,7 +108,6 @@ pub struct AuditStore {
 
 impl AuditStore {
     /// Starts the thread of the store. Call [`Self::reopen`] next.
-    #[must_use]
     pub fn new(options: AuditOptions) -> Self {
         let (jobs, receiver) = mpsc::channel(JOBS_MAX);
         let (dir, identity) = (options.dir.clone(), options.identity.clone());
@@ -165,7 +164,6 @@ impl AuditStore {
         }
     }
 
-    #[must_use]
     pub fn export(&self, after: ChainHead) -> Export {
         Export::new(self.clone(), &self.options.identity.cluster, after)
     }

@@ -34,12 +34,10 @@ struct EventFile {
 }
 
 impl EventFiles {
-    #[must_use]
     pub fn new(dir: PathBuf, bytes_max: u64) -> Self {
         Self { dir, bytes_max }
     }
 
-    #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -92,7 +90,6 @@ impl EventFiles {
     }
 
     /// Returns the last saved state and its time, if there is one that this version can read.
-    #[must_use]
     pub fn last_state(&self) -> Option<(u64, ClusterState)> {
         serde_json::from_slice(&std::fs::read(self.dir.join(STATE_FILE)).ok()?).ok()
     }

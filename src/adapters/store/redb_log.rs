@@ -84,7 +84,6 @@ impl RaftStore {
     }
 
     /// Returns the random ID of the data directory. Other nodes refuse this node if the ID changes.
-    #[must_use]
     pub fn store_id(&self) -> [u8; 16] {
         self.store_id
     }

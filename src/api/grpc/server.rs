@@ -80,7 +80,6 @@ impl ApiServer {
     }
 
     /// Returns the TCP address with the port that was actually bound.
-    #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
         self.tcp.as_ref().and_then(|(listener, _)| listener.local_addr().ok())
     }

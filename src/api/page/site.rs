@@ -85,13 +85,11 @@ pub(super) enum Problem {
 }
 
 impl Site {
-    #[must_use]
     pub fn new(answer: Answer, visitor: Visitor, options: SiteOptions) -> Self {
         Self { answer, visitor, options: Arc::new(options) }
     }
 
     /// Returns the site as somebody else sees it.
-    #[must_use]
     pub fn seen_by(&self, visitor: Visitor) -> Self {
         Self { visitor, ..self.clone() }
     }

@@ -20,7 +20,6 @@ const BUSIER_BY_PERCENT: u32 = 50;
 /// Measures what the change can make better or worse. Returns `None` if Tanist does not know the cluster.
 ///
 /// `past` is the same as for [`plan_change`](super::plan_change).
-#[must_use]
 pub fn measure(
     plan: &ChangePlan,
     readings: &Readings,
@@ -72,7 +71,6 @@ impl Cluster<'_> {
 }
 
 /// Compares the cluster before and after a change.
-#[must_use]
 pub fn change_effect(
     plan: &ChangePlan,
     before: &Measurement,
@@ -100,7 +98,6 @@ pub fn change_effect(
 
 /// Returns whether Tanist may undo the change without being asked: it has chosen the new leaders itself, and nothing is
 /// copied.
-#[must_use]
 pub fn may_undo_itself(plan: &ChangePlan) -> bool {
     matches!(plan.request, ChangeRequest::Balance { .. })
         && plan.steps.iter().all(|step| matches!(step, ChangeStep::MoveLeaders { .. }))

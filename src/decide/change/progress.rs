@@ -32,7 +32,6 @@ enum Progress {
 ///
 /// The topology must be newer than Kafka's last answer. Otherwise a step is sent again, which changes nothing. If
 /// somebody has cancelled a reassignment, it begins again. Partitions that somebody else has moved stay where they are.
-#[must_use]
 pub fn next_step(
     plan: &ChangePlan,
     steps_done: usize,

@@ -80,7 +80,6 @@ pub fn read_reassignment(
 }
 
 /// Returns the new replicas of a plan. `kafka-reassign-partitions --execute` accepts the file.
-#[must_use]
 pub fn write_reassignment(plan: &ChangePlan, names: &Topology) -> String {
     let mut replicas: BTreeMap<PartitionId, &Vec<BrokerId>> = BTreeMap::new();
     for step in &plan.steps {

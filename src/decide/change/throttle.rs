@@ -33,7 +33,6 @@ pub struct ThrottleWatch {
 impl ThrottleWatch {
     /// Begins to watch. A copy that has just begun cannot have disturbed other replicas yet. Replicas on `unstable` brokers
     /// do not count.
-    #[must_use]
     pub fn new(now: Timestamp, plan: &ChangePlan, cluster: (&Topology, &BTreeSet<BrokerId>)) -> Self {
         Self { fewest_behind: partitions_behind(plan, cluster), is_worse: false, since: now, is_stopped: false }
     }
@@ -68,7 +67,6 @@ impl ThrottleWatch {
     }
 
     /// Returns whether the next batch should wait, because other replicas are behind.
-    #[must_use]
     pub fn is_worse(&self) -> bool {
         self.is_worse
     }
@@ -101,7 +99,6 @@ fn partitions_behind(plan: &ChangePlan, (topology, unstable): (&Topology, &BTree
 }
 
 /// Returns the step that changes the limit of all brokers of a plan.
-#[must_use]
 pub fn set_throttle(plan: &ChangePlan, bytes_per_s: u64) -> ChangeStep {
     let settings = plan.steps.iter().flat_map(|step| match step {
         ChangeStep::ChangeSettings { settings } => settings.as_slice(),

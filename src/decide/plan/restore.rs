@@ -65,7 +65,6 @@ pub(super) fn restore(
 }
 
 /// Returns `true` if clients write to a partition at least twice a second.
-#[must_use]
 pub fn is_written(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> bool {
     // Slower logs have a rate of 1, too.
     leader.and_then(|leader| snapshot.records_in_per_sec.get(id, leader)).is_some_and(|rate| 1 < rate)
@@ -165,13 +164,11 @@ fn may_lead_again(original: &OriginalAssignment, origin: &Origin, snapshot: &Sna
 }
 
 /// Returns `true` if a majority has seen the broker as healthy for `act.failback_after`, and it does not keep pausing.
-#[must_use]
 pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     Some(policy.act.failback_after) <= healthy_for(broker, snapshot) && !keeps_pausing(broker, snapshot, policy)
 }
 
 /// Returns for how long a broker has answered a majority in time. `None` if it does not now.
-#[must_use]
 pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
     let seen = snapshot.reports.values().filter_map(|received| received.report.brokers.get(&broker));
     let healthy = seen.filter(|seen| seen.reachability == Reachability::Reachable);

@@ -25,7 +25,6 @@ pub struct Volume {
 }
 
 impl Volume {
-    #[must_use]
     pub fn percent(self) -> u16 {
         u16::try_from(self.used.saturating_mul(100) / self.total.max(1)).unwrap_or(u16::MAX)
     }
@@ -56,13 +55,11 @@ impl Disks {
         (!disks.volumes.is_empty()).then_some(disks)
     }
 
-    #[must_use]
     pub fn volumes(&self) -> &[Volume] {
         &self.volumes
     }
 
     /// Returns the position of the volume that contains the directory at this position.
-    #[must_use]
     pub fn volume_of(&self, dir: usize) -> Option<usize> {
         self.dirs.get(dir)?.volume
     }
@@ -73,7 +70,6 @@ impl Disks {
     }
 
     /// Returns the use of the fullest volume.
-    #[must_use]
     pub fn percent(&self) -> u16 {
         self.volumes.iter().map(|volume| volume.percent()).max().unwrap_or(0)
     }
@@ -107,7 +103,6 @@ impl Disks {
 
     /// Returns how many bytes of new replicas fit before a volume is fuller than `percent_max`, if all replicas have the
     /// same size. Counts at most `replicas_max` of them.
-    #[must_use]
     pub fn room(mut self, replica_bytes: u64, percent_max: u8, replicas_max: usize) -> u64 {
         let mut room = 0_u64;
         for _ in 0..replicas_max {

@@ -83,7 +83,6 @@ impl BrokerLogDirs {
     }
 
     /// Returns the reading after replicas have arrived with these sizes, or have left (`None`).
-    #[must_use]
     pub fn with_replicas(&self, sizes: impl IntoIterator<Item = (PartitionId, Option<u64>)>) -> Self {
         let mut after = self.clone();
         let mut disks = self.disks();
@@ -106,69 +105,57 @@ impl BrokerLogDirs {
     }
 
     /// Returns the replicas whose log directory is certainly in Kafka's metadata. `None` means all of them.
-    #[must_use]
     pub fn certain_replicas(&self) -> Option<&Arc<PartitionSet>> {
         self.certain_replicas.as_ref().map(|replicas| &replicas.certain)
     }
 
     /// Returns how full the volumes are. `None` if the broker does not report them.
-    #[must_use]
     pub fn disks(&self) -> Option<Disks> {
         Disks::new(&self.reading)
     }
 
     /// Returns the position of the directory with this replica.
-    #[must_use]
     pub fn dir_of(&self, partition: &PartitionId) -> usize {
         self.reading.replica_dirs.get(partition).copied().unwrap_or(0)
     }
 
-    #[must_use]
     pub fn dirs(&self) -> &[LogDirState] {
         &self.reading.dirs
     }
 
-    #[must_use]
     pub fn failed_dirs(&self) -> u32 {
         u32::try_from(self.dirs().iter().filter(|dir| dir.offline).count()).unwrap_or(u32::MAX)
     }
 
     /// Returns whether all log directories are cordoned. Kafka then refuses every replica list that names the broker.
-    #[must_use]
     pub fn all_cordoned(&self) -> bool {
         !self.dirs().is_empty() && self.dirs().iter().all(|dir| dir.cordoned == Some(true))
     }
 
     /// Returns whether the broker runs Kafka 4.3 or later.
-    #[must_use]
     pub fn is_kafka_4_3(&self) -> bool {
         self.dirs().iter().any(|dir| dir.cordoned.is_some())
     }
 
-    #[must_use]
     pub fn replica_bytes(&self, partition: &PartitionId) -> Option<u64> {
         self.reading.replica_bytes.get(partition).copied()
     }
 
     /// Returns the size of each replica.
-    #[must_use]
     pub fn replica_sizes(&self) -> BrokerValues<u64> {
         Arc::new(self.reading.replica_bytes.iter().map(|(id, bytes)| (*id, *bytes)).collect())
     }
 
-    #[must_use]
     pub fn total_replica_bytes(&self) -> u64 {
         self.reading.replica_bytes.values().fold(0, |sum, bytes| u64::saturating_add(sum, *bytes))
     }
 
     /// Returns the growth of each replica in bytes per second. Empty before the second reading.
-    #[must_use]
     pub fn rates(&self) -> BrokerValues<u64> {
         self.bytes_per_s.clone().unwrap_or_default()
     }
 
     /// Returns the growth of a replica in bytes per second.
-    #[must_use]
     pub fn rate(&self, partition: &PartitionId) -> Option<u64> {
         let rates = self.bytes_per_s.as_ref()?;
         let position = rates.binary_search_by_key(partition, |(id, _)| *id).ok()?;
@@ -177,7 +164,6 @@ impl BrokerLogDirs {
 
     /// Returns how fast a replica would grow if Kafka deleted nothing. While it deletes records after `kept_for`, the size
     /// does not show that.
-    #[must_use]
     pub fn arriving_bytes_per_s(&self, partition: &PartitionId, kept_for: Option<Duration>) -> u64 {
         let on_average =
             self.replica_bytes(partition).unwrap_or(0).checked_div(kept_for.map_or(0, |time| time.as_secs()));

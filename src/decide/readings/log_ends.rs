@@ -102,7 +102,6 @@ impl BrokerLogEnds {
     }
 
     /// Returns the offsets that were requested at `oldest` or later.
-    #[must_use]
     pub fn since(&self, oldest: Timestamp) -> BrokerValues<LogEnd> {
         if oldest <= self.oldest {
             return Arc::clone(&self.log_ends);
@@ -115,14 +114,12 @@ impl BrokerLogEnds {
     }
 
     /// Returns the log end of one replica, and when it was requested.
-    #[must_use]
     pub fn get(&self, partition: &PartitionId) -> Option<(LogEnd, Timestamp)> {
         let index = self.log_ends.binary_search_by_key(partition, |(id, _)| *id).ok()?;
         Some((self.log_ends.get(index)?.1, *self.requested_at.get(index)?))
     }
 
     /// Returns how fast each log grew in the newest interval in which it grew.
-    #[must_use]
     pub fn rates(&self) -> BrokerValues<u64> {
         Arc::clone(&self.records_per_s)
     }

@@ -17,7 +17,6 @@ use crate::model::snapshot::Snapshot;
 type NewLeaders = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
 
 /// Returns what the language model is asked about a plan.
-#[must_use]
 pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) -> ReviewBrief {
     let leaders = new_leaders(plan);
     let mut statements = Vec::new();
@@ -42,7 +41,6 @@ pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) 
 }
 
 /// Returns what the language model is asked about a change before its first step.
-#[must_use]
 pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
     use ChangeWarning as W;
     let requested = match &plan.request {

@@ -18,7 +18,6 @@ use crate::model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVe
 pub const PROMPT: &str = include_str!("prompt.txt");
 
 /// Returns the user message: the plan in one sentence, then one line for each statement.
-#[must_use]
 pub fn user_message(brief: &ReviewBrief) -> String {
     let name = |broker| token(brief, broker);
     let changes: Vec<String> = brief.changes.iter().map(|change| change.text(&name)).collect();
@@ -36,7 +35,6 @@ fn token(brief: &ReviewBrief, broker: BrokerId) -> String {
 }
 
 /// Returns the review of a plan about which the model was not asked or did not answer.
-#[must_use]
 pub fn skipped_review(brief: &ReviewBrief, why: NoReview) -> Review {
     let prompt = Sha256::new().chain_update(PROMPT).chain_update(user_message(brief));
     Review {

@@ -24,7 +24,6 @@ const THOUGHTS_END: &str = "</think>";
 const CITED_MAX: usize = 3;
 
 /// Returns the JSON schema of a reply about this many statements. It fits OpenAI's strict mode.
-#[must_use]
 pub fn reply_schema(statements: usize) -> Value {
     let ids: Vec<StatementId> = StatementId::first(statements).collect();
     let because =
@@ -41,7 +40,6 @@ pub fn reply_schema(statements: usize) -> Value {
 }
 
 /// Returns the model's reply if it is usable, whatever format the server promised.
-#[must_use]
 pub fn evaluate_reply(brief: &ReviewBrief, text: &str) -> ReviewAnswer {
     match parse(text).and_then(|reply| validate(reply, brief)) {
         Ok(reply) => ReviewAnswer::Valid(reply),

@@ -23,7 +23,6 @@ impl BrokerTracker {
     }
 
     /// Returns the brokers that are unreachable or lag in the metadata log. Their metadata may be old.
-    #[must_use]
     pub fn unhealthy_brokers(&self, now: Timestamp) -> BTreeSet<BrokerId> {
         let lagging = |broker: &BrokerId| self.metadata_lags.lag_of(*broker, now).state.is_lagging();
         let unhealthy = self

@@ -31,7 +31,6 @@ pub enum Urgency {
 }
 
 impl<C: ProbeClient> MetadataLagProbe<C> {
-    #[must_use]
     pub fn new(client: Arc<C>) -> Self {
         Self { client, active_controller: AtomicUsize::new(0), next_broker: AtomicUsize::new(0) }
     }

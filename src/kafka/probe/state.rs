@@ -43,7 +43,6 @@ struct KnownBroker {
 }
 
 impl ProbeState {
-    #[must_use]
     pub fn new(intervals: PollIntervals, listener: Listener) -> Self {
         let (topology_wanted, follows_log) = (Wakeup::default(), AtomicBool::new(false));
         Self { intervals, listener, topology_wanted, follows_log, known: Mutex::default() }
@@ -53,7 +52,6 @@ impl ProbeState {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    #[must_use]
     pub fn follows_log(&self) -> bool {
         self.follows_log.load(Ordering::Relaxed)
     }
@@ -72,18 +70,15 @@ impl ProbeState {
         self.known().brokers.insert(broker, known);
     }
 
-    #[must_use]
     pub fn is_known(&self, broker: BrokerId) -> bool {
         self.known().brokers.contains_key(&broker)
     }
 
     /// Returns what asks for a ping of this broker at once.
-    #[must_use]
     pub fn ping_wanted(&self, broker: BrokerId) -> Option<Arc<Wakeup>> {
         self.known().brokers.get(&broker).map(|known| Arc::clone(&known.ping_wanted))
     }
 
-    #[must_use]
     pub fn answers(&self, broker: BrokerId) -> bool {
         self.known().brokers.get(&broker).is_some_and(|known| known.answers)
     }
@@ -104,7 +99,6 @@ impl ProbeState {
     }
 
     /// Returns how long routine requests must still wait, because brokers may be taking over leaderships.
-    #[must_use]
     pub fn takeover_remaining(&self, now: Timestamp) -> Duration {
         self.known().takeover.remaining(now)
     }
@@ -122,7 +116,6 @@ impl ProbeState {
     }
 
     /// Returns the brokers that are not excluded: those that answer first, then by ID, starting at `offset`.
-    #[must_use]
     pub fn candidate_brokers(&self, offset: usize, excluded: &BTreeSet<BrokerId>) -> Vec<BrokerId> {
         let known = self.known();
         let brokers = known.brokers.keys().filter(|id| !excluded.contains(id)).copied().collect();
@@ -131,7 +124,6 @@ impl ProbeState {
         })
     }
 
-    #[must_use]
     pub fn topology(&self) -> Option<Arc<Topology>> {
         self.known().topology.clone()
     }
@@ -148,7 +140,6 @@ impl ProbeState {
     }
 
     /// Returns `min.insync.replicas` of the topics whose settings are known.
-    #[must_use]
     pub fn min_isr(&self) -> Arc<BTreeMap<TopicId, u16>> {
         Arc::clone(&self.known().min_isr)
     }
@@ -157,7 +148,6 @@ impl ProbeState {
         self.known().min_isr = Arc::new(min_isr);
     }
 
-    #[must_use]
     pub fn reassigning(&self) -> Arc<BTreeSet<PartitionId>> {
         Arc::clone(&self.known().reassigning)
     }

@@ -39,13 +39,11 @@ pub struct Recovery {
 
 impl Recovery {
     /// Returns the time of the slowest partition, or `None` if a partition did not recover.
-    #[must_use]
     pub fn worst(&self) -> Option<Duration> {
         self.recovered_after.values().copied().max_by_key(|after| after.unwrap_or(Duration::MAX)).flatten()
     }
 
     /// Returns the median recovery time, or `None` if fewer than half of the partitions recovered.
-    #[must_use]
     pub fn median(&self) -> Option<Duration> {
         let mut sorted: Vec<Option<Duration>> = self.recovered_after.values().copied().collect();
         sorted.sort_by_key(|after| after.unwrap_or(Duration::MAX));
@@ -54,7 +52,6 @@ impl Recovery {
 }
 
 impl Probe {
-    #[must_use]
     pub fn new(brokers: Vec<SocketAddr>, topic: &str, partitions: i32) -> Self {
         Self { brokers, topic: topic.to_owned(), partitions: (0..partitions).collect(), interval: DEFAULT_INTERVAL }
     }

@@ -59,12 +59,10 @@ pub struct LoadReport {
 }
 
 impl LoadReport {
-    #[must_use]
     pub fn worst_produce_gap(&self) -> Duration {
         self.produce_gap.values().copied().max().unwrap_or_default()
     }
 
-    #[must_use]
     pub fn worst_consume_gap(&self) -> Duration {
         self.consume_gap.values().copied().max().unwrap_or_default()
     }
@@ -155,7 +153,6 @@ impl SteadyLoad {
         Ok(Self { stop, produced, consumed, deliveries: acknowledged })
     }
 
-    #[must_use]
     pub fn acknowledged_count(&self) -> usize {
         self.deliveries.lock().unwrap_or_else(PoisonError::into_inner).acknowledged.len()
     }
@@ -167,7 +164,6 @@ impl SteadyLoad {
     }
 
     /// Returns latencies and gaps since the last reset.
-    #[must_use]
     pub fn stats(&self) -> ClientStats {
         let deliveries = self.deliveries.lock().unwrap_or_else(PoisonError::into_inner).clone();
         ClientStats::new(deliveries.latencies, deliveries.gaps.finish(clock::now()))

@@ -72,7 +72,6 @@ pub fn to_chunks(record: &[u8]) -> Result<Vec<Chunk>, ChunkError> {
 }
 
 impl Chunk {
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(FRAME_BYTES + self.bytes.len());
         out.push(CHUNK_TAG);
@@ -169,18 +168,15 @@ impl Assembler {
     }
 
     /// Returns whether this entry completes a record of several chunks, if it fits.
-    #[must_use]
     pub fn is_last_chunk(entry: &[u8]) -> bool {
         Chunk::decode(entry).is_ok_and(|chunk| chunk.number == chunk.total)
     }
 
-    #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.unfinished.as_ref().map_or(0, |unfinished| unfinished.bytes.len())
     }
 
     /// Returns entries that give another assembler the same state. Raft snapshots contain them.
-    #[must_use]
     pub fn to_entries(&self) -> Vec<Vec<u8>> {
         let Some(Unfinished { record_digest, total, bytes: joined, .. }) = &self.unfinished else {
             return Vec::new();

@@ -31,7 +31,6 @@ pub struct ExportHeader {
 }
 
 impl ExportHeader {
-    #[must_use]
     pub fn new(cluster: &str, after: ChainHead) -> Self {
         Self { after, cluster: cluster.to_owned(), format: FORMAT.to_owned(), genesis: GENESIS_HASH }
     }
@@ -43,7 +42,6 @@ impl ExportHeader {
 }
 
 /// Returns the line of a record without its newline.
-#[must_use]
 pub fn to_line(link: &ChainedRecord) -> Vec<u8> {
     let mut line = format!("{{\"hash\":\"{}\",\"index\":{},\"record\":", link.hash, link.index).into_bytes();
     line.extend_from_slice(&link.bytes);
@@ -101,7 +99,6 @@ pub enum ExportCheck {
 }
 
 impl ExportCheck {
-    #[must_use]
     pub fn is_good(&self) -> bool {
         matches!(self, Self::Good { .. })
     }

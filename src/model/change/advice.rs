@@ -119,7 +119,6 @@ pub enum KafkaTimeout {
 
 impl KafkaTimeout {
     /// Returns the name of Kafka's setting.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::BrokerSession => "broker.session.timeout.ms",

@@ -196,7 +196,6 @@ pub enum ChangeCommand {
 
 impl ChangeCommand {
     /// Returns whether Tanist has to make a plan before it can answer. In a large cluster, this takes seconds.
-    #[must_use]
     pub fn needs_plan(&self) -> bool {
         match self {
             Self::Preview { request } | Self::Propose { request } | Self::Suggest { request } => {
@@ -266,7 +265,6 @@ pub struct ChangeView {
 
 impl Change {
     /// Returns a new change. It runs at once if it needs no approval.
-    #[must_use]
     pub fn new(
         plan: Arc<ChangePlan>,
         by: Person,
@@ -311,7 +309,6 @@ impl Change {
     }
 
     /// Returns the last step of the plan: it removes the throttle, and restores the one from before.
-    #[must_use]
     pub fn cleanup(&self) -> Option<ChangeStep> {
         let mut step = self.plan.finally.clone()?;
         if let ChangeStep::ChangeSettings { settings } = &mut step {
@@ -328,7 +325,6 @@ impl Change {
     }
 
     /// Estimates how long Kafka still copies data, if `left` of `all` partitions are not copied yet.
-    #[must_use]
     pub fn seconds_left(&self, left: u32, all: u32) -> Option<u64> {
         let preview = &self.plan.preview;
         let (seconds, planned) = (preview.seconds?, preview.throttle_bytes_per_s?);
@@ -339,18 +335,15 @@ impl Change {
     }
 
     /// Returns whether Kafka has accepted a step, or may have.
-    #[must_use]
     pub fn has_begun(&self) -> bool {
         0 < self.steps_done || self.needs_cleanup
     }
 
     /// Returns whether Tanist still has to do something for the change without being asked.
-    #[must_use]
     pub fn is_active(&self) -> bool {
         self.status == ChangeStatus::Running || self.needs_cleanup
     }
 
-    #[must_use]
     pub fn has_ended(&self) -> bool {
         match self.status {
             ChangeStatus::AwaitingApproval { .. } | ChangeStatus::Running | ChangeStatus::Paused { .. } => false,

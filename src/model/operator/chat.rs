@@ -90,7 +90,6 @@ pub enum ModelTurn {
 
 impl ModelTurn {
     /// Returns what the model has written for people so far.
-    #[must_use]
     pub fn text(&self) -> &str {
         match self {
             Self::Writing(text) | Self::Message(ChatMessage::Model(text)) => text,
@@ -100,7 +99,6 @@ impl ModelTurn {
 }
 
 impl Sentence {
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.0
     }

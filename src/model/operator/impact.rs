@@ -42,7 +42,6 @@ pub enum Availability {
 
 impl Availability {
     /// Returns whether clients can write with `acks=all`.
-    #[must_use]
     pub fn accepts_writes(self) -> bool {
         Self::AtMinIsr <= self
     }

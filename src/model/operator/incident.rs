@@ -141,7 +141,6 @@ pub fn failures_in<'a, 'b>(records: &'a [&'b Record]) -> impl DoubleEndedIterato
 
 impl IncidentReport {
     /// Sums up each failure of an incident, newest first. `records` are those of the incident, oldest first.
-    #[must_use]
     pub fn each_failure(records: &[&Record], session_timeout: Duration) -> Vec<Self> {
         let mut next: Option<u64> = None;
         let mut reports = Vec::new();
@@ -159,7 +158,6 @@ impl IncidentReport {
     /// Sums up the records of one failure, oldest first. Returns `None` if they do not begin with a failure.
     ///
     /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
-    #[must_use]
     pub fn from_records(records: &[&Record], session_timeout: Duration) -> Option<Self> {
         let first = records.first()?;
         let (Body::IncidentOpened(opened) | Body::FailedAgain(opened)) = &first.body else { return None };
@@ -222,7 +220,6 @@ impl IncidentReport {
 
     /// Returns how long the partitions of the broker had no working leader. Returns `None` if they had one, or if the
     /// time is unknown.
-    #[must_use]
     pub fn outage(&self, now_wall_ms: u64) -> Option<Duration> {
         match &self.response {
             IncidentResponse::MovedLeadership { after: Some(after), .. } if 0 < self.partitions_led => Some(*after),
@@ -232,7 +229,6 @@ impl IncidentReport {
     }
 
     /// Returns how long it would have been with Kafka alone. If Kafka cannot replace the broker, this lasts until it returns.
-    #[must_use]
     pub fn outage_without_tanist(&self, now_wall_ms: u64) -> Option<Duration> {
         Some(self.kafka_alone?.time().unwrap_or_else(|| {
             let end = self.returned_wall_ms.or(self.end.map(|end| end.wall_ms)).unwrap_or(now_wall_ms);
@@ -265,7 +261,6 @@ fn failover_time(decision: &Decision, outcome: &Outcome) -> Option<Duration> {
 }
 
 /// Returns how long a broker had been silent when a node first suspected it. Refused connections are noticed at once.
-#[must_use]
 pub fn silence_before(decision: &Decision) -> Duration {
     let Some(finding) = &decision.finding else { return Duration::ZERO };
     if finding.votes.values().any(|vote| vote.reachability == Some(Reachability::Refused)) {
@@ -281,7 +276,6 @@ pub fn silence_before(decision: &Decision) -> Duration {
 }
 
 /// Returns the topics of which the broker led partitions, as far as a plan names them.
-#[must_use]
 pub fn affected_topics(entries: &[AuditEntry]) -> BTreeSet<String> {
     let mut topics = BTreeSet::new();
     for (decision, _) in failover_plans(entries.iter().map(|entry| &entry.record)) {
@@ -349,7 +343,6 @@ fn decision_of(body: &Body) -> Option<&Decision> {
 }
 
 /// Returns the finding in a record that opens or changes an incident.
-#[must_use]
 pub fn finding_of(body: &Body) -> Option<&Finding> {
     match body {
         Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {

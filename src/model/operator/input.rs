@@ -23,7 +23,6 @@ pub struct Reason(String);
 pub struct TopicName(String);
 
 impl DigestPrefix {
-    #[must_use]
     pub fn matches(&self, digest: &Digest) -> bool {
         digest.to_string().starts_with(&self.0)
     }
@@ -31,19 +30,16 @@ impl DigestPrefix {
 
 impl Reason {
     /// Returns a text that a form replaces with what a person types.
-    #[must_use]
     pub fn to_fill_in() -> Self {
         Self("no reason given".to_owned())
     }
 
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.0
     }
 }
 
 impl TopicName {
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.0
     }

@@ -67,7 +67,6 @@ pub enum Moment {
 
 impl Moment {
     /// Replaces "5 min ago" by the time that it means.
-    #[must_use]
     pub fn at(self, now: DateTime) -> Self {
         match self {
             Self::Ago(span) => Self::DateTime(now.saturating_sub(span)),
@@ -137,7 +136,6 @@ impl FromStr for WhyQuestion {
 
 impl WhyQuestion {
     /// Returns the broker if the question is about nothing else.
-    #[must_use]
     pub fn only_broker(&self) -> Option<BrokerId> {
         self.broker.filter(|_| self.partition.is_none() && self.moment.is_none() && self.incident.is_none())
     }

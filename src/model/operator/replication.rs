@@ -153,7 +153,6 @@ impl PartitionCounts {
     }
 
     /// Returns how many partitions a list of this problem contains.
-    #[must_use]
     pub fn matching(&self, problem: Option<PartitionProblem>) -> u32 {
         match problem {
             None => self.partitions,
@@ -168,7 +167,6 @@ impl PartitionCounts {
 
 impl PartitionProblem {
     /// Returns how bad the problems of a partition are. 0 is worst.
-    #[must_use]
     pub fn rank(problems: &[Self]) -> u8 {
         // A partition at min ISR with all replicas in sync is healthy, but has no copy to spare. So it comes last.
         let by_rank: [&[Self]; 6] = [
@@ -186,7 +184,6 @@ impl PartitionProblem {
 
 impl PartitionView {
     /// Returns the largest lag of its replicas, or zero.
-    #[must_use]
     pub fn worst_lag(&self) -> Lag {
         self.replicas.iter().filter_map(|replica| replica.lag).max().unwrap_or_default()
     }

@@ -156,7 +156,6 @@ pub enum FailureTarget {
 impl Risk {
     /// Returns whether a person has to look at it soon. The others are about settings, and `tanist advise` has a change for
     /// them.
-    #[must_use]
     pub fn is_urgent(&self) -> bool {
         match self {
             Self::ControllerMajority { .. }
@@ -180,7 +179,6 @@ impl Risk {
 
 impl FailureForecast {
     /// Returns `true` if clients notice the failure.
-    #[must_use]
     pub fn stops_writes(&self) -> bool {
         !self.offline.is_empty() || !self.under_min_isr.is_empty()
     }

@@ -134,7 +134,6 @@ pub struct NodeView {
 
 impl NodeView {
     /// Returns whether the node that answers has heard from this one lately. Nodes send messages many times a second.
-    #[must_use]
     pub fn is_heard(&self) -> bool {
         self.heard_ago.is_some_and(|ago| ago < Duration::from_secs(2))
     }
@@ -286,7 +285,6 @@ pub struct PlanDifference {
 
 impl StatusView {
     /// Returns the brokers that more nodes fail to reach than get an answer from.
-    #[must_use]
     pub fn silent_brokers(&self) -> BTreeSet<BrokerId> {
         self.brokers.iter().filter(|broker| broker.is_unreachable()).map(|broker| broker.id).collect()
     }
@@ -304,35 +302,30 @@ impl StatusView {
 
 impl BrokerView {
     /// Returns whether more nodes reach the broker than not.
-    #[must_use]
     pub fn is_reachable(&self) -> bool {
         let reached = self.observed_by(|seen| matches!(seen, Reachability::Reachable | Reachability::Late));
         self.observed_by(Reachability::is_unreachable) < reached
     }
 
     /// Returns whether more nodes fail to reach the broker than get an answer.
-    #[must_use]
     pub fn is_unreachable(&self) -> bool {
         let answers = |seen| matches!(seen, Reachability::Reachable | Reachability::Late | Reachability::Recovering);
         self.observed_by(answers) < self.observed_by(Reachability::is_unreachable)
     }
 
     /// Returns whether more nodes get answers from the broker than not. It may have answered again only just now.
-    #[must_use]
     pub fn answers(&self) -> bool {
         let answers = |seen| matches!(seen, Reachability::Reachable | Reachability::Late | Reachability::Recovering);
         self.observed_by(Reachability::is_unreachable) < self.observed_by(answers)
     }
 
     /// Returns whether more nodes see the broker lag in the metadata log than not.
-    #[must_use]
     pub fn is_lagging(&self) -> bool {
         let lagging = self.observations.values().filter(|seen| seen.metadata_lag.is_lagging()).count();
         self.observations.len() < 2 * lagging
     }
 
     /// Returns how long a node has not reached the broker. If several nodes cannot, the longest time counts.
-    #[must_use]
     pub fn unreachable_for(&self) -> Duration {
         let silent = self.observations.values().filter(|seen| seen.reachability.is_unreachable());
         silent.map(|seen| seen.unchanged_for).max().unwrap_or_default()
@@ -344,7 +337,6 @@ impl BrokerView {
 }
 
 impl Mode {
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Observe => "observe",
@@ -373,7 +365,6 @@ impl FromStr for Mode {
 
 impl PlanView {
     /// Returns the broker that the plan is about, if there is exactly one.
-    #[must_use]
     pub fn broker(&self) -> Option<BrokerId> {
         match &self.plan.origin {
             Origin::Finding { broker, .. } | Origin::Failback { broker, .. } => Some(*broker),

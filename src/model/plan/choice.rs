@@ -68,7 +68,6 @@ fn is_zero(part: &u32) -> bool {
 
 impl Score {
     /// Returns the sort key: the best candidate comes first, and the broker ID resolves ties.
-    #[must_use]
     pub fn key(&self, broker: BrokerId) -> (Promotion, FailedRack, u32, u16, BrokerId) {
         (self.promotion, self.shares_failed_rack, self.weighted_permille, self.position, broker)
     }

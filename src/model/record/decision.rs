@@ -75,7 +75,6 @@ pub enum NeedsAlert {
 
 impl Inaction {
     /// Returns `true` if two reasons differ only in numbers that change all the time, such as ages.
-    #[must_use]
     pub fn same_kind(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Held(left), Self::Held(right)) => {
@@ -95,7 +94,6 @@ impl Inaction {
         }
     }
 
-    #[must_use]
     pub fn needs_alert(&self) -> NeedsAlert {
         match self {
             // Tanist cannot protect brokers that it cannot judge, so an operator must know.

@@ -20,7 +20,6 @@ pub struct Outcome {
 impl Outcome {
     /// Returns `true` if Kafka was certainly not changed, because nothing was sent or Kafka refused every step. Such a
     /// plan does not count as an attempt.
-    #[must_use]
     pub fn changed_nothing(&self) -> bool {
         let unchanged = |status: &StepStatus| match status {
             StepStatus::NotSent(_) | StepStatus::Refused(_) => true,
@@ -30,7 +29,6 @@ impl Outcome {
     }
 
     /// Returns `true` if Kafka was certainly changed.
-    #[must_use]
     pub fn changed_something(&self) -> bool {
         let moved =
             |step: &StepOutcome| matches!(&step.status, StepStatus::Done { applied, .. } if !applied.is_empty());
@@ -38,20 +36,17 @@ impl Outcome {
     }
 
     /// Returns how long after the failure a broker confirmed the new leaders.
-    #[must_use]
     pub fn verified_after(&self) -> Option<Duration> {
         let is_verified =
             |entry: &&TimelineEntry| matches!(entry.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne);
         self.timeline.iter().find(is_verified).map(|entry| truncate_to_ms(Duration::from_micros(entry.after_us)))
     }
 
-    #[must_use]
     pub fn has_worked(&self) -> bool {
         matches!(self.status, OutcomeStatus::Done | OutcomeStatus::Partial)
     }
 
     /// Returns `true` if Kafka refused a step for a reason that remains, such as a missing right.
-    #[must_use]
     pub fn is_refused(&self) -> bool {
         let refused =
             |status: &StepStatus| matches!(status, StepStatus::Refused(reason) if *reason != StepRefusal::Stale);

@@ -14,7 +14,6 @@ pub enum PauseFile {
 }
 
 impl PauseFile {
-    #[must_use]
     pub fn pauses(self) -> bool {
         match self {
             Self::Absent => false,

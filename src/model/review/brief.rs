@@ -205,7 +205,6 @@ pub enum Statement {
 
 impl PlannedChange {
     /// Returns the change as the rest of a sentence such as "The plan will ...".
-    #[must_use]
     pub fn text(&self, name: &dyn Fn(BrokerId) -> String) -> String {
         match self {
             Self::ReplaceLeader { from, to } => format!("replace leader {} with {}", name(*from), list(to, name)),
@@ -219,7 +218,6 @@ impl PlannedChange {
 
 impl Statement {
     /// Returns whether the statement supports the plan.
-    #[must_use]
     pub fn sign(&self) -> Sign {
         match self {
             Self::Unreachable { nodes, voters, .. } | Self::ReachableAgain { nodes, voters, .. }
@@ -256,7 +254,6 @@ impl Statement {
     }
 
     /// Returns the statement as a sentence. The prompt names brokers by token, people see their IDs.
-    #[must_use]
     pub fn text(&self, name: &dyn Fn(BrokerId) -> String) -> String {
         let text = match self {
             Self::Unreachable { broker, nodes, voters } => {
@@ -354,7 +351,6 @@ impl StatementId {
     }
 
     /// Returns the statement of this name.
-    #[must_use]
     pub fn find(self, statements: &[Statement]) -> Option<&Statement> {
         statements.get(usize::from(self.0).checked_sub(1)?)
     }

@@ -38,7 +38,6 @@ impl Topology {
 
     /// Returns this topology with later elections from an older or less complete source, and with fields that are
     /// missing here.
-    #[must_use]
     pub fn completed_by(self: &Arc<Self>, other: &Self) -> Arc<Self> {
         merge(self, other, Additions::Ignore)
     }

@@ -59,7 +59,6 @@ pub enum NodeState {
 }
 
 impl Demo {
-    #[must_use]
     pub fn view(&self) -> DemoView {
         let clusters = [&self.player, &self.alone].map(|player| self.cluster(player.world()));
         DemoView {

@@ -106,7 +106,6 @@ impl Action {
         Self::Restart,
     ];
 
-    #[must_use]
     pub fn group(self) -> ActionGroup {
         match self {
             Self::Fence | Self::ReorderFence => ActionGroup::Fences,
@@ -135,7 +134,6 @@ impl Action {
     }
 
     /// Returns the replicas of the cell's topic, leader first, or `None` if the action creates the topic.
-    #[must_use]
     pub fn replicas(self, state: InitialState) -> Option<Vec<BrokerId>> {
         let two_replicas = matches!(self, Self::AddReplica | Self::Replace) || state == InitialState::Reassigning;
         match (self, state) {
@@ -146,7 +144,6 @@ impl Action {
         }
     }
 
-    #[must_use]
     pub fn requests(self, state: InitialState) -> Vec<ScriptRequest> {
         let reorder = |replicas: &[i32]| ScriptRequest::Reassign {
             replicas: Some(ids(replicas)),
@@ -197,7 +194,6 @@ impl Action {
         }
     }
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",

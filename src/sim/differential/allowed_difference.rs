@@ -21,14 +21,12 @@ pub struct AllowedDifference {
 }
 
 impl AllowedDifference {
-    #[must_use]
     pub fn applies_to(&self, state: InitialState, action: Action, stage: ReadingStage) -> bool {
         (self.states.is_empty() || self.states.contains(&state))
             && (self.actions.is_empty() || self.actions.contains(&action))
             && (self.stages.is_empty() || self.stages.contains(&stage))
     }
 
-    #[must_use]
     pub fn covers(&self, difference: &Difference) -> bool {
         let broker = difference.broker.as_deref().unwrap_or_default();
         let allowed = |text: &str| {

@@ -42,7 +42,6 @@ pub enum RecordField {
 }
 
 impl RecordField {
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Stage => "stage",
@@ -72,17 +71,14 @@ impl fmt::Display for Difference {
 }
 
 /// Returns all differences that are not allowed.
-#[must_use]
 pub fn differences(recorded: &CellRecord, simulated: &CellRecord) -> Vec<Difference> {
     all_differences(recorded, simulated).into_iter().filter(|difference| allowed_by(difference).is_none()).collect()
 }
 
-#[must_use]
 pub fn allowed_by(difference: &Difference) -> Option<&'static AllowedDifference> {
     allowed_difference::ALLOWED_DIFFERENCES.iter().find(|allowance| allowance.covers(difference))
 }
 
-#[must_use]
 pub fn all_differences(recorded: &CellRecord, simulated: &CellRecord) -> Vec<Difference> {
     let mut found = Vec::new();
     let stages =

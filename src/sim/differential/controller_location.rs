@@ -15,7 +15,6 @@ pub enum ControllerLocation {
 
 impl ControllerLocation {
     /// Returns the location that a state needs, or `None` if brokers and controllers run in separate processes.
-    #[must_use]
     pub fn required_for(state: InitialState) -> Option<Self> {
         match state {
             InitialState::CombinedKilled
@@ -47,7 +46,6 @@ impl ControllerLocation {
         }
     }
 
-    #[must_use]
     pub fn matches(self, id: ControllerId) -> bool {
         match self {
             Self::OnFaultyBroker => id == FAULTY_CONTROLLER,

@@ -23,7 +23,6 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    #[must_use]
     pub fn begin(batch: &CellBatch) -> Self {
         let line = |action: Action| (action, CellRecord { state: batch.state, action, stages: Vec::new() });
         Self {
@@ -97,7 +96,6 @@ impl Recorder {
         self.remember(reading);
     }
 
-    #[must_use]
     pub fn finish(self) -> Vec<CellRecord> {
         self.lines.into_values().collect()
     }

@@ -102,7 +102,6 @@ pub enum DurationClass {
 }
 
 impl DurationClass {
-    #[must_use]
     pub fn from_span(span: Duration) -> Self {
         match span.as_millis() {
             0..1_000 => Self::Under1s,
@@ -114,7 +113,6 @@ impl DurationClass {
     }
 
     /// Returns whether two classes are equal or neighbours. Similar durations can fall into neighbouring classes.
-    #[must_use]
     pub fn is_near(self, other: Self) -> bool {
         let rank = |class: Self| match class {
             Self::Under1s => 0_u8,

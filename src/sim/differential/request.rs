@@ -30,7 +30,6 @@ pub enum ScriptRequest {
 
 impl ScriptRequest {
     /// Returns whether the request affects a whole broker, and so all cells of a batch.
-    #[must_use]
     pub fn affects_whole_broker(&self) -> bool {
         match self {
             Self::Fence(_, epoch) => *epoch == HeartbeatEpoch::Current,

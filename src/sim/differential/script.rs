@@ -109,13 +109,11 @@ const STOCK_ISR_SHRINK_WAIT: Duration = Duration::from_secs(33);
 const BUSY_MACHINE_MARGIN: Duration = Duration::from_millis(255);
 
 /// Returns how long to wait before a reading, so that all brokers have applied the latest metadata.
-#[must_use]
 pub fn metadata_apply_wait(version: Version) -> Duration {
     version.metadata_delay_max().saturating_add(BUSY_MACHINE_MARGIN)
 }
 
 impl CellBatch {
-    #[must_use]
     pub fn all() -> Vec<Self> {
         let mut batches = Vec::new();
         for state in InitialState::ALL {
@@ -132,7 +130,6 @@ impl CellBatch {
     }
 
     /// Returns the commands: create topics and state, act, wait for Kafka's reaction, heal.
-    #[must_use]
     pub fn script(&self) -> Vec<ScriptCommand> {
         let mut commands: Vec<ScriptCommand> =
             ControllerLocation::required_for(self.state).map(ScriptCommand::ActivateController).into_iter().collect();

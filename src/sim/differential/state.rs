@@ -94,7 +94,6 @@ impl InitialState {
     ///
     /// Some tests must finish before Kafka reacts, so they use Kafka's default timeouts. All others use short ones to
     /// save time. The states with combined nodes share one kind.
-    #[must_use]
     pub fn cluster_kind(self) -> ClusterKind {
         match self {
             Self::Killed | Self::Stopped | Self::ControllerCut | Self::Throttled => ClusterKind::Stock,
@@ -123,7 +122,6 @@ impl InitialState {
         }
     }
 
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",

@@ -6,7 +6,6 @@ use super::action::Action;
 use super::state::InitialState;
 
 /// Returns why a cell is not tested, or `None` if it is.
-#[must_use]
 pub fn skip_reason(state: InitialState, action: Action) -> Option<&'static str> {
     match (state, action) {
         (InitialState::Healthy, Action::ReorderUnclean) => {

@@ -29,7 +29,6 @@ impl Kafka {
     /// Creates a cluster in which all brokers are registered, all replicas are in sync and the first replicas lead.
     ///
     /// Replica lists may name unknown brokers. Kafka keeps them, too.
-    #[must_use]
     pub fn new(spec: &ClusterSpec, seed: u64) -> Self {
         let empty = Arc::new(Topology { cluster: spec.cluster.clone(), ..Topology::default() });
         let controller =

@@ -126,22 +126,18 @@ pub struct FaultParseError {
 }
 
 impl Fault {
-    #[must_use]
     pub fn at(kind: FaultKind, target: impl Into<FaultTarget>) -> Self {
         Self { kind, targets: BTreeSet::from([target.into()]) }
     }
 
-    #[must_use]
     pub fn kill(broker: BrokerId) -> Self {
         Self::at(FaultKind::Kill, broker)
     }
 
-    #[must_use]
     pub fn stop(broker: BrokerId) -> Self {
         Self::at(FaultKind::Stop, broker)
     }
 
-    #[must_use]
     pub fn client_cut(broker: BrokerId) -> Self {
         Self::at(FaultKind::ClientCut(AffectedListeners::All), broker)
     }
@@ -164,7 +160,6 @@ impl Listener {
         TANIST_NODES.into_iter().map(Self::Tanist).chain([Self::Clients])
     }
 
-    #[must_use]
     pub fn from_client(client: Client) -> Self {
         match client {
             Client::Node(node) => Self::Tanist(node),
@@ -174,7 +169,6 @@ impl Listener {
 }
 
 impl AffectedListeners {
-    #[must_use]
     pub fn includes(self, listener: Listener) -> bool {
         match self {
             Self::All => true,

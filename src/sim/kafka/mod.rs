@@ -111,7 +111,6 @@ pub struct Kafka {
 }
 
 impl Kafka {
-    #[must_use]
     pub fn next_due(&self) -> Option<Timestamp> {
         self.events.next_at()
     }
@@ -166,7 +165,6 @@ impl Kafka {
     }
 
     /// Takes the deliveries since the last call. Some may arrive later than now: see `Delivery::at`.
-    #[must_use]
     pub fn take_deliveries(&mut self) -> Vec<Delivery> {
         std::mem::take(&mut self.deliveries)
     }
@@ -193,13 +191,11 @@ impl Kafka {
         Ok(())
     }
 
-    #[must_use]
     pub fn topology(&mut self) -> Arc<Topology> {
         self.observer_topology()
     }
 
     /// Returns a view of the real state, which no client can see.
-    #[must_use]
     pub fn truth(&self) -> Truth<'_> {
         Truth { kafka: self }
     }

@@ -238,7 +238,6 @@ pub enum ClientEvent {
 impl Delivery {
     /// Returns whether the request reached a broker or controller that is not responsible for it. Such a request
     /// changes nothing.
-    #[must_use]
     pub fn was_misdirected(&self) -> bool {
         let refused = |answer: &Answer| {
             matches!(answer, Answer::Error(ResponseError::NotController | ResponseError::NotLeaderOrFollower))
@@ -249,7 +248,6 @@ impl Delivery {
 
 impl ConnectionId {
     /// Returns the client's first connection to a server.
-    #[must_use]
     pub fn new(from: Client, to: Endpoint) -> Self {
         Self { client: from, endpoint: to, index: 0 }
     }

@@ -58,14 +58,12 @@ pub enum Version {
 }
 
 impl Version {
-    #[must_use]
     pub fn from_release(release: &str) -> Option<Self> {
         let all = [("3.9.", Self::V3_9), ("4.1.", Self::V4_1), ("4.3.", Self::V4_3), ("4.4.", Self::V4_3)];
         all.into_iter().find(|(begins, _)| release.starts_with(begins)).map(|(_, version)| version)
     }
 
     /// Returns the longest time until a broker applies a new metadata record.
-    #[must_use]
     pub fn metadata_delay_max(self) -> Duration {
         self.metadata_delay().1
     }
@@ -105,7 +103,6 @@ impl From<bool> for Switch {
 
 impl Settings {
     /// Returns the defaults of a new cluster, with `min.insync.replicas` set to 2.
-    #[must_use]
     pub fn stock(version: Version) -> Self {
         Self {
             heartbeat_interval: Duration::from_secs(2),
@@ -123,7 +120,6 @@ impl Settings {
     }
 
     /// Returns the same settings with the short timeouts that the benchmark lab calls "tuned".
-    #[must_use]
     pub fn tuned(version: Version) -> Self {
         Self {
             heartbeat_interval: Duration::from_millis(500),
@@ -136,7 +132,6 @@ impl Settings {
 
 impl ClusterSpec {
     /// Returns a cluster with brokers 1 to `brokers` in racks a, b and c, three separate controllers and no topics.
-    #[must_use]
     pub fn usual(version: Version, brokers: u16) -> Self {
         let rack =
             |id: i32| Rack(["c", "a", "b"].get(usize::try_from(id % 3).unwrap_or(0)).map_or("a", |r| r).to_owned());
@@ -153,13 +148,11 @@ impl ClusterSpec {
     }
 
     /// Makes the first three brokers controllers as well (`process.roles=broker,controller`).
-    #[must_use]
     pub fn with_combined_nodes(mut self) -> Self {
         self.controllers = self.brokers.iter().take(3).map(|broker| ControllerId(broker.id.0)).collect();
         self
     }
 
-    #[must_use]
     pub fn with_topic(self, name: &str, partitions: u32, factor: u16) -> Self {
         self.add_topic(name, ReplicaAssignment::RoundRobin { partitions, factor }, None)
     }
@@ -169,7 +162,6 @@ impl ClusterSpec {
     ///
     /// With three brokers, this covers every pair of leader and follower. A canary write with `acks=1` tests the
     /// leader's disk, and one with `acks=all` tests the pair.
-    #[must_use]
     pub fn with_canary(self) -> Self {
         let ids: Vec<BrokerId> = self.brokers.iter().map(|broker| broker.id).collect();
         let follower = |position: usize, next: usize| ids.iter().cycle().nth(position.saturating_add(next)).copied();
@@ -197,7 +189,6 @@ impl ClusterSpec {
 }
 
 /// Returns the IDs of separate controllers: 101 to 103, or higher ones if brokers already use these numbers.
-#[must_use]
 pub fn isolated_controllers(brokers: u16) -> [ControllerId; 3] {
     let first = i32::from(brokers).saturating_add(1).max(101);
     [0, 1, 2].map(|next| ControllerId(first.saturating_add(next)))

@@ -64,7 +64,6 @@ impl Truth<'_> {
     ///
     /// Log end offsets are those of the last event that changed the partition. What clients have written since then at
     /// their constant rate is not included.
-    #[must_use]
     pub fn partition(&self, id: PartitionId) -> Option<PartitionTruth> {
         let partition = self.find(id)?;
         let state = &partition.state;
@@ -82,30 +81,25 @@ impl Truth<'_> {
         })
     }
 
-    #[must_use]
     pub fn leader(&self, id: PartitionId) -> Option<BrokerId> {
         self.find(id)?.state.leader
     }
 
-    #[must_use]
     pub fn replicas(&self, id: PartitionId) -> Option<&[BrokerId]> {
         Some(self.find(id)?.state.replicas.as_slice())
     }
 
-    #[must_use]
     pub fn isr(&self, id: PartitionId) -> Option<&[BrokerId]> {
         Some(self.find(id)?.state.isr.as_slice())
     }
 
     /// Returns the effective `min.insync.replicas`, which is never larger than the number of replicas.
-    #[must_use]
     pub fn min_isr(&self, id: PartitionId) -> Option<usize> {
         let partition = self.find(id)?;
         Some(partition.state.min_isr(self.kafka.min_isr(partition)))
     }
 
     /// Returns a setting that was changed with `IncrementalAlterConfigs` or when the topic was created.
-    #[must_use]
     pub fn setting(&self, owner: SettingOwner, name: &str) -> Option<&str> {
         self.kafka.stored_settings.get(&owner)?.get(name).map(String::as_str)
     }
@@ -116,37 +110,30 @@ impl Truth<'_> {
         stored.flat_map(|(owner, settings)| settings.keys().map(|name| (*owner, name.as_str())))
     }
 
-    #[must_use]
     pub fn registrations(&self) -> BTreeMap<BrokerId, RegistrationTruth> {
         self.kafka.registrations.iter().map(|(id, registration)| (*id, registration_truth(registration))).collect()
     }
 
-    #[must_use]
     pub fn registration(&self, id: BrokerId) -> Option<RegistrationTruth> {
         self.kafka.registrations.get(&id).map(registration_truth)
     }
 
-    #[must_use]
     pub fn registered_count(&self) -> usize {
         self.kafka.registrations.len()
     }
 
-    #[must_use]
     pub fn active_controller(&self) -> Option<ControllerId> {
         self.kafka.working_controller()
     }
 
-    #[must_use]
     pub fn metadata_log_end(&self) -> Offset {
         Offset(self.kafka.metadata_log_end)
     }
 
-    #[must_use]
     pub fn metadata_read_to(&self, id: BrokerId) -> Option<Offset> {
         self.kafka.metadata_position(id).map(|position| position.log_end)
     }
 
-    #[must_use]
     pub fn broker_in_process(&self, target: FaultTarget) -> Option<BrokerId> {
         match self.kafka.resolve_process(target) {
             FaultTarget::Broker(id) => Some(id),
@@ -155,26 +142,22 @@ impl Truth<'_> {
     }
 
     /// Returns the controller in the broker's process, if the fault affects it too.
-    #[must_use]
     pub fn affected_controller(&self, kind: FaultKind, id: BrokerId) -> Option<ControllerId> {
         self.kafka.controller_of(id).filter(|_| ControllerEffect::from_broker_fault(kind).is_some())
     }
 
     /// Returns how long a broker has read the metadata log without interruption.
-    #[must_use]
     pub fn reading_metadata_for(&self, id: BrokerId) -> Option<Duration> {
         let (since, now) = (self.kafka.brokers.get(&id)?.reading_metadata_since?, self.kafka.now);
         (since <= now).then(|| now.since(since))
     }
 
     /// Returns by how much the slowest broker uses changes of the metadata later than usual.
-    #[must_use]
     pub fn metadata_delay_max(&self) -> Duration {
         self.kafka.brokers.values().map(|broker| broker.metadata_delay).max().unwrap_or_default()
     }
 
     /// Returns for how long a broker has been unable to read the metadata log.
-    #[must_use]
     pub fn not_reading_metadata_for(&self, id: BrokerId) -> Option<Duration> {
         let broker = self.kafka.brokers.get(&id)?;
         broker.reading_metadata_since.is_none().then(|| self.kafka.now.since(broker.last_metadata_fetch))
@@ -184,7 +167,6 @@ impl Truth<'_> {
     /// outdated metadata on other brokers, because Tanist may have read it there.
     ///
     /// Returns `true` if the recorded history does not go back that far, or if the partition no longer exists.
-    #[must_use]
     pub fn was_in_sync(&self, id: PartitionId, broker: BrokerId, since: Timestamp) -> bool {
         let Some(index) = self.kafka.catalogue.partitions.get(&id).copied() else { return true };
         let may_contain = |state: &PartitionState| state.isr.is_empty() || state.isr.contains(&broker);
@@ -201,7 +183,6 @@ impl Truth<'_> {
     }
 
     /// Returns for each client the largest number of requests and answers that wait on one of its connections.
-    #[must_use]
     pub fn longest_queues(&self) -> BTreeMap<Client, usize> {
         let mut longest = BTreeMap::new();
         for connection in self.kafka.connections.values() {
@@ -216,25 +197,21 @@ impl Truth<'_> {
         longest
     }
 
-    #[must_use]
     pub fn leads(&self, id: BrokerId) -> bool {
         let led =
             |partition: &Partition| partition.existence == Existence::Exists && partition.state.leader == Some(id);
         self.kafka.partitions.iter().any(led)
     }
 
-    #[must_use]
     pub fn is_operational(&self, id: BrokerId) -> bool {
         self.kafka.brokers.get(&id).is_some_and(|broker| broker.is_serving() && broker.disk != DiskState::Blocked)
     }
 
-    #[must_use]
     pub fn has_process(&self, id: BrokerId) -> bool {
         self.kafka.brokers.get(&id).is_some_and(|broker| broker.process != ProcessState::Dead)
     }
 
     /// Returns whether a client that uses `listener` and knows the leader could write now.
-    #[must_use]
     pub fn accepts_writes(&self, id: PartitionId, acks: Acks, listener: Listener) -> bool {
         let serving = self.find(id).and_then(|partition| self.kafka.writable_leader_via(listener, partition));
         match acks {
@@ -252,25 +229,21 @@ impl Truth<'_> {
     }
 
     /// Returns the number of records acknowledged with `acks=all`, including those lost later.
-    #[must_use]
     pub fn acknowledged_records(&self) -> u64 {
         let kept = self.kafka.partitions.iter().map(|partition| self.kafka.acknowledged_by_now(partition));
         kept.fold(self.lost_records(), u64::saturating_add)
     }
 
-    #[must_use]
     pub fn lost_records(&self) -> u64 {
         self.lost_ranges().iter().map(|lost| lost.to.saturating_sub(lost.from)).fold(0, u64::saturating_add)
     }
 
     /// Returns all replicas that partitions have lost, in this order.
-    #[must_use]
     pub fn removed_replicas(&self) -> &[(PartitionId, BrokerId)] {
         &self.kafka.removed_replicas
     }
 
     /// Returns the ranges of these records, in the order in which they were lost.
-    #[must_use]
     pub fn lost_ranges(&self) -> &[LostRange] {
         &self.kafka.lost_ranges
     }
@@ -278,20 +251,17 @@ impl Truth<'_> {
     /// Returns the number of lost records that only the leader had acknowledged (`acks=1`). Kafka allows this loss.
     ///
     /// Records below the high watermark are not counted. Only an unclean election can lose them.
-    #[must_use]
     pub fn lost_unreplicated(&self) -> u64 {
         self.kafka.lost_unreplicated
     }
 
     /// Returns offset and epoch of the newest record known to be acknowledged with `acks=all`.
-    #[must_use]
     pub fn newest_acknowledged(&self, id: PartitionId) -> Option<(Offset, LeaderEpoch)> {
         let acked = &self.find(id)?.acknowledged_log;
         let last = acked.end().checked_sub(1)?;
         Some((Offset(last), acked.epoch_at(last)?))
     }
 
-    #[must_use]
     pub fn records(&self, id: PartitionId) -> Vec<(Offset, RecordId)> {
         let Some(partition) = self.find(id) else { return Vec::new() };
         let Some(log) = partition.state.leader.and_then(|leader| partition.replica(leader)).map(|replica| &replica.log)

@@ -60,7 +60,6 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 const CONTROLLER_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RandomWorld {
-    #[must_use]
     pub fn settings(&self) -> WorldSettings {
         let mut rng = super::sim_rng::SimRng::for_purpose(self.seed, "setting");
         let versions = [Version::V4_3, Version::V4_3, Version::V4_1, Version::V3_9];
@@ -100,18 +99,15 @@ impl RandomWorld {
         }
     }
 
-    #[must_use]
     pub fn episodes(&self) -> Vec<Episode> {
         episodes::draw_episodes(self)
     }
 
-    #[must_use]
     pub fn play(&self, episodes: &[Episode]) -> RandomRun {
         self.play_with_progress(episodes, &mut |_| {})
     }
 
     /// Plays these episodes. Calls `on_progress` after each command with the simulated time.
-    #[must_use]
     pub fn play_with_progress(&self, episodes: &[Episode], on_progress: &mut dyn FnMut(Duration)) -> RandomRun {
         let mut player = Player::default();
         let mut run = RandomRun {
@@ -153,7 +149,6 @@ impl RandomWorld {
     }
 
     /// Returns all commands of a run, from `world` to `must converge`.
-    #[must_use]
     pub fn commands(&self, episodes: &[Episode]) -> Vec<Command> {
         let mut timed_commands: Vec<(Duration, u8, Command)> = Vec::new();
         for episode in episodes {
@@ -210,14 +205,12 @@ impl RandomWorld {
     }
 
     /// Returns a failing run as a scenario file without output.
-    #[must_use]
     pub fn failing_scenario(&self, episodes: &[Episode], violation: &Violation) -> String {
         let title = format!("Found with seed {} after {}: {violation}", self.seed, Span(self.span));
         text_of(&title, &self.commands(episodes))
     }
 
     /// Returns the whole run as a scenario file without output.
-    #[must_use]
     pub fn full_scenario(&self) -> String {
         text_of(&format!("All faults of seed {} in {}", self.seed, Span(self.span)), &self.commands(&self.episodes()))
     }

@@ -15,7 +15,6 @@ pub struct ShrunkRun {
     pub runs: u32,
 }
 
-#[must_use]
 pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) -> ShrunkRun {
     let mut shrunk = ShrunkRun { episodes, violation, runs: 0 };
     // Episodes after the failure cannot have caused it. `failed_at` includes the quiet phase at the beginning, so this

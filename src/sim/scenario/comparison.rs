@@ -46,7 +46,6 @@ impl RecordedRun {
         })
     }
 
-    #[must_use]
     pub fn compare(self) -> Option<Comparison> {
         let kafka_alone = self.replay_kafka_alone().world()?.outage_summary()?;
         Some(Comparison {

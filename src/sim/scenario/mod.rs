@@ -91,7 +91,6 @@ pub fn commands_of(text: &str) -> Result<Vec<Command>, ScenarioError> {
     Ok(parse::parse(text)?.blocks.into_iter().map(|block| block.command).collect())
 }
 
-#[must_use]
 pub fn text_of(title: &str, commands: &[Command]) -> String {
     let mut text = format!("# {title}\n");
     for (place, command) in commands.iter().enumerate() {

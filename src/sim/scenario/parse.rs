@@ -94,7 +94,6 @@ pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
 pub struct CommandParser(ParserState);
 
 impl CommandParser {
-    #[must_use]
     pub fn for_world(setting: &WorldSettings) -> Self {
         Self(ParserState { settings: Some(setting.clone()), now: None })
     }

@@ -189,17 +189,14 @@ impl Player {
         self.world = Some(world);
     }
 
-    #[must_use]
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
-    #[must_use]
     pub fn failures(&self) -> &[String] {
         &self.failures
     }
 
-    #[must_use]
     pub fn world(&self) -> Option<&World> {
         self.world.as_ref()
     }
@@ -209,7 +206,6 @@ impl Player {
     }
 
     /// Returns all committed records, oldest first.
-    #[must_use]
     pub fn records(&self) -> &[(RecordIndex, Record)] {
         &self.records
     }

@@ -88,7 +88,6 @@ pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, 
                                leader, operator, injected-bug";
 
 impl WorldSettings {
-    #[must_use]
     pub fn world_setup(&self) -> WorldSetup {
         let mut kafka =
             ClusterSpec::usual(self.version, self.brokers).with_topic(TOPIC, self.partitions, self.replication);

@@ -133,7 +133,6 @@ pub enum TimelineEvent {
 
 impl World {
     /// Creates a healthy cluster with three Tanist nodes that have just started.
-    #[must_use]
     pub fn new(plan: &WorldSetup) -> Self {
         let voters = [1, 2, 3].map(NodeId);
         let setup = NodeSetup {
@@ -284,19 +283,16 @@ impl World {
     }
 
     /// Returns the monitor of a node. It stays the same when the node starts again.
-    #[must_use]
     pub fn monitor(&self, id: NodeId) -> Option<SharedMonitor> {
         self.machines.get(&id)?.monitor.clone()
     }
 
     /// Returns whether the process of a node runs.
-    #[must_use]
     pub fn has_process(&self, id: NodeId) -> bool {
         self.machines.get(&id).is_some_and(|machine| machine.process.is_some())
     }
 
     /// Returns the time of a node's own clocks.
-    #[must_use]
     pub fn time_of(&self, id: NodeId) -> Option<Now> {
         let clock = self.machines.get(&id)?.clock;
         Some(Now { at: clock.local(self.now), wall_ms: clock.wall_ms(self.now) })
@@ -319,79 +315,65 @@ impl World {
     }
 
     /// Returns the measured outages, or `None` if [`Self::measure_outages`] was not called.
-    #[must_use]
     pub fn outage_summary(&self) -> Option<OutageSummary> {
         Some(self.outage_meter.as_ref()?.summary(&self.kafka, self.now))
     }
 
-    #[must_use]
     pub fn now(&self) -> Timestamp {
         self.now
     }
 
-    #[must_use]
     pub fn kafka(&self) -> &Kafka {
         &self.kafka
     }
 
     /// Returns a hash of everything that has happened so far.
-    #[must_use]
     pub fn trace(&self) -> TraceHash {
         self.trace
     }
 
-    #[must_use]
     pub fn statistics(&self) -> Statistics {
         let (reads, lost_acks_one) = (self.consumers.fetches(), self.kafka.truth().lost_unreplicated());
         Statistics { reads, lost_acks_one, ..self.statistics }
     }
 
     /// Returns whether no acks=all record is lost, and no record that a consumer has read.
-    #[must_use]
     pub fn nothing_lost(&self) -> bool {
         self.kafka.truth().lost_ranges().is_empty() && self.consumers.losses().is_empty()
     }
 
     /// Returns the highest level of the active alerts.
-    #[must_use]
     pub fn alert_level(&self) -> Option<AlertLevel> {
         self.inbox.active().map(|alert| alert.level).max()
     }
 
     /// Returns how many alerts people have received. Updates do not count.
-    #[must_use]
     pub fn alert_count(&self) -> usize {
         self.inbox.begun
     }
 
-    #[must_use]
     pub fn check_counts(&self) -> &BTreeMap<&'static str, u64> {
         self.checks.check_counts()
     }
 
-    #[must_use]
     pub fn detection_stats(&self) -> DetectionStats {
         self.checks.detection_stats()
     }
 
-    #[must_use]
     pub fn operator_requests(&self) -> u64 {
         self.operator_requests
     }
 
-    #[must_use]
     pub fn take_timeline(&mut self) -> Vec<(Timestamp, TimelineEvent)> {
         std::mem::take(&mut self.timeline)
     }
 
     /// Returns and removes the answer to an operator's request, if there is one.
-    #[must_use]
     pub fn take_answer(&mut self, ticket: u64) -> Option<OperatorResponse> {
         self.operator_answers.remove(&ticket)
     }
 
     /// Returns the node that acts as leader, or the one with the higher term if there are two.
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         let leading = |machine: &Machine| match machine.process.as_ref()?.controller.role() {
             crate::control::event::NodeRole::Leader(term) => Some((term, machine.id)),
@@ -400,13 +382,11 @@ impl World {
         self.machines.values().filter_map(leading).max().map(|(_, id)| id)
     }
 
-    #[must_use]
     pub fn state_of(&self, id: NodeId) -> Option<&crate::control::state::State> {
         Some(self.machines.get(&id)?.process.as_ref()?.controller.state())
     }
 
     /// Returns a plan, incident or replica order that is not finished although everything has been healthy for a while.
-    #[must_use]
     pub fn unfinished(&self) -> Option<Violation> {
         let scene = scene!(self);
         self.checks.unfinished(scene).or_else(|| self.unrestored_order(scene))

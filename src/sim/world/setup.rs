@@ -30,7 +30,6 @@ pub enum ControllerAccess {
 }
 
 impl WorldSetup {
-    #[must_use]
     pub fn new(seed: u64, kafka: ClusterSpec) -> Self {
         Self {
             seed,

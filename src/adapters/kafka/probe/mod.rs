@@ -51,7 +51,6 @@ pub struct BrokerAddresses(Arc<KafkaReader>);
 
 impl BrokerAddresses {
     /// Returns the host and the port of each broker.
-    #[must_use]
     pub fn get(&self) -> BTreeMap<BrokerId, (String, u16)> {
         let address = |broker: Arc<Broker>| (broker.id, (broker.endpoint.host.clone(), broker.endpoint.port));
         self.0.brokers().into_iter().map(address).collect()
@@ -60,7 +59,6 @@ impl BrokerAddresses {
 
 impl KafkaProbe {
     /// Starts to observe. Call this within a tokio runtime.
-    #[must_use]
     pub fn start(options: ProbeOptions) -> Self {
         let (sender, observations) = mpsc::channel(OBSERVATIONS_MAX);
         let (requests, request_receiver) = mpsc::channel(REQUESTS_MAX);
@@ -79,7 +77,6 @@ impl KafkaProbe {
         Self { observations, requests, addresses: BrokerAddresses(shared), _tasks: tasks }
     }
 
-    #[must_use]
     pub fn addresses(&self) -> BrokerAddresses {
         self.addresses.clone()
     }

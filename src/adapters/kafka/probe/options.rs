@@ -22,7 +22,6 @@ pub struct ProbeOptions {
 
 impl ProbeOptions {
     /// Returns the default options for a cluster with these brokers.
-    #[must_use]
     pub fn new(bootstrap: Vec<Endpoint>, listener: Listener) -> Self {
         Self {
             bootstrap,

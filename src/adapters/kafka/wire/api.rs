@@ -147,18 +147,15 @@ impl Api {
         }
     }
 
-    #[must_use]
     pub fn key(self) -> i16 {
         self.row().0
     }
 
-    #[must_use]
     pub fn versions(self) -> Versions {
         let (_, min, max, _) = self.row();
         Versions { min, max }
     }
 
-    #[must_use]
     pub fn touch(self) -> Touch {
         self.row().3
     }
@@ -171,7 +168,6 @@ impl fmt::Display for Api {
 }
 
 impl Rights {
-    #[must_use]
     pub fn permit(self, api: Api) -> bool {
         match (self, api.touch()) {
             (Self::ReadOnly, Touch::Changes) => false,

@@ -65,13 +65,11 @@ impl Allowed {
     }
 
     /// Returns whether the operation is allowed. Without the permission `Describe`, Kafka reports that none is.
-    #[must_use]
     pub fn may(self, operation: Operation) -> bool {
         self.0 & operation.bit() != 0
     }
 
     /// Returns the names of the allowed operations that Tanist never performs, on the cluster or on a topic.
-    #[must_use]
     pub fn unneeded(self) -> Vec<String> {
         // The numbers of the operations in Kafka's AclOperation.
         let names = [(3, "Read"), (4, "Write"), (6, "Delete"), (12, "IdempotentWrite")];

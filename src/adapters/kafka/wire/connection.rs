@@ -39,7 +39,6 @@ pub struct Options {
 }
 
 impl Options {
-    #[must_use]
     pub fn new(rights: Rights) -> Self {
         Self {
             security: Security::default(),
@@ -177,24 +176,20 @@ impl Connection {
         transport::knock(peer, within).await
     }
 
-    #[must_use]
     pub fn peer(&self) -> &Endpoint {
         &self.peer
     }
 
-    #[must_use]
     pub fn rights(&self) -> Rights {
         self.rights
     }
 
     /// Returns what the node supports, as reported when the connection was opened.
-    #[must_use]
     pub fn features(&self) -> &Features {
         &self.greeting.body
     }
 
     /// Returns the first answer of the connection.
-    #[must_use]
     pub fn greeting(&self) -> &Answer<Features> {
         &self.greeting
     }
@@ -208,7 +203,6 @@ impl Connection {
         }
     }
 
-    #[must_use]
     pub fn closed_already(&self) -> Option<Closed> {
         *self.closed.borrow()
     }

@@ -52,7 +52,6 @@ pub enum WireError {
 }
 
 impl WireError {
-    #[must_use]
     pub fn sent(&self) -> Sent {
         match self {
             Self::Unreachable { .. }
@@ -69,7 +68,6 @@ impl WireError {
     }
 
     /// Returns Kafka's error code, if the node has answered with one.
-    #[must_use]
     pub fn code(&self) -> Option<ResponseError> {
         match self {
             Self::Denied { code, .. } | Self::Refused { code, .. } => Some(*code),

@@ -233,7 +233,6 @@ impl Security {
     /// Reads the files, and starts the task that reads them again. Call this within a tokio runtime.
     ///
     /// If a file cannot be used, each connection fails with the reason until the file is correct.
-    #[must_use]
     pub fn new(options: SecurityOptions) -> Self {
         let (check_files_now, fetch_token_now) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let shared = Arc::new(Shared {
@@ -359,7 +358,6 @@ impl Security {
     }
 
     /// Returns the problems with logins and with the files, as full sentences for `tanist status`.
-    #[must_use]
     pub fn problems(&self) -> Vec<String> {
         let Some(shared) = &self.0 else { return Vec::new() };
         let state = shared.state();
@@ -388,7 +386,6 @@ impl Security {
     }
 
     /// Returns the brokers or controllers that have shown a certificate.
-    #[must_use]
     pub fn certified_peers(&self) -> Vec<Endpoint> {
         self.0.iter().flat_map(|shared| shared.state().certificate_expiry.keys().cloned().collect::<Vec<_>>()).collect()
     }
@@ -401,7 +398,6 @@ impl Security {
     }
 
     /// Returns when each certificate expires that is in use: those of this node and those of the listeners.
-    #[must_use]
     pub fn certificate_expiry(&self) -> Vec<CertificateExpiry> {
         let Some(shared) = &self.0 else { return Vec::new() };
         let state = shared.state();

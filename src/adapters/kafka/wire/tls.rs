@@ -104,7 +104,6 @@ fn key_problem(path: &Path, content: &[u8], section: &str) -> String {
 }
 
 /// Returns when the first certificate in a PEM file expires.
-#[must_use]
 pub fn certificate_file_expiry(path: &Path) -> Option<CertificateExpiry> {
     let content = std::fs::read(path).ok()?;
     let certificates = CertificateDer::pem_slice_iter(&content).filter_map(Result::ok);

@@ -22,13 +22,11 @@ pub struct Features {
 }
 
 impl Features {
-    #[must_use]
     pub fn offered(&self, api: Api) -> Option<Versions> {
         self.offered.get(&api.key()).map(|&(min, max)| Versions { min, max })
     }
 
     /// Returns the highest common version.
-    #[must_use]
     pub fn agreed(&self, api: Api) -> Option<i16> {
         let theirs = self.offered(api)?;
         let ours = api.versions();

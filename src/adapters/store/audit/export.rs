@@ -42,7 +42,6 @@ impl Export {
     }
 
     /// Returns the last exported record. After the export, a verifier can use it to detect missing lines.
-    #[must_use]
     pub fn head(&self) -> ChainHead {
         self.head
     }

@@ -13,7 +13,6 @@ use crate::model::plan::{Action, Move, Origin, Plan};
 use crate::model::record::{Body, Decision, Record};
 
 impl IndexKeys {
-    #[must_use]
     pub fn from_record(index: RecordIndex, record: &Record) -> Self {
         let mut mentioned = MentionedIds::default();
         mentioned.add_body(&record.body);

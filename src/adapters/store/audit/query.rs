@@ -62,7 +62,6 @@ pub struct AuditQuery {
 
 impl AuditQuery {
     /// Returns a query for the first page, oldest records first.
-    #[must_use]
     pub fn oldest_first(filter: RecordFilter) -> Self {
         Self {
             filter,
@@ -74,14 +73,12 @@ impl AuditQuery {
     }
 
     /// Returns a query for the newest `records_max` records, newest first.
-    #[must_use]
     pub fn newest_first(filter: RecordFilter, records_max: usize) -> Self {
         let limit = PageLimit { records_max, ..PageLimit::MAX };
         Self { order: SortOrder::NewestFirst, limit, ..Self::oldest_first(filter) }
     }
 
     /// Returns a query for all records from `from` on.
-    #[must_use]
     pub fn range(from: RecordIndex, limit: PageLimit) -> Self {
         Self { from, limit, ..Self::oldest_first(RecordFilter::All) }
     }
