@@ -86,7 +86,8 @@ pub struct ChainedRecord {
 }
 
 /// How the first wrong record of a chain was changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Tampering {
     /// The record or its hash was changed. It is not possible to tell which.
     Changed,
@@ -94,18 +95,8 @@ pub enum Tampering {
     /// An extra record stands at this position.
     Inserted,
     /// The record comes later than it should.
+    #[strum(to_string = "re-ordered")]
     Reordered,
-}
-
-impl fmt::Display for Tampering {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Changed => "changed",
-            Self::Dropped => "dropped",
-            Self::Inserted => "inserted",
-            Self::Reordered => "re-ordered",
-        })
-    }
 }
 
 #[must_use]

@@ -202,7 +202,7 @@ impl ChangePlan {
 }
 
 /// One step of a change. Kafka answers it within a second, and then copies data if it has to.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeStep {
     /// Gives partitions other replicas (`AlterPartitionReassignments`). The step ends when all new replicas are in
@@ -286,15 +286,7 @@ impl ChangeStep {
     }
 
     pub fn name(&self) -> &'static str {
-        match self {
-            Self::Reassign { .. } => "Reassign",
-            Self::CancelReassignments { .. } => "CancelReassignments",
-            Self::MoveLeaders { .. } => "MoveLeaders",
-            Self::ChangeSettings { .. } => "ChangeSettings",
-            Self::AddPartitions { .. } => "AddPartitions",
-            Self::CreateTopic { .. } => "CreateTopic",
-            Self::ChangeTanist { .. } => "ChangeTanist",
-        }
+        self.into()
     }
 }
 

@@ -1,7 +1,6 @@
 //! Findings: a failure kind, with its evidence and each node's vote.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -30,7 +29,21 @@ pub struct Finding {
 }
 
 /// The failure kinds. `docs/failure-handling.md` describes how each is detected and handled.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, VariantArray)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    VariantArray,
+    strum::Display,
+    strum::IntoStaticStr,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum FindingKind {
     /// The broker is starting. Tanist leaves it alone.
@@ -110,23 +123,6 @@ impl FindingKind {
     }
 
     pub fn name(self) -> &'static str {
-        match self {
-            Self::BrokerRecovering => "BrokerRecovering",
-            Self::BrokerShutDown => "BrokerShutDown",
-            Self::LeaderUnreachable => "LeaderUnreachable",
-            Self::BrokerCrashed => "BrokerCrashed",
-            Self::BrokerUnresponsive => "BrokerUnresponsive",
-            Self::ClientListenerUnreachable => "ClientListenerUnreachable",
-            Self::MetadataLagging => "MetadataLagging",
-            Self::UnregisteredButRunning => "UnregisteredButRunning",
-            Self::ConflictingViews => "ConflictingViews",
-            Self::Unknown => "Unknown",
-        }
-    }
-}
-
-impl fmt::Display for FindingKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
+        self.into()
     }
 }

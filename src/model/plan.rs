@@ -4,8 +4,6 @@
 
 mod choice;
 
-use std::fmt;
-
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -63,8 +61,9 @@ pub enum Origin {
     },
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Risk {
     None,
     /// Can be undone in seconds.
@@ -230,16 +229,5 @@ impl Action {
             Self::Unregister { .. } => "Unregister",
             Self::Change(step) => step.name(),
         }
-    }
-}
-
-impl fmt::Display for Risk {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::None => "none",
-            Self::Reversible => "reversible",
-            Self::Costly => "costly",
-            Self::DataLoss => "data-loss",
-        })
     }
 }

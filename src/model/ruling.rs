@@ -27,7 +27,7 @@ pub enum Ruling {
     Held(Vec<Objection>),
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 pub enum Objection {
     /// Too few nodes confirm the failure.
@@ -119,29 +119,6 @@ impl Objection {
     }
 
     pub fn name(&self) -> &'static str {
-        match self {
-            Self::NoMajority { .. } => "NoMajority",
-            Self::ControllerUnreachable => "ControllerUnreachable",
-            Self::StaleSnapshot { .. } => "StaleSnapshot",
-            Self::SingleMetadataSource(_) => "SingleMetadataSource",
-            Self::ReassignmentInProgress(_) => "ReassignmentInProgress",
-            Self::Maintenance(_) => "Maintenance",
-            Self::Paused => "Paused",
-            Self::CoolDown { .. } => "CoolDown",
-            Self::BlastRadius { .. } => "BlastRadius",
-            Self::ClientTraffic { .. } => "ClientTraffic",
-            Self::TargetNotInSync { .. } => "TargetNotInSync",
-            Self::NotAPermutation { .. } => "NotAPermutation",
-            Self::MayHaltControllers(_) => "MayHaltControllers",
-            Self::MinIsr(_) => "MinIsr",
-            Self::Collateral(_) => "Collateral",
-            Self::NamesUnregistered(_) => "NamesUnregistered",
-            Self::NamesCordoned(_) => "NamesCordoned",
-            Self::OnlyMember { .. } => "OnlyMember",
-            Self::TooManyMoves { .. } => "TooManyMoves",
-            Self::AtRisk { .. } => "AtRisk",
-            Self::PlanInFlight(_) => "PlanInFlight",
-            Self::ClusterStateChanged => "ClusterStateChanged",
-        }
+        self.into()
     }
 }

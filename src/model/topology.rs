@@ -38,12 +38,14 @@ pub struct Registration {
     pub state: BrokerState,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "lowercase")]
 pub enum BrokerState {
     Active,
     /// Leads nothing, and shares no ISR with other brokers.
     Fenced,
+    #[strum(to_string = "shutting down")]
     ShuttingDown,
     /// Some replica lists name the broker, but it is not registered.
     Unregistered,
@@ -279,18 +281,6 @@ impl Serialize for TopicRanges<'_> {
 impl fmt::Debug for TopicRanges<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.0.iter().map(|(_, range)| range)).finish()
-    }
-}
-
-impl fmt::Display for BrokerState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Active => "active",
-            Self::Fenced => "fenced",
-            Self::ShuttingDown => "shutting down",
-            Self::Unregistered => "unregistered",
-            Self::Unknown => "unknown",
-        })
     }
 }
 

@@ -2,8 +2,6 @@
 //!
 //! Read-only requests and produce requests are not listed here, because each cell sends them after every stage.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 use super::request::{HeartbeatEpoch, ScriptRequest};
@@ -11,8 +9,22 @@ use super::state::InitialState;
 use crate::kafka::{ElectionKind, ReplicationFactorChange};
 use crate::model::ids::BrokerId;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    strum::Display,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum Action {
     /// Nothing, to see what Kafka does by itself.
     None,
@@ -76,35 +88,7 @@ impl ActionGroup {
 const UNKNOWN_BROKER: BrokerId = BrokerId(9);
 
 impl Action {
-    /// All actions, in the order in which a group executes them.
-    pub const ALL: [Self; 26] = [
-        Self::None,
-        Self::Preferred,
-        Self::Unclean,
-        Self::Reorder,
-        Self::Move,
-        Self::ReorderUnclean,
-        Self::RemoveOnly,
-        Self::RemoveToOne,
-        Self::RemoveFromIsr,
-        Self::RemoveFromIsrAgain,
-        Self::RemoveFromIsrCancel,
-        Self::RemoveGuarded,
-        Self::AddReplica,
-        Self::Replace,
-        Self::UnknownTarget,
-        Self::Cancel,
-        Self::CreateTopic,
-        Self::DeleteTopic,
-        Self::FenceStale,
-        Self::FenceFuture,
-        Self::UnregisterUnknown,
-        Self::ReorderFence,
-        Self::Fence,
-        Self::ReorderUnregister,
-        Self::Unregister,
-        Self::Restart,
-    ];
+    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
 
     pub fn group(self) -> ActionGroup {
         match self {
@@ -195,40 +179,7 @@ impl Action {
     }
 
     pub fn name(self) -> &'static str {
-        match self {
-            Self::None => "none",
-            Self::Preferred => "preferred",
-            Self::Unclean => "unclean",
-            Self::Reorder => "reorder",
-            Self::Move => "move",
-            Self::ReorderUnclean => "reorder-unclean",
-            Self::RemoveOnly => "remove-only",
-            Self::RemoveToOne => "remove-to-one",
-            Self::RemoveFromIsr => "remove-from-isr",
-            Self::RemoveFromIsrAgain => "remove-from-isr-again",
-            Self::RemoveFromIsrCancel => "remove-from-isr-cancel",
-            Self::RemoveGuarded => "remove-guarded",
-            Self::AddReplica => "add-replica",
-            Self::Replace => "replace",
-            Self::UnknownTarget => "unknown-target",
-            Self::Cancel => "cancel",
-            Self::CreateTopic => "create-topic",
-            Self::DeleteTopic => "delete-topic",
-            Self::FenceStale => "fence-stale",
-            Self::FenceFuture => "fence-future",
-            Self::UnregisterUnknown => "unregister-unknown",
-            Self::Fence => "fence",
-            Self::ReorderFence => "reorder-fence",
-            Self::Unregister => "unregister",
-            Self::ReorderUnregister => "reorder-unregister",
-            Self::Restart => "restart",
-        }
-    }
-}
-
-impl fmt::Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
+        self.into()
     }
 }
 

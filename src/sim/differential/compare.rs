@@ -24,7 +24,8 @@ pub struct Difference {
 }
 
 /// A field of a `StageRecord`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum RecordField {
     /// The list of stages itself.
     Stage,
@@ -43,20 +44,7 @@ pub enum RecordField {
 
 impl RecordField {
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Stage => "stage",
-            Self::Answers => "answers",
-            Self::Waits => "waits",
-            Self::States => "states",
-            Self::Reassignment => "reassignment",
-            Self::Brokers => "brokers",
-            Self::MetadataLag => "metadata_lag",
-            Self::ListedBrokers => "listed_brokers",
-            Self::Views => "views",
-            Self::AcksOne => "acks_one",
-            Self::AcksAll => "acks_all",
-            Self::LogEnds => "log_ends",
-        }
+        self.into()
     }
 }
 

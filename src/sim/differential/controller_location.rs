@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn location_is_defined_only_for_combined_nodes() {
-        for state in InitialState::ALL {
+        for &state in InitialState::ALL {
             assert_eq!(
                 ControllerLocation::required_for(state).is_some(),
                 state.cluster_kind() == ClusterKind::Combined,

@@ -4,7 +4,6 @@
 //! an epoch has risen, or whether a log is behind. Durations are rounded to classes.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -20,8 +19,9 @@ pub struct CellRecord {
     pub stages: Vec<StageRecord>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum ReadingStage {
     /// During the fault, while the page cache still hides it.
     Hidden,
@@ -35,19 +35,6 @@ pub enum ReadingStage {
     Returned,
     /// After the restart of an unregistered broker.
     Restarted,
-}
-
-impl fmt::Display for ReadingStage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Hidden => "hidden",
-            Self::Before => "before",
-            Self::Acted => "acted",
-            Self::Later => "later",
-            Self::Returned => "returned",
-            Self::Restarted => "restarted",
-        })
-    }
 }
 
 /// The results of one stage. Empty lists and maps are not written.

@@ -116,11 +116,11 @@ pub fn metadata_apply_wait(version: Version) -> Duration {
 impl CellBatch {
     pub fn all() -> Vec<Self> {
         let mut batches = Vec::new();
-        for state in InitialState::ALL {
+        for &state in InitialState::ALL {
             for group in ActionGroup::ALL {
                 let in_batch =
                     |action: &Action| action.group() == group && table::skip_reason(state, *action).is_none();
-                let cells: Vec<Action> = Action::ALL.into_iter().filter(in_batch).collect();
+                let cells: Vec<Action> = Action::ALL.iter().copied().filter(in_batch).collect();
                 if !cells.is_empty() {
                     batches.push(Self { state, group, cells });
                 }

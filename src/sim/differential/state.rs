@@ -2,13 +2,26 @@
 //!
 //! Broker 1 is always the faulty broker, and leads the partitions. `script` says how each state is created and healed.
 
-use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    strum::Display,
+    strum::IntoStaticStr,
+    strum::VariantArray,
+)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum InitialState {
     Healthy,
     /// The leader was killed, and the controllers have not noticed it yet.
@@ -61,34 +74,7 @@ pub enum InitialState {
 }
 
 impl InitialState {
-    pub const ALL: [Self; 26] = [
-        Self::Healthy,
-        Self::Killed,
-        Self::Stopped,
-        Self::Terminated,
-        Self::ClientCut,
-        Self::ClientFrozen,
-        Self::ReplicationFrozen,
-        Self::Shrunk,
-        Self::DiskStalled,
-        Self::DeviceStalled,
-        Self::ControllerCut,
-        Self::Fenced,
-        Self::Unregistered,
-        Self::Leaderless,
-        Self::Reassigning,
-        Self::UnderMinIsr,
-        Self::SoleReplica,
-        Self::Deleted,
-        Self::Throttled,
-        Self::Imbalanced,
-        Self::CombinedKilled,
-        Self::CombinedStopped,
-        Self::CombinedTerminated,
-        Self::CombinedStandbyKilled,
-        Self::CombinedDiskStalled,
-        Self::CombinedCut,
-    ];
+    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
 
     /// Returns the kind of cluster that this state needs.
     ///
@@ -123,40 +109,7 @@ impl InitialState {
     }
 
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Healthy => "healthy",
-            Self::Killed => "killed",
-            Self::Stopped => "stopped",
-            Self::Terminated => "terminated",
-            Self::ClientCut => "client-cut",
-            Self::ClientFrozen => "client-frozen",
-            Self::ReplicationFrozen => "replication-frozen",
-            Self::Shrunk => "shrunk",
-            Self::DiskStalled => "disk-stalled",
-            Self::DeviceStalled => "device-stalled",
-            Self::ControllerCut => "controller-cut",
-            Self::Fenced => "fenced",
-            Self::Unregistered => "unregistered",
-            Self::Leaderless => "leaderless",
-            Self::Reassigning => "reassigning",
-            Self::UnderMinIsr => "under-min-isr",
-            Self::SoleReplica => "sole-replica",
-            Self::Deleted => "deleted",
-            Self::Throttled => "throttled",
-            Self::Imbalanced => "imbalanced",
-            Self::CombinedKilled => "combined-killed",
-            Self::CombinedStopped => "combined-stopped",
-            Self::CombinedTerminated => "combined-terminated",
-            Self::CombinedStandbyKilled => "combined-standby-killed",
-            Self::CombinedDiskStalled => "combined-disk-stalled",
-            Self::CombinedCut => "combined-cut",
-        }
-    }
-}
-
-impl fmt::Display for InitialState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.name())
+        self.into()
     }
 }
 

@@ -83,8 +83,8 @@ fn model_matches_kafka_3_9_1() {
 fn every_cell_is_recorded_or_skipped_with_reason() {
     for kafka in RELEASES {
         let recording = recording_of(kafka);
-        for state in InitialState::ALL {
-            for action in Action::ALL {
+        for &state in InitialState::ALL {
+            for &action in Action::ALL {
                 let played = table::skip_reason(state, action).is_none();
                 let recorded = recording.cells.contains_key(&(state, action));
                 assert_eq!(played, recorded, "{kafka} {state}/{action}: the table requires a recording, one exists");
