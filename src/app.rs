@@ -36,7 +36,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::Parser;
 
-use crate::adapters::language_model::install_ring;
+use crate::adapters::http_client::install_ring;
 use crate::api::cli::{Arguments, Command, DoctorOutput, KafkaSource, NodeCommand, OutputFormat, Target};
 use crate::api::exit::{CommandError, ExitStatus};
 use crate::api::grpc::client::ApiAddress;

@@ -2,6 +2,7 @@
 //! use `config` or `api`.
 
 pub mod clock;
+pub mod http_client;
 pub mod kafka;
 pub mod language_model;
 pub mod ledger;

@@ -10,10 +10,11 @@ use openidconnect::{
     AuthorizationCode, ClientId, ClientSecret, CsrfToken, EndpointMaybeSet, EndpointNotSet, EndpointSet, HttpRequest,
     HttpResponse, IssuerUrl, Nonce, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl, Scope, TokenResponse as _,
 };
-use reqwest::{Certificate, redirect};
+use reqwest::Certificate;
 use tokio::sync::Semaphore;
 
 use super::recent::Recent;
+use crate::adapters::http_client::http_client;
 use crate::api::access::{IdentityProvider, SignIn, SignInSecrets};
 use crate::config::Settings;
 use crate::config::sections::PersonClaim;
@@ -77,7 +78,7 @@ impl OpenIdConnect {
     }
 
     fn http(&self) -> anyhow::Result<reqwest::Client> {
-        let builder = reqwest::Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none());
+        let builder = http_client(&self.issuer).timeout(TIMEOUT);
         let builder = match &self.ca {
             Some(file) => {
                 let text = std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;

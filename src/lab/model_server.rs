@@ -6,7 +6,7 @@ use super::LabError;
 use super::jars::cache_folder;
 use super::process::{Process, ProcessSpawner};
 use super::reserved_port::ReservedPort;
-use crate::adapters::language_model::install_ring;
+use crate::adapters::http_client::http_client;
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const START_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -37,10 +37,9 @@ impl ModelServer {
         let log = tempfile::NamedTempFile::new().map_err(LabError::file("create a log in", &std::env::temp_dir()))?;
         let spawner = ProcessSpawner::start()?;
         let process = spawner.spawn("llama-server", &program, log.path())?;
-        install_ring();
         let is_ready = async || {
-            let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build()?;
-            client.get(format!("http://{address}/health")).send().await?.error_for_status()
+            let url = format!("http://{address}/health");
+            http_client(&url).no_proxy().build()?.get(&url).send().await?.error_for_status()
         };
         let ready = async {
             while is_ready().await.is_err() && process.exit_status().is_none() {

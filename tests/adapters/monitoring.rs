@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::alertmanager::Alertmanager;
 use serde_json::json;
-use tanist::adapters::language_model::install_ring;
+use tanist::adapters::http_client::install_ring;
 
 use crate::skip;
 

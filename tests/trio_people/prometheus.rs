@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
-use tanist::adapters::language_model::install_ring;
+use tanist::adapters::http_client::install_ring;
 use tanist::lab::trio::NODE_IDS;
 
 use crate::skip::skip;

@@ -15,6 +15,7 @@ use reqwest::{Body, Response};
 use secrecy::{ExposeSecret, SecretString};
 use tower::ServiceExt as _;
 
+use crate::adapters::http_client::http_client;
 use crate::model::review::NoReview;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,14 +44,7 @@ pub enum ModelError {
     Client(#[source] reqwest::Error),
 }
 
-/// Installs ring as the TLS provider of this process, unless there is one already.
-pub fn install_ring() {
-    // It fails only if there is a provider already.
-    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
-}
-
 pub(super) fn connect(options: &ModelOptions) -> Result<Client<ServerConfig>, ModelError> {
-    install_ring();
     let mut headers = HeaderMap::new();
     if let Some(key) = &options.key {
         let bearer = format!("Bearer {}", key.expose_secret().trim());
@@ -58,14 +52,7 @@ pub(super) fn connect(options: &ModelOptions) -> Result<Client<ServerConfig>, Mo
         bearer.set_sensitive(true);
         headers.insert(AUTHORIZATION, bearer);
     }
-    let http = reqwest::Client::builder()
-        .user_agent(concat!("tanist/", env!("CARGO_PKG_VERSION")))
-        .connect_timeout(CONNECT_TIMEOUT)
-        .redirect(reqwest::redirect::Policy::none())
-        .retry(reqwest::retry::never())
-        .no_proxy();
-    // Plain HTTP must work on machines without certificates.
-    let http = if options.base_url.starts_with("http:") { http.tls_certs_only([]) } else { http };
+    let http = http_client(&options.base_url).connect_timeout(CONNECT_TIMEOUT).no_proxy();
     let http = http.build().map_err(ModelError::Client)?;
     let config = ServerConfig {
         base_url: options.base_url.trim_end_matches('/').to_owned(),

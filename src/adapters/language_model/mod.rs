@@ -5,7 +5,7 @@
 mod connection;
 mod wire;
 
-pub use connection::{ModelError, ModelOptions, install_ring};
+pub use connection::{ModelError, ModelOptions};
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

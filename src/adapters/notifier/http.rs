@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::adapters::http_client::http_client;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::{Certificate, Client, Method, Response, Url};
 use secrecy::{ExposeSecret, SecretString};
@@ -113,19 +114,13 @@ pub(super) async fn send(request: Request<'_>, ca: Option<&Path>) -> Result<Stri
 
 async fn connect(url: &str, is_secret: bool, ca: Option<&Path>) -> Result<(Url, Client), DeliveryError> {
     let url = Url::parse(url).map_err(|_| DeliveryError::Url)?;
-    let builder = Client::builder()
-        .user_agent(concat!("tanist/", env!("CARGO_PKG_VERSION")))
-        .timeout(REQUEST_TIMEOUT)
-        .redirect(reqwest::redirect::Policy::none())
-        .retry(reqwest::retry::never())
-        .referer(false);
+    let builder = http_client(url.as_str()).timeout(REQUEST_TIMEOUT);
     let builder = match url.scheme() {
         "https" => match ca {
             Some(path) => builder.tls_certs_merge(certificates(path).await?),
             None => builder,
         },
-        // Plain HTTP must work on machines without certificates.
-        "http" if !is_secret || is_loopback(&url) => builder.tls_certs_only([]).no_proxy(),
+        "http" if !is_secret || is_loopback(&url) => builder.no_proxy(),
         _ => return Err(DeliveryError::Url),
     };
     Ok((url, builder.build().map_err(DeliveryError::Certificates)?))
@@ -226,7 +221,7 @@ mod tests {
 
     #[tokio::test]
     async fn secrets_need_https_except_on_this_machine() {
-        crate::adapters::language_model::install_ring();
+        crate::adapters::http_client::install_ring();
         for url in ["http://alerts.example/", "http://10.0.0.7:9093", "ftp://127.0.0.1/", "alerts"] {
             assert!(matches!(connect(url, true, None).await, Err(DeliveryError::Url)), "{url}");
         }

@@ -9,7 +9,7 @@ mod server;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tanist::adapters::language_model::install_ring;
+use tanist::adapters::http_client::install_ring;
 use tanist::adapters::notifier::{Notifier, NotifierInputs, NotifierOptions, NotifierTiming, Receiver, ReceiverKind};
 use tanist::model::ids::{IncidentId, NodeId};
 use tanist::model::maintenance::Maintenances;

@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use super::security::{LoginError, SaslOptions};
 use crate::adapters::clock;
+use crate::adapters::http_client::http_client;
 use crate::model::login::LoginFailure;
 
 /// Limits one request to the identity provider.
@@ -134,13 +135,8 @@ async fn client(section: &str, options: &TokenOptions) -> Result<Client, FetchEr
         error: LoginError::new(LoginFailure::UnusableFile, text),
         retry_after: Some(REFUSED_RETRY_AFTER),
     };
-    let builder = Client::builder()
-        .user_agent(concat!("tanist/", env!("CARGO_PKG_VERSION")))
-        .timeout(FETCH_TIMEOUT)
-        .redirect(reqwest::redirect::Policy::none())
-        .referer(false);
+    let builder = http_client(&options.url).timeout(FETCH_TIMEOUT);
     let builder = match &options.ca {
-        None if options.url.starts_with("http://") => builder.tls_certs_only([]),
         None => builder,
         Some(path) => {
             let problem =

@@ -1,0 +1,22 @@
+//! What all HTTP clients of Tanist have in common.
+
+use reqwest::{Client, ClientBuilder, redirect, retry};
+
+/// Returns a builder for requests to `url`. Requests carry secrets and may change something, so the client follows no
+/// redirect and repeats nothing by itself.
+pub fn http_client(url: &str) -> ClientBuilder {
+    install_ring();
+    let builder = Client::builder()
+        .user_agent(concat!("tanist/", env!("CARGO_PKG_VERSION")))
+        .redirect(redirect::Policy::none())
+        .retry(retry::never())
+        .referer(false);
+    // Plain HTTP must work on machines without certificates.
+    if url.starts_with("http:") { builder.tls_certs_only([]) } else { builder }
+}
+
+/// Installs ring as the TLS provider of this process, unless there is one already.
+pub fn install_ring() {
+    // It fails only if there is a provider already.
+    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+}
