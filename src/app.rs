@@ -38,8 +38,8 @@ use clap::Parser;
 
 use crate::adapters::http_client::install_ring;
 use crate::api::cli::{Arguments, Command, DoctorOutput, KafkaSource, NodeCommand, OutputFormat, Target};
+use crate::api::client::ApiAddress;
 use crate::api::exit::{CommandError, ExitStatus};
-use crate::api::grpc::client::ApiAddress;
 use crate::api::query::{ApiEndpoint, OutputStyle, run_query};
 use crate::api::terminal;
 use crate::config::{self, Loaded, Settings};
@@ -211,10 +211,10 @@ fn find_endpoint(target: Target) -> anyhow::Result<ApiEndpoint> {
         return Ok(ApiEndpoint { address, tls, others: Vec::new() });
     }
     let settings = target.config.map_or_else(|| Ok(Settings::example()), |config| load(&config))?;
-    let me = settings.node.id;
-    let others = settings.peers.iter().filter(|peer| peer.id != me).filter_map(|peer| peer.api_address.as_ref());
-    let others = others.map(|address| ApiAddress::Tcp(address.to_string())).collect();
-    Ok(ApiEndpoint { address: ApiAddress::Unix(settings.api.socket), tls, others })
+    // The other nodes answer only people who have a certificate.
+    let others = settings.other_nodes().map(|(_, address)| ApiAddress::Tcp(address.to_string()));
+    let others = if tls.is_some() { others.collect() } else { Vec::new() };
+    Ok(ApiEndpoint { address: ApiAddress::Unix(settings.api.socket.clone()), tls, others })
 }
 
 fn raft_dir(settings: &Settings) -> PathBuf {

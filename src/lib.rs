@@ -10,7 +10,7 @@
 //! 5. [`consensus`] and [`adapters::ledger`]: how the three nodes agree on records and on a leader.
 //! 6. [`sim`]: the simulator. Begin with a scenario in `simulations/`, then read [`sim::checks`].
 //!
-//! [`app`] connects all parts. [`config`] contains the settings, and [`api`] the command line and the gRPC service.
+//! [`app`] connects all parts. [`config`] contains the settings, and [`api`] the command line and the HTTP server.
 
 pub mod adapters;
 pub mod api;

@@ -14,8 +14,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::http::Client;
 use super::people::{People, create_token, digest};
 use crate::model::change::ChangeId;
-use crate::model::ids::Person;
-use crate::model::operator::UserRole;
+use crate::model::ids::{Person, RequestId};
+use crate::model::operator::{OperatorRequest, RequestBody, RequestRefusal, UserRole};
 
 /// The cookie with the session of somebody who has signed in.
 pub(super) const SESSION_COOKIE: &str = "tanist-session";
@@ -31,6 +31,17 @@ const SESSIONS_PER_PERSON_MAX: usize = 16;
 pub struct Visitor {
     pub person: Person,
     pub role: UserRole,
+}
+
+impl Visitor {
+    /// Returns the request in the name of this person, or a refusal if the role does not permit it.
+    pub(super) fn request(&self, id: RequestId, body: RequestBody) -> Result<OperatorRequest, RequestRefusal> {
+        let (by, needed) = (self.person.clone(), body.rule().role);
+        if self.role < needed {
+            return Err(RequestRefusal::MissingRole { by, needed });
+        }
+        Ok(OperatorRequest { id, by, body })
+    }
 }
 
 /// Where people sign in with the account of their company (OpenID Connect). Each error says what to correct.

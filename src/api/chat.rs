@@ -12,8 +12,8 @@ use crate::model::review::NoReview;
 use crate::render::{escape, model_turn, request_command};
 
 use super::cli::{OutputFormat, read_request};
+use super::client::AskError;
 use super::exit::ExitStatus;
-use super::grpc::client::AskError;
 use super::mcp::use_tool;
 use super::query::OutputStyle;
 

@@ -9,12 +9,12 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use strum::VariantNames as _;
 
 use super::change_arguments::{ChangeArguments, size};
+use super::client::ApiAddress;
 use super::demo::DemoArguments;
-use super::grpc::TlsFiles;
-use super::grpc::client::ApiAddress;
 use super::people::{PersonName, role_request, token_request};
 use super::simulate::{SimulateArguments, Simulation};
 use super::since::Since;
+use super::tls::TlsFiles;
 use crate::model::change::{ChangeCommand, ChangeId};
 use crate::model::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
 use crate::model::maintenance::MAINTENANCE_MAX;

@@ -9,7 +9,7 @@ use crate::model::operator::event::PastState;
 use crate::model::operator::view::Quorum;
 use crate::model::operator::{AnswerFound, OperatorResponse, RequestRefusal};
 
-use super::grpc::client::AskError;
+use super::client::AskError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExitStatus {
@@ -169,7 +169,7 @@ mod tests {
             (OperatorResponse::MoreApprovalsNeeded { plan, missing: 1 }, ExitStatus::Held),
             (OperatorResponse::Refused(RequestRefusal::Held(vec![])), ExitStatus::Held),
             (OperatorResponse::Refused(RequestRefusal::ObserveOnly), ExitStatus::No),
-            (OperatorResponse::NotLeader { leader: NodeId(1), address: None }, ExitStatus::Unreachable),
+            (OperatorResponse::NotLeader { leader: NodeId(1) }, ExitStatus::Unreachable),
             (OperatorResponse::NoQuorum { term: Term(1), reachable_nodes: vec![] }, ExitStatus::NoQuorum),
         ];
         for (answer, status) in cases {

@@ -30,9 +30,8 @@ use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
-use super::grpc::certificate_name;
 use super::metrics::TextFormat;
-use super::tls::Acceptors;
+use super::tls::{Acceptors, certificate_name};
 use crate::model::ids::Person;
 use crate::model::places::Places;
 

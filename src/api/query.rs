@@ -1,4 +1,4 @@
-//! Sends a request from the command line to a node, follows redirects to the leader, and prints the answer.
+//! Sends a request from the command line to a node, and prints the answer.
 
 use std::io::Write;
 use std::pin::pin;
@@ -20,17 +20,12 @@ use crate::render::{self, Style};
 
 use super::chat::{Prompt, Respondent, ask, chat};
 use super::cli::{ListAmount, Listing, OutputFormat, Query};
+use super::client::{self, ApiAddress, AskError};
 use super::exit::{CommandError, ExitStatus};
-use super::grpc::TlsFiles;
-use super::grpc::client::{ApiAddress, ApiClient, AskError};
 use super::people::{create_token, token_request};
+use super::tls::TlsFiles;
 use super::watch::watch;
 use super::{mcp, terminal};
-
-/// Leadership can move again while the client follows a redirect.
-const REDIRECTS_MAX: usize = 3;
-/// A repeated request keeps its ID, so the node carries it out at most once.
-const RETRIES_MAX: usize = 1;
 
 const RESTART_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// How often a waiting restart check says what it waits for.
@@ -265,12 +260,11 @@ impl OutputStyle {
 
 pub(super) struct Session {
     endpoint: ApiEndpoint,
-    client: Option<ApiClient>,
 }
 
 impl Session {
     pub(super) fn new(endpoint: ApiEndpoint) -> Self {
-        Self { endpoint, client: None }
+        Self { endpoint }
     }
 
     /// Sends a request. If it is a change and Tanist only observes, returns what the change would do.
@@ -286,34 +280,24 @@ impl Session {
         }
     }
 
-    /// Sends a request, repeats it if there is no answer, and follows redirects to the leader.
+    /// Sends a request, and repeats it once if there is no answer or Tanist's leader has just changed.
     pub(super) async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+        // With the same ID, the node carries the request out at most once.
         let id = request_id();
-        let mut redirects = 0;
-        let mut retries = 0;
-        loop {
-            match self.send(id, body).await {
-                Ok(OperatorResponse::NotLeader { address: Some(address), .. }) if redirects < REDIRECTS_MAX => {
-                    redirects += 1;
-                    self.client = None;
-                    self.endpoint.address = ApiAddress::Tcp(address);
-                }
-                Ok(OperatorResponse::OutcomeUnknown) | Err(AskError::Unanswered { .. }) if retries < RETRIES_MAX => {
-                    retries += 1;
-                    self.client = None;
-                }
+        match self.send(id, body).await {
+            Ok(OperatorResponse::OutcomeUnknown | OperatorResponse::NotLeader { .. })
+            | Err(AskError::Unanswered { .. }) => match self.send(id, body).await {
                 // The node has stopped, but it may have carried out the first attempt.
-                Err(AskError::Unreachable { address, why }) if 0 < retries => {
-                    return Err(AskError::Unanswered { address, why });
-                }
-                answer => return answer,
-            }
+                Err(AskError::Unreachable { address, why }) => Err(AskError::Unanswered { address, why }),
+                answer => answer,
+            },
+            answer => answer,
         }
     }
 
     /// Sends a request once. If planning a change takes long, says so.
-    async fn send(&mut self, id: RequestId, body: &RequestBody) -> Result<OperatorResponse, AskError> {
-        let mut answer = pin!(self.send_once(id, body));
+    async fn send(&self, id: RequestId, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+        let mut answer = pin!(self.send_to_any_node(id, body));
         if !body.needs_plan() {
             return answer.await;
         }
@@ -325,26 +309,20 @@ impl Session {
         answer.await
     }
 
-    /// Connects to the node, or to another one if it is down.
-    async fn connect(&self) -> Result<ApiClient, AskError> {
-        let tls = self.endpoint.tls.as_ref();
-        let mut result = ApiClient::connect(&self.endpoint.address, tls).await;
-        for other in &self.endpoint.others {
-            if !matches!(result, Err(AskError::Unreachable { .. })) {
-                break;
+    /// Asks the node, or another one if it is down.
+    async fn send_to_any_node(&self, id: RequestId, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+        let ApiEndpoint { address, tls, others } = &self.endpoint;
+        let first = client::send(address, tls.as_ref(), id, body).await;
+        if matches!(first, Err(AskError::Unreachable { .. })) {
+            for other in others {
+                match client::send(other, tls.as_ref(), id, body).await {
+                    // The error about the first node says more.
+                    Err(AskError::Unreachable { .. }) => {}
+                    answer => return answer,
+                }
             }
-            // The error about the first node says more than the others.
-            result = ApiClient::connect(other, tls).await.or(result);
         }
-        result
-    }
-
-    async fn send_once(&mut self, id: RequestId, body: &RequestBody) -> Result<OperatorResponse, AskError> {
-        let client = match self.client.take() {
-            Some(client) => client,
-            None => self.connect().await?,
-        };
-        self.client.insert(client).body(id, body).await
+        first
     }
 }
 
@@ -373,31 +351,24 @@ mod tests {
     use tokio::net::UnixListener;
 
     use super::*;
-    use crate::api::grpc::{ApiServer, ServeOptions, TcpOptions};
-    use crate::api::people::People;
+    use crate::api::socket::tests::serve_in;
     use crate::chat::{Context, Names, understand};
     use crate::model::change::advice::{Advice, AdviceView, Goal, Problem, Remedy};
     use crate::model::change::{
         BalanceGoal, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
         ChangeWait,
     };
-    use crate::model::ids::{BrokerId, NodeId, PartitionId, Person, TopicId};
+    use crate::model::ids::{BrokerId, PartitionId, Person, TopicId};
     use crate::model::operator::OperatorRequest;
     use crate::model::operator::replication::{PartitionCounts, PartitionProblem, PartitionsView};
     use crate::model::operator::restart_check::{Interruption, RestartCheckView};
     use crate::model::plan::Risk;
 
-    /// Starts a node on loopback that answers with `answer`. It stops with the test's runtime.
-    async fn node(
-        answer: impl Fn(OperatorRequest) -> OperatorResponse + Send + Sync + 'static,
-    ) -> (tempfile::TempDir, String) {
+    /// Starts a node that answers with `answer`. It stops with the test's runtime.
+    async fn node(answer: impl Fn(OperatorRequest) -> OperatorResponse + Send + Sync + 'static) -> tempfile::TempDir {
         let folder = tempfile::tempdir().unwrap();
-        let listen = Some(TcpOptions { address: ([127, 0, 0, 1], 0).into(), tls: None });
-        let options = ServeOptions { socket: folder.path().join("s"), listen, people: People::from(BTreeMap::new()) };
-        let bound = ApiServer::bind(options).await.unwrap();
-        let address = bound.address().unwrap().to_string();
-        tokio::spawn(bound.serve(move |request| std::future::ready(answer(request)), std::future::pending()));
-        (folder, address)
+        serve_in(folder.path(), move |request| std::future::ready(answer(request))).await;
+        folder
     }
 
     fn endpoint(folder: &tempfile::TempDir) -> ApiEndpoint {
@@ -412,37 +383,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn redirect_to_leader_is_followed() {
-        let (_leader, address) =
-            node(|_| OperatorResponse::Done { record: Some(RecordIndex(9)), plan: None, copying: None }).await;
-        let named = Some(address);
-        let (follower, _) =
-            node(move |_| OperatorResponse::NotLeader { leader: NodeId(2), address: named.clone() }).await;
-        let (status, text) = run(Query::Single(RequestBody::Status), endpoint(&follower)).await;
-        assert_eq!((status, text.as_str()), (ExitStatus::Yes, "done (record 9)\n"));
-    }
-
-    #[tokio::test]
-    async fn redirect_loop_ends_after_a_few_attempts() {
-        let own = Arc::new(Mutex::new(None));
-        let named = own.clone();
-        let (circle, address) =
-            node(move |_| OperatorResponse::NotLeader { leader: NodeId(2), address: named.lock().unwrap().clone() })
-                .await;
-        *own.lock().unwrap() = Some(address);
-        let (status, text) = run(Query::Single(RequestBody::Status), endpoint(&circle)).await;
-        assert_eq!(status, ExitStatus::Unreachable);
-        assert!(
-            text.starts_with("only the leader, n2, can answer this: repeat the command with --server 127.0.0.1:"),
-            "{text}"
-        );
-    }
-
-    #[tokio::test]
     async fn unanswered_request_is_repeated_once_with_same_id() {
         let asked = Arc::new(Mutex::new(Vec::new()));
         let received = asked.clone();
-        let (silent, _) = node(move |request| {
+        let silent = node(move |request| {
             received.lock().unwrap().push(request.id);
             OperatorResponse::OutcomeUnknown
         })
@@ -517,7 +461,7 @@ mod tests {
 
     #[tokio::test]
     async fn change_is_only_shown_if_tanist_only_observes() {
-        let (node, _) = node(|request| match request.body {
+        let node = node(|request| match request.body {
             RequestBody::Change(ChangeCommand::Preview { request }) => preview(request),
             _ => OperatorResponse::Refused(RequestRefusal::ObserveOnly),
         })
@@ -533,7 +477,7 @@ mod tests {
 
     #[tokio::test]
     async fn chat_keeps_topic_and_choices() {
-        let (node, _) = node(|request| match request.body {
+        let node = node(|request| match request.body {
             RequestBody::Interpret { sentence, focus } => {
                 let topics = ["orders".to_owned()].into();
                 let names = Names { topics, ..Names::default() };
@@ -575,13 +519,13 @@ mod tests {
 
     #[tokio::test]
     async fn another_node_answers_if_the_first_is_down() {
-        let (folder, address) = node(|_| OperatorResponse::Maintenance(BTreeMap::new())).await;
+        let folder = node(|_| OperatorResponse::Maintenance(BTreeMap::new())).await;
         let down = ApiAddress::Unix(folder.path().join("down"));
         let ask = |others| {
             let endpoint = ApiEndpoint { address: down.clone(), tls: None, others };
             run(Query::Single(RequestBody::Maintenance), endpoint)
         };
-        let (status, text) = ask(vec![ApiAddress::Tcp(address)]).await;
+        let (status, text) = ask(vec![endpoint(&folder).address]).await;
         assert_eq!((status, text.as_str()), (ExitStatus::Yes, "no broker is in maintenance\n"));
     }
 
@@ -592,7 +536,7 @@ mod tests {
             let next = (from < 2).then_some(RecordIndex(from + 1));
             OperatorResponse::ExportPage { lines: vec![format!("{{\"index\":{from}}}")], next }
         };
-        let (history, _) = node(page).await;
+        let history = node(page).await;
         let (status, text) = run(Query::Export { from: RecordIndex(1) }, endpoint(&history)).await;
         assert_eq!((status, text.as_str()), (ExitStatus::Yes, "{\"index\":1}\n{\"index\":2}\n"));
     }
@@ -601,7 +545,7 @@ mod tests {
     async fn restart_check_waits_until_the_answer_is_yes() {
         let asked = Arc::new(Mutex::new(0));
         let count = asked.clone();
-        let (node, _) = node(move |request| {
+        let node = node(move |request| {
             let RequestBody::RestartCheck(check) = request.body else { panic!("{request:?}") };
             let mut asked = count.lock().unwrap();
             *asked += 1;
@@ -631,7 +575,7 @@ mod tests {
             reassigning: false,
             problems: problems.to_vec(),
         };
-        let (node, _) = node(move |request| {
+        let node = node(move |request| {
             let RequestBody::Partitions(PartitionQuery { page: PartitionPage::After(last), .. }) = request.body else {
                 panic!("{request:?}")
             };

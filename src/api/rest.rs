@@ -89,10 +89,8 @@ async fn send(
     body: Result<Bytes, BytesRejection>,
     name: String,
 ) -> Response {
-    // A web site cannot send this type without asking the browser first. So it cannot use the rights of its visitors.
-    let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
-    if !is_json {
-        return problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Send the parameters as application/json.", None);
+    if let Some(refused) = refuse_unless_json(&headers) {
+        return refused;
     }
     let body = match body {
         Ok(body) => body,
@@ -113,6 +111,12 @@ async fn send(
     };
     let key = headers.get(IDEMPOTENCY_KEY).map(|key| request_id(&[key.as_bytes(), name.as_bytes(), &body]));
     respond(&server.site.seen_by(visitor).ask_once(request, key).await)
+}
+
+/// A web site cannot send JSON without asking the browser first. So it cannot use the rights of its visitors.
+pub(super) fn refuse_unless_json(headers: &HeaderMap) -> Option<Response> {
+    let is_json = headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
+    (!is_json).then(|| problem(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Send the parameters as application/json.", None))
 }
 
 /// A repeated request has the same key and the same content, and is carried out only once.

@@ -1,4 +1,5 @@
-//! Everything that a node serves over HTTP apart from monitoring: the web page, the API and the server for assistants.
+//! Everything that a node serves over HTTP apart from monitoring: the web page, the API, the server for assistants, and
+//! commands from other machines.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use futures::StreamExt as _;
 
 use super::access::{Access, Denied, Visitor};
 use super::http::{Client, with_whole_body};
-use super::page::site::Site;
-use super::{mcp, page, rest};
+use super::page::site::{Answer, Site};
+use super::{commands, mcp, page, rest};
 
 /// A form to sign in has a token.
 const BODY_BYTES_MAX: usize = 4 * 1024;
@@ -27,10 +28,10 @@ const KNOWN_BODY_BYTES_MAX: usize = 1024 * 1024;
 /// How often Tanist checks who may still read an answer without an end.
 const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the routes of a node.
-pub fn routes(site: Site, access: Access) -> Router {
+/// Returns the routes of a node. `answer` is for the command line, which must not get the answers that pages share.
+pub fn routes(site: Site, answer: Answer, access: Access) -> Router {
     let pages = page::router(site.clone()).merge(rest::router(site.clone())).merge(mcp::router(site));
-    secure(pages, access)
+    secure(pages.merge(commands::router(answer)), access)
 }
 
 /// Refuses requests from unknown people, and adds the page where they sign in.
@@ -49,7 +50,7 @@ pub(super) fn secure(routes: Router, access: Access) -> Router {
 fn body_bytes_max(access: &Access, visitor: &Visitor, path: &str) -> usize {
     match path {
         _ if access.has_signed_in(visitor) => KNOWN_BODY_BYTES_MAX,
-        "/chat" | "/mcp" => CONVERSATION_BYTES_MAX,
+        "/chat" | "/mcp" | commands::PATH => CONVERSATION_BYTES_MAX,
         _ => BODY_BYTES_MAX,
     }
 }

@@ -1,6 +1,6 @@
-//! TLS for the servers of a node.
+//! TLS between a node and the people who use it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls_pki_types::pem::PemObject as _;
@@ -9,28 +9,39 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::grpc::{ApiError, TlsFiles};
+use crate::model::ids::Person;
+use crate::model::people::is_valid_name;
 
 /// Returns the acceptor for the next connection, with the newest certificate.
 pub type Acceptors = Box<dyn Fn() -> TlsAcceptor + Send + Sync>;
 
-/// Who may connect, and with which protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Clients {
-    /// Commands, which show a certificate and use HTTP/2.
-    Commands,
-    /// Browsers and programs. Those without a certificate need a token.
-    Browsers,
+/// The PEM files for one side of a TLS connection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TlsFiles {
+    pub cert: PathBuf,
+    pub key: PathBuf,
+    /// The authority that signed the other side's certificate.
+    pub ca: PathBuf,
 }
 
-/// Returns an acceptor for encrypted connections.
-///
-/// Errors: [`ApiError`] if the files are unusable.
-pub fn acceptor(files: &TlsFiles, clients: Clients) -> Result<TlsAcceptor, ApiError> {
-    let read = |file: &Path| std::fs::read(file).map_err(|source| ApiError::TlsFile { file: file.to_owned(), source });
-    let unusable = |error: &dyn std::fmt::Display| ApiError::Tls { why: error.to_string() };
-    let certificates = |file: &Path| -> Result<Vec<CertificateDer<'static>>, ApiError> {
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    #[error("cannot read the TLS file {}", .0.display())]
+    Unreadable(PathBuf, #[source] std::io::Error),
+    #[error("cannot use the TLS files ({0}): check that certificate, key and CA belong together")]
+    Unusable(String),
+}
+
+pub(super) fn read(file: &Path) -> Result<Vec<u8>, TlsError> {
+    std::fs::read(file).map_err(|error| TlsError::Unreadable(file.to_owned(), error))
+}
+
+/// Returns an acceptor for encrypted connections. Clients without a certificate may connect, but need a token.
+pub fn acceptor(files: &TlsFiles) -> Result<TlsAcceptor, TlsError> {
+    let unusable = |error: &dyn std::fmt::Display| TlsError::Unusable(error.to_string());
+    let certificates = |file: &Path| -> Result<Vec<CertificateDer<'static>>, TlsError> {
         CertificateDer::pem_slice_iter(&read(file)?).collect::<Result<_, _>>().map_err(|error| unusable(&error))
     };
     let mut roots = RootCertStore::empty();
@@ -40,17 +51,56 @@ pub fn acceptor(files: &TlsFiles, clients: Clients) -> Result<TlsAcceptor, ApiEr
     let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?).map_err(|error| unusable(&error))?;
     let provider = Arc::new(ring::default_provider());
     let people = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-    let (people, protocol) = match clients {
-        Clients::Commands => (people, &b"h2"[..]),
-        Clients::Browsers => (people.allow_unauthenticated(), &b"http/1.1"[..]),
-    };
-    let people = people.build().map_err(|error| unusable(&error))?;
+    let people = people.allow_unauthenticated().build().map_err(|error| unusable(&error))?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| unusable(&error))?
         .with_client_cert_verifier(people)
         .with_single_cert(certificates(&files.cert)?, key)
         .map_err(|error| unusable(&error))?;
-    config.alpn_protocols = vec![protocol.to_owned()];
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config).into())
+}
+
+/// Returns the common name of a verified certificate, or else its first alternative name.
+pub(super) fn certificate_name(der: &[u8]) -> Option<Person> {
+    let (_, certificate) = X509Certificate::from_der(der).ok()?;
+    let common_name = certificate.subject().iter_common_name().find_map(|name| name.as_str().ok().map(str::to_owned));
+    let alternative_name = || {
+        let names = certificate.subject_alternative_name().ok().flatten()?;
+        let text = |name: &GeneralName<'_>| {
+            if let GeneralName::RFC822Name(name) | GeneralName::DNSName(name) | GeneralName::URI(name) = name {
+                Some((*name).to_owned())
+            } else {
+                None
+            }
+        };
+        names.value.general_names.iter().find_map(text)
+    };
+    let name = common_name.or_else(alternative_name)?;
+    is_valid_name(&name).then_some(Person(name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_name_prefers_common_name() {
+        let der = |common: Option<&str>, names: &[&str]| {
+            let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
+            let mut params = rcgen::CertificateParams::new(names).unwrap();
+            params.distinguished_name = rcgen::DistinguishedName::new();
+            if let Some(common) = common {
+                params.distinguished_name.push(rcgen::DnType::CommonName, common);
+            }
+            params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().to_vec()
+        };
+        let named = |der: Vec<u8>| certificate_name(&der).map(|person| person.0);
+        assert_eq!(named(der(Some("alice"), &["a.example"])).as_deref(), Some("alice"));
+        assert_eq!(named(der(None, &["b.example"])).as_deref(), Some("b.example"));
+        assert_eq!(named(der(None, &[])), None);
+        assert_eq!(named(der(Some("al\u{1b}ice"), &[])), None);
+        assert_eq!(certificate_name(b"no certificate"), None);
+    }
 }

@@ -9,8 +9,8 @@ use crate::adapters::kafka::wire::{
     ResponseError, Rights, TopicFilter, TopicPartition, Topology, WireError,
 };
 use crate::api::cli::OutputFormat;
+use crate::api::client::ApiAddress;
 use crate::api::exit::{CommandError, ExitStatus};
-use crate::api::grpc::client::ApiAddress;
 use crate::api::query::{ApiEndpoint, ask_status};
 use crate::api::terminal;
 use crate::config::Settings;

@@ -45,13 +45,13 @@ use crate::adapters::vital::vital;
 use crate::api::access::{Access, IdentityProvider, Sessions, Visitor};
 use crate::api::cli::OutputFormat;
 use crate::api::exit::{CommandError, ExitStatus};
-use crate::api::grpc::{self, ApiError, ApiServer, ServeOptions, TcpOptions};
 use crate::api::http::HttpServer;
 use crate::api::page::site::SiteOptions;
 use crate::api::people::People;
-use crate::api::tls::{self, Acceptors, Clients};
+use crate::api::socket::SocketServer;
+use crate::api::tls::{self, Acceptors, TlsError};
 use crate::config::sections::Peer;
-use crate::config::{self, HostPort, Settings};
+use crate::config::{self, Settings};
 use crate::consensus::PeerOptions;
 use crate::control::event::{NodeRole, PauseFile};
 use crate::control::state::State;
@@ -85,7 +85,7 @@ pub(super) async fn run(settings: Settings, output: OutputFormat) -> anyhow::Res
         format!("cannot listen at {listen}: stop the program that uses this address, or change http.listen")
     })?;
     if settings.http.tls {
-        let acceptors = acceptors(&settings, Clients::Browsers)?;
+        let acceptors = acceptors(&settings)?;
         http_server =
             http_server.with_tls(acceptors.context("http.tls needs api.tls.cert, api.tls.key and api.tls.ca")?);
     }
@@ -116,7 +116,7 @@ type NodeDriver = Driver<MonitoredProbe<KafkaProbe>, KafkaActuator, ledger::Raft
 
 struct RunningNode {
     driver: NodeDriver,
-    api_server: ApiServer,
+    socket: SocketServer,
     web: WebOptions,
     questions: mpsc::Sender<PendingRequest>,
     history_reader: HistoryReader,
@@ -126,7 +126,6 @@ struct RunningNode {
     pause_file: mpsc::Sender<PauseFile>,
     pause_path: std::path::PathBuf,
     pause_seen: PauseFile,
-    api_addresses: BTreeMap<NodeId, String>,
     kafka: KafkaAccess,
     monitor: SharedMonitor,
     requests_to_monitor: mpsc::Receiver<PendingRequest>,
@@ -147,9 +146,9 @@ struct RunningNode {
 
 impl RunningNode {
     async fn build(settings: &Settings, cluster: ClusterId) -> anyhow::Result<Self> {
-        // Bind the API first, so that a second node with the same settings fails before it opens any files.
+        // Bind the socket first, so that a second node with the same settings fails before it opens any files.
         let (changed_settings, people) = people(settings);
-        let api_server = ApiServer::bind(serve_options(settings, people.clone())?).await?;
+        let socket = SocketServer::bind(&settings.api.socket).await?;
         let owner = StoreOwner { cluster: cluster.clone(), node: settings.node.id };
         let store = RaftStore::open(&raft_dir(settings), &owner)?;
         let checkpoint = ledger::read_checkpoint(&store)?.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head);
@@ -223,7 +222,7 @@ impl RunningNode {
         };
         Ok(Self {
             driver,
-            api_server,
+            socket,
             web: web_options(settings, people),
             questions,
             history_reader,
@@ -232,7 +231,6 @@ impl RunningNode {
             pause_file,
             pause_path,
             pause_seen,
-            api_addresses: api_addresses(settings),
             kafka,
             monitor,
             requests_to_monitor,
@@ -257,7 +255,6 @@ impl RunningNode {
         let handler = Arc::new(RequestHandler {
             history_reader: self.history_reader,
             questions: self.questions,
-            api_addresses: self.api_addresses,
             kafka: self.kafka,
             monitor: self.monitor,
             clock: NodeClock::Machine,
@@ -273,8 +270,8 @@ impl RunningNode {
         let addresses = Box::new(move || addresses.get());
         let pages = MonitoringPages::new(Arc::clone(&handler), addresses, self.settings.metrics.topics);
         let answering = tokio::spawn(answer_about_replicas(Arc::clone(&handler), self.requests_to_monitor));
-        let servers = Servers { api: self.api_server, http: http_server, web: self.web };
-        let RunningServers { api, http } = servers.start(handler, pages, async {
+        let servers = Servers { socket: self.socket, http: http_server, web: self.web };
+        let RunningServers { socket, http } = servers.start(handler, pages, async {
             let _ = api_stopped.await;
         });
         let (ledger, me, role) = (self.ledger, self.me, self.role);
@@ -285,7 +282,7 @@ impl RunningNode {
         let stopped = stopped.await;
         drop(self.notifier);
         let _ = stop_api.send(());
-        let _ = tokio::time::timeout(Duration::from_secs(2), api).await;
+        let _ = tokio::time::timeout(Duration::from_secs(2), socket).await;
         [connections, pause, http, answering].iter().chain(&self.background).for_each(JoinHandle::abort);
         // The driver has closed its channel. The history now writes its remaining records and ends.
         let _ = tokio::time::timeout(Duration::from_secs(3), history).await;
@@ -336,10 +333,6 @@ fn controller_options(settings: &Settings, review: LlmReview, pause_file: PauseF
     }
 }
 
-fn api_addresses(settings: &Settings) -> BTreeMap<NodeId, String> {
-    settings.peers.iter().filter_map(|peer| Some((peer.id, peer.api_address.as_ref()?.to_string()))).collect()
-}
-
 /// Returns the people with the roles from the settings, and the channel that changes them.
 fn people(settings: &Settings) -> (watch::Sender<ChangedSettings>, People) {
     let (changed_settings, seen) = watch::channel(ChangedSettings::new());
@@ -358,45 +351,22 @@ fn web_options(settings: &Settings, people: People) -> WebOptions {
         name: Some(settings.alerts.cluster.clone()),
         settings: config::values(settings),
         receivers: alerts::levels(&settings.alerts),
-        nodes: other_pages(settings),
+        nodes: settings.other_nodes().map(|(node, address)| (node, format!("https://{address}"))).collect(),
         clusters: settings.api.clusters.clone(),
     };
     WebOptions { access, site }
 }
 
-/// Returns the web pages of the other nodes, if people can open them from other machines. They have the same port.
-fn other_pages(settings: &Settings) -> BTreeMap<NodeId, String> {
-    if !settings.http.tls || settings.http.listen.ip().is_loopback() {
-        return BTreeMap::new();
-    }
-    let own = settings.peers.iter().find(|peer| peer.id == settings.node.id).map(|peer| &peer.address.host);
-    let others = settings.peers.iter().filter(|peer| Some(&peer.address.host) != own);
-    let page = |peer: &Peer| {
-        let address = HostPort { port: settings.http.listen.port(), ..peer.address.clone() };
-        (peer.id, format!("https://{address}"))
-    };
-    others.map(page).collect()
-}
-
 /// Uses the certificate for people, if the settings have one. A renewed one applies to the next connection.
-fn acceptors(settings: &Settings, clients: Clients) -> Result<Option<Acceptors>, ApiError> {
+fn acceptors(settings: &Settings) -> Result<Option<Acceptors>, TlsError> {
     let api = &settings.api;
     let (Some(cert), Some(key), Some(ca)) = (api.tls_cert.clone(), api.tls_key.clone(), api.tls_ca.clone()) else {
         return Ok(None);
     };
     let changed = vec![cert.clone(), key.clone(), ca.clone()];
-    let files = grpc::TlsFiles { cert, key, ca };
-    let newest = Renewed::new(changed, move || tls::acceptor(&files, clients))?;
+    let files = tls::TlsFiles { cert, key, ca };
+    let newest = Renewed::new(changed, move || tls::acceptor(&files))?;
     Ok(Some(Box::new(move || newest.get())))
-}
-
-fn serve_options(settings: &Settings, people: People) -> Result<ServeOptions, ApiError> {
-    let tls = acceptors(settings, Clients::Commands)?;
-    Ok(ServeOptions {
-        socket: settings.api.socket.clone(),
-        listen: settings.api.listen.map(|address| TcpOptions { address, tls }),
-        people,
-    })
 }
 
 fn audit_options(settings: &Settings, cluster: &ClusterId) -> AuditOptions {

@@ -1,7 +1,6 @@
 //! Answers requests from operators. Requests about the audit log are answered on this node, and the controller answers
 //! the others.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +24,7 @@ use crate::decide::policy::Mode;
 use crate::driver::PendingRequest;
 use crate::model::change::ChangeCommand;
 use crate::model::checkup::{CheckupSettings, ModeSource};
-use crate::model::ids::{IncidentId, NodeId};
+use crate::model::ids::{IncidentId};
 use crate::model::observation::ProbeError;
 use crate::model::operator::chat::{Focus, ModelTurn, Sentence};
 use crate::model::operator::event::{PastPartition, PastState};
@@ -55,8 +54,6 @@ const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::
 pub(super) struct RequestHandler {
     pub(super) history_reader: HistoryReader,
     pub(super) questions: mpsc::Sender<PendingRequest>,
-    /// The API addresses of the other nodes, for redirects to the leader.
-    pub(super) api_addresses: BTreeMap<NodeId, String>,
     pub(super) kafka: KafkaAccess,
     pub(super) monitor: SharedMonitor,
     pub(super) clock: NodeClock,
@@ -304,17 +301,13 @@ impl RequestHandler {
         }
     }
 
-    /// Passes a request to this node's controller, or to the leader if it needs the leader. If the leader must be asked
-    /// directly, adds its address to the answer.
+    /// Passes a request to this node's controller, or to the leader if it needs the leader.
     pub(super) async fn ask_controller(&self, request: OperatorRequest) -> OperatorResponse {
         let (timeout, (reply, answer)) = (request.body.rule().within, oneshot::channel());
         if self.questions.send(PendingRequest { request, reply }).await.is_err() {
             return OperatorResponse::OutcomeUnknown;
         }
         match tokio::time::timeout(timeout, answer).await {
-            Ok(Ok(OperatorResponse::NotLeader { leader, .. })) => {
-                OperatorResponse::NotLeader { leader, address: self.api_addresses.get(&leader).cloned() }
-            }
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) | Err(_) => OperatorResponse::OutcomeUnknown,
         }

@@ -1,4 +1,4 @@
-//! The servers of a node for people and monitoring systems: the API and the HTTP pages.
+//! The servers of a node for people and monitoring systems: the Unix socket and the HTTP port.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use super::monitoring_pages::MonitoringPages;
 use super::page_answers::PageAnswers;
 use super::request_handler::RequestHandler;
 use crate::api::access::Access;
-use crate::api::grpc::{ApiError, ApiServer};
 use crate::api::http::HttpServer;
 use crate::api::page::site::{Answer, Site, SiteOptions};
 use crate::api::routes::routes;
+use crate::api::socket::SocketServer;
 
 pub(super) struct Servers {
-    pub(super) api: ApiServer,
+    pub(super) socket: SocketServer,
     pub(super) http: HttpServer,
     pub(super) web: WebOptions,
 }
@@ -28,7 +28,7 @@ pub(super) struct WebOptions {
 /// The tasks of the servers.
 pub(super) struct RunningServers {
     /// Ends after `stop`, when the answers in progress are sent.
-    pub(super) api: JoinHandle<Result<(), ApiError>>,
+    pub(super) socket: JoinHandle<()>,
     pub(super) http: JoinHandle<()>,
 }
 
@@ -40,6 +40,12 @@ impl Servers {
         stop: impl Future<Output = ()> + Send + 'static,
     ) -> RunningServers {
         let (pages, answers) = (Arc::new(pages), Arc::new(PageAnswers::new(Arc::clone(&handler))));
+        let for_commands: Answer = Arc::new(move |request| {
+            let handler = Arc::clone(&handler);
+            Box::pin(async move { handler.handle(request).await })
+        });
+        let people = self.web.access.people.clone();
+        let socket = tokio::spawn(self.socket.serve(Arc::clone(&for_commands), people, stop));
         let http = tokio::spawn(async move {
             let answer = move |page| {
                 let pages = Arc::clone(&pages);
@@ -51,12 +57,8 @@ impl Servers {
             });
             let WebOptions { access, site: options } = self.web;
             let site = Site::new(for_page, access.local.clone(), options);
-            self.http.serve(answer, routes(site, access)).await;
+            self.http.serve(answer, routes(site, for_commands, access)).await;
         });
-        let answer = move |request| {
-            let handler = Arc::clone(&handler);
-            async move { handler.handle(request).await }
-        };
-        RunningServers { api: tokio::spawn(self.api.serve(answer, stop)), http }
+        RunningServers { socket, http }
     }
 }

@@ -27,10 +27,10 @@ use super::servers::{Servers, WebOptions};
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::adapters::store::events::EventFiles;
 use crate::api::access::{Access, Sessions, Visitor};
-use crate::api::grpc::{ApiServer, ServeOptions};
 use crate::api::http::HttpServer;
 use crate::api::page::site::SiteOptions;
 use crate::api::people::People;
+use crate::api::socket::SocketServer;
 use crate::config::{self, Settings};
 use crate::control::Now;
 use crate::driver::{self, PendingRequest};
@@ -190,8 +190,7 @@ impl SimulatedNode {
         let (socket, monitor) = (folder.join(format!("{id}.sock")), demo.monitor(id));
         let changed_settings = watch::Sender::default();
         let people = People::new(BTreeMap::new(), changed_settings.subscribe());
-        let api =
-            ApiServer::bind(ServeOptions { socket: socket.clone(), listen: None, people: people.clone() }).await?;
+        let commands = SocketServer::bind(&socket).await?;
         let pages = http.address()?;
         let others = addresses.iter().filter(|(other, _)| **other != id);
         let others = others.map(|(other, address)| (*other, format!("http://{address}"))).collect();
@@ -215,7 +214,6 @@ impl SimulatedNode {
         let handler = Arc::new(RequestHandler {
             history_reader: HistoryReader::new(context, audit, heads, None),
             questions: questions_of_people,
-            api_addresses: BTreeMap::new(),
             kafka,
             monitor,
             clock: clock_of_node,
@@ -231,7 +229,7 @@ impl SimulatedNode {
         // The servers run until the process ends.
         let site = SiteOptions { settings: config::values(&settings), nodes: others, ..SiteOptions::default() };
         let web = WebOptions { access: access(people), site };
-        let servers = Servers { api, http, web };
+        let servers = Servers { socket: commands, http, web };
         servers.start(handler, monitoring, std::future::pending());
         Ok(Self { clock, changed_settings, questions, socket, pages, recording })
     }

@@ -69,7 +69,7 @@ fn entry_text(entry: &Setting<'_>) -> String {
         Json::Null => format!("# {} = {}", entry.name, toml_text(&entry.example)),
         Json::Array(peers) if entry.name == "peers" => {
             let key_value = |peer: &Json, key: &str| Some(format!("{key} = {}", toml_text(peer.get(key)?)));
-            let keys = |peer| ["id", "address", "api_address"].iter().filter_map(move |key| key_value(peer, key));
+            let keys = |peer| ["id", "address"].iter().filter_map(move |key| key_value(peer, key));
             let lines: String = peers
                 .iter()
                 .map(|peer| format!("    {{ {} }},\n", keys(peer).collect::<Vec<_>>().join(", ")))

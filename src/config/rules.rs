@@ -37,7 +37,6 @@ fn rules_between_sections(settings: &Settings) -> Vec<(String, &'static str)> {
     let rules = [
         (!is_trio, "peers", "list all three nodes, each with a different address and a different id from 1"),
         (!ids.contains(&node.id), "node.id", "no entry of peers has this id: add this node"),
-        (api_tls == 0 && api.listen.is_some(), "api.tls.cert", "must be set for api.listen"),
         (matches!(api_tls, 1 | 2), "api.tls.cert", "set api.tls.cert, api.tls.key and api.tls.ca, or none of them"),
         (http.tls && api_tls == 0, "http.tls", "needs api.tls.cert, api.tls.key and api.tls.ca"),
         (

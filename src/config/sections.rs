@@ -45,8 +45,6 @@ pub struct Settings {
 pub struct Peer {
     pub id: NodeId,
     pub address: HostPort,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub api_address: Option<HostPort>,
 }
 
 /// The names of the metrics for single topics.
@@ -118,9 +116,17 @@ impl Settings {
         AnswerSettings { log_end_age_max: self.policy.limits.log_end_age_max, replicas_min: self.risks.replicas_min }
     }
 
+    /// Returns where people reach the other nodes from other machines, if they can. All nodes have the same HTTP port.
+    pub fn other_nodes(&self) -> impl Iterator<Item = (NodeId, HostPort)> {
+        let is_open = self.http.tls && !self.http.listen.ip().is_loopback();
+        let own = self.peers.iter().find(|peer| peer.id == self.node.id).map(|peer| &peer.address.host);
+        let others = self.peers.iter().filter(move |peer| is_open && Some(&peer.address.host) != own);
+        others.map(|peer| (peer.id, HostPort { port: self.http.listen.port(), ..peer.address.clone() }))
+    }
+
     /// Returns the default settings, with examples for required ones: three nodes on one machine.
     pub fn example() -> Self {
-        let peer = |id, port| Peer { id: NodeId(id), address: HostPort::new("127.0.0.1", port), api_address: None };
+        let peer = |id, port| Peer { id: NodeId(id), address: HostPort::new("127.0.0.1", port) };
         Self {
             node: NodeSection::default(),
             peers: vec![peer(1, 7401), peer(2, 7411), peer(3, 7421)],
@@ -344,10 +350,6 @@ settings! {
         oidc_tls_ca as "oidc.tls.ca": Option<PathBuf>, optional "/etc/tanist/login-ca.crt";
         /// Your other Kafka clusters, which the web page lists: { payments = "https://tanist-4.example.com:7403" }.
         clusters: BTreeMap<String, String>, default BTreeMap::new();
-        /// Address for commands from other machines. It needs the three certificate files below, unless it is a loopback
-        /// address. Without them, Tanist cannot tell users apart, and they can only read. Also add api_address = "HOST:PORT"
-        /// to each node in `peers`, so that the nodes can name each other to users.
-        listen: Option<SocketAddr>, optional "0.0.0.0:7402";
         /// Certificate that this node shows to users, valid for the host name that they use (PEM).
         tls_cert as "tls.cert": Option<PathBuf>, optional "/etc/tanist/api.crt";
         /// Private key of this certificate (PEM).
@@ -361,7 +363,7 @@ settings! {
 settings! {
     /// The port of the web page, the HTTP API and monitoring.
     pub struct HttpSection {
-        /// Address of the web page and the HTTP API, and for Prometheus (/metrics) and health checks (/livez, /readyz).
+        /// Address of the web page, the HTTP API and `tanist --server`, and of /metrics, /livez and /readyz.
         /// Without http.tls, other machines can read only the last three, and nothing with "127.0.0.1:7403".
         listen: SocketAddr, default SocketAddr::from(([0, 0, 0, 0], 7403));
         /// Whether this port uses HTTPS, with the certificate in api.tls.cert. From other machines, the web page and the API

@@ -115,7 +115,7 @@ fn printed_custom_settings_read_back() {
     let mut settings = parse("small.toml", SMALL, variables(&[("TANIST__ACT__MODE", "auto")])).unwrap();
     settings.brokers_security.protocol = SecurityProtocol::Ssl;
     settings.node.cluster = Some(ClusterId("a \"quoted\" name".to_owned()));
-    settings.peers[0].api_address = Some(HostPort::new("::1", 7402));
+    settings.peers[0].address = HostPort::new("::1", 7401);
     settings.policy.guard.blast_radius = Permille(125);
     assert_eq!(parse("again.toml", &print(&settings), NO_VARIABLES).unwrap(), settings);
 }
@@ -180,8 +180,6 @@ slack.channel = "kafka-alerts"
 webhook.url_file = "a"
 [llm]
 url = "http://models.example/v1"
-[api]
-listen = "0.0.0.0:7402"
 "#;
     refused(
         &text,

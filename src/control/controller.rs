@@ -402,7 +402,7 @@ impl Controller {
 /// Tells an operator which node leads, or which nodes are left if there is no majority.
 fn not_leading(context: &StepContext<'_>, role: NodeRole) -> OperatorResponse {
     match role {
-        NodeRole::Follower { leader, .. } => OperatorResponse::NotLeader { leader, address: None },
+        NodeRole::Follower { leader, .. } => OperatorResponse::NotLeader { leader },
         NodeRole::Leader(term) | NodeRole::Leaderless(term) => {
             let nodes: BTreeSet<NodeId> = context.reachable_nodes().collect();
             OperatorResponse::NoQuorum { term, reachable_nodes: nodes.into_iter().collect() }

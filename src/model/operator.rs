@@ -263,11 +263,9 @@ pub enum OperatorResponse {
     },
     NotFound(NotFound),
     Refused(RequestRefusal),
-    /// Another node leads. Send the request there.
+    /// Tanist's leader changed while the request was on its way. Nothing was recorded.
     NotLeader {
         leader: NodeId,
-        /// The API address of the leader, if known.
-        address: Option<String>,
     },
     /// There is no leader, or it cannot reach another node. Nothing was recorded.
     NoQuorum {

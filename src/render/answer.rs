@@ -87,13 +87,9 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
         }
         OperatorResponse::NotFound(what) => line(not_found_text(what)),
         OperatorResponse::Refused(why) => line(refusal_text(why)),
-        OperatorResponse::NotLeader { leader, address } => line(match address {
-            Some(address) => {
-                let address = escape(address);
-                format!("only the leader, {leader}, can answer this: repeat the command with --server {address}")
-            }
-            None => format!("only the leader, {leader}, can answer this: repeat the command on {leader}"),
-        }),
+        OperatorResponse::NotLeader { leader } => {
+            line(format!("{leader} has just become the leader: repeat the command"))
+        }
         OperatorResponse::NoQuorum { term, reachable_nodes } => {
             let reach = match reachable_nodes.as_slice() {
                 [alone] => format!("{alone} reaches no other node"),

@@ -336,8 +336,8 @@ mod tests {
         );
         let quoted = "See `tanist change show chg-31 --watch` for more.";
         assert_eq!(wrapped(quoted), "See\n  `tanist change show chg-31 --watch`\n  for more.\n");
-        let command = "Add them now: tanist change replicas orders 3 --server n1:7402";
-        assert_eq!(wrapped(command), "Add them now:\n  tanist change replicas orders 3 --server n1:7402\n");
+        let command = "Add them now: tanist change replicas orders 3 --server n1:7403";
+        assert_eq!(wrapped(command), "Add them now:\n  tanist change replicas orders 3 --server n1:7403\n");
     }
 
     #[test]

@@ -20,7 +20,7 @@ use super::site::{Page, Problem, Site};
 use super::{Sender, Server, forms, parts};
 use crate::api::chat::{Conversation, Respondent};
 use crate::api::cli::OutputFormat;
-use crate::api::grpc::client::AskError;
+use crate::api::client::AskError;
 use crate::api::query::OutputStyle;
 use crate::api::routes::CONVERSATION_BYTES_MAX;
 use crate::model::operator::view::StatusView;

@@ -100,12 +100,10 @@ impl Site {
 
     /// Sends a request. A node carries out requests with the same ID only once.
     pub(in crate::api) async fn ask_once(&self, body: RequestBody, id: Option<RequestId>) -> OperatorResponse {
-        let needed = body.rule().role;
-        if self.visitor.role < needed {
-            return OperatorResponse::Refused(RequestRefusal::MissingRole { by: self.visitor.person.clone(), needed });
+        match self.visitor.request(id.unwrap_or_else(crate::api::query::request_id), body) {
+            Ok(request) => (self.answer)(request).await,
+            Err(refusal) => OperatorResponse::Refused(refusal),
         }
-        let id = id.unwrap_or_else(crate::api::query::request_id);
-        (self.answer)(OperatorRequest { id, by: self.visitor.person.clone(), body }).await
     }
 
     /// Sends a request. If Tanist only observes, returns what the change would do.

@@ -32,7 +32,7 @@ fn node(token: &str) -> Router {
         Box::pin(async move { answer })
     });
     let access = Access { people, local: local.clone(), provider: None, sessions: Sessions::default() };
-    routes(Site::new(answer, local, SiteOptions::default()), access)
+    routes(Site::new(answer.clone(), local, SiteOptions::default()), answer, access)
 }
 
 /// Sends a request over HTTPS from an address. Returns status, redirect, cookie and text.

@@ -11,11 +11,10 @@ use crate::adapters::peers::{LinkOptions, PeerIdentity, PeerLinks};
 use crate::adapters::store::audit::{AuditOptions, Identity, IndexKeys, NewRecord};
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use crate::api::cli::{OutputFormat, Query};
+use crate::api::client::ApiAddress;
 use crate::api::exit::ExitStatus;
-use crate::api::grpc::client::ApiAddress;
-use crate::api::grpc::{ApiServer, ServeOptions};
-use crate::api::people::People;
 use crate::api::query::{ApiEndpoint, OutputStyle, run_query};
+use crate::api::socket::tests::serve_in;
 use crate::app::certificates::test_certificates;
 use crate::consensus::{Members, PeerOptions, RecoveredState};
 use crate::model::canonical_json::to_canonical_bytes;
@@ -89,15 +88,13 @@ impl TestNode {
         let reader = HistoryReader::new(context, store, heads_receiver, Some(started.handle.clone()));
         let reader = std::sync::Arc::new(reader);
         let api_reader = std::sync::Arc::clone(&reader);
-        let options =
-            ServeOptions { socket: folder.path().join("s"), listen: None, people: People::from(BTreeMap::new()) };
         let answer = move |request: crate::model::operator::OperatorRequest| {
             let reader = std::sync::Arc::clone(&api_reader);
             async move {
                 reader.answer(&request.body, DEFAULT_SESSION_TIMEOUT).await.unwrap_or(OperatorResponse::OutcomeUnknown)
             }
         };
-        tokio::spawn(ApiServer::bind(options).await.unwrap().serve(answer, std::future::pending()));
+        serve_in(folder.path(), answer).await;
         Self { folder, reader, ledger_handle: started.handle, heads, head, _ledger: started.ledger }
     }
 

@@ -156,7 +156,7 @@ fn node_that_stops_leading_passes_the_request_on() {
     world.ask_about_change(2, ChangeCommand::Preview { request: balance() });
     world.event(Event::Role(NodeRole::Follower { leader: NodeId(2), term: Term(4) }));
     world.plan();
-    let [(1, OperatorResponse::NotLeader { leader: NodeId(2), .. }), (2, OperatorResponse::Change(preview))] =
+    let [(1, OperatorResponse::NotLeader { leader: NodeId(2) }), (2, OperatorResponse::Change(preview))] =
         &world.answers[..]
     else {
         panic!("{:?}", world.answers)

@@ -207,7 +207,7 @@ fn follower_names_the_leader_instead_of_running_a_command() {
     world.event(Event::Role(NodeRole::Follower { leader: NodeId(2), term: Term(4) }));
     world.request_body(1, pause());
     assert!(
-        matches!(world.answers[..], [(1, OperatorResponse::NotLeader { leader: NodeId(2), .. })]),
+        matches!(world.answers[..], [(1, OperatorResponse::NotLeader { leader: NodeId(2) })]),
         "{:?}",
         world.answers
     );

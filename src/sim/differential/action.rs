@@ -60,10 +60,10 @@ pub enum Action {
     /// Fences broker 1 with a broker epoch that does not exist yet.
     FenceFuture,
     UnregisterUnknown,
-    Fence,
     ReorderFence,
-    Unregister,
+    Fence,
     ReorderUnregister,
+    Unregister,
     /// Kills broker 1 and starts it again at once.
     Restart,
 }

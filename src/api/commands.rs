@@ -1,0 +1,83 @@
+//! The address to which the command line sends its requests, on the Unix socket and on the HTTP port.
+//!
+//! Only `tanist` itself uses it. Other programs use [`super::rest`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use axum::{Extension, Router};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+
+use super::access::Visitor;
+use super::page::site::Answer;
+use super::rest::{problem, refuse_unless_json};
+use super::routes::Sender;
+use crate::model::ids::RequestId;
+use crate::model::operator::{OPERATOR_VERSION, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
+
+pub(super) const PATH: &str = "/api/command-line";
+
+/// Further requests are refused as busy, so that they do not queue behind one that hangs.
+const CONCURRENT_REQUESTS_MAX: usize = 64;
+
+/// How much longer than the trio the server may take. A slow disk can delay answers from the audit log.
+const ANSWER_MARGIN: Duration = Duration::from_secs(3);
+
+/// What the command line sends. The answer is an [`OperatorResponse`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct Envelope<Body> {
+    pub(super) version: u32,
+    /// A repeated request keeps its ID, so that it is carried out only once.
+    pub(super) id: RequestId,
+    pub(super) body: Body,
+}
+
+/// Returns the route. Each request must carry its [`Visitor`].
+pub(super) fn router(answer: Answer) -> Router {
+    Router::new().route(PATH, post(receive)).with_state((answer, Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX))))
+}
+
+async fn receive(
+    State((answer, free)): State<(Answer, Arc<Semaphore>)>,
+    Extension(visitor): Sender,
+    headers: HeaderMap,
+    json: Bytes,
+) -> Response {
+    if let Some(refused) = refuse_unless_json(&headers) {
+        return refused;
+    }
+    let response = match read_request(&json, visitor) {
+        Err(error) => return problem(StatusCode::BAD_REQUEST, &format!("invalid request: {error}"), None),
+        Ok(Err(refusal)) => OperatorResponse::Refused(refusal),
+        Ok(Ok(request)) => match free.try_acquire() {
+            Err(_) => OperatorResponse::Refused(RequestRefusal::Busy),
+            Ok(_place) => {
+                let timeout = request.body.rule().within.saturating_add(ANSWER_MARGIN);
+                tokio::time::timeout(timeout, answer(request)).await.unwrap_or(OperatorResponse::OutcomeUnknown)
+            }
+        },
+    };
+    match serde_json::to_string(&response) {
+        Ok(json) => ([(CONTENT_TYPE, "application/json")], json).into_response(),
+        Err(error) => problem(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string(), None),
+    }
+}
+
+fn read_request(json: &[u8], visitor: Visitor) -> serde_json::Result<Result<OperatorRequest, RequestRefusal>> {
+    // A newer program may send a body that this node cannot read.
+    if OPERATOR_VERSION < serde_json::from_slice::<Envelope<serde::de::IgnoredAny>>(json)?.version {
+        return Ok(Err(RequestRefusal::UnsupportedVersion { newest_supported: OPERATOR_VERSION }));
+    }
+    let Envelope::<RequestBody> { id, body, .. } = serde_json::from_slice(json)?;
+    Ok(visitor.request(id, body))
+}
+
+#[cfg(test)]
+mod tests;
