@@ -552,7 +552,14 @@ mod tests {
             let reasons = if *asked < 3 { vec![RestartObjection::NoMajority] } else { vec![] };
             let may_restart = reasons.is_empty();
             let (broker, relieved) = (check.broker, BTreeMap::new());
-            OperatorResponse::RestartCheck(RestartCheckView { broker, may_restart, reasons, is_down: false, relieved })
+            OperatorResponse::RestartCheck(RestartCheckView {
+                impacts: Vec::new(),
+                broker,
+                may_restart,
+                reasons,
+                is_down: false,
+                relieved,
+            })
         })
         .await;
         let check = RestartCheck { broker: BrokerId(2), interruption: Interruption::Forbidden };

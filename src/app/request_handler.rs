@@ -24,7 +24,7 @@ use crate::decide::policy::Mode;
 use crate::driver::PendingRequest;
 use crate::model::change::ChangeCommand;
 use crate::model::checkup::{CheckupSettings, ModeSource};
-use crate::model::ids::{IncidentId};
+use crate::model::ids::IncidentId;
 use crate::model::observation::ProbeError;
 use crate::model::operator::chat::{Focus, ModelTurn, Sentence};
 use crate::model::operator::event::{PastPartition, PastState};

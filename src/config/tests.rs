@@ -187,7 +187,6 @@ url = "http://models.example/v1"
         expect![[r#"
             the settings are not valid:
               t.toml:2: node.id: no entry of peers has this id: add this node
-              t.toml: api.tls.cert: must be set for api.listen
               t.toml:16: llm.url: set both llm.url and llm.model, or neither
               t.toml:16: llm.url: http is only allowed on this machine: use https
               t.toml: alerts.slack.token_file: set both alerts.slack.token_file and alerts.slack.channel, or neither
@@ -203,9 +202,9 @@ fn invalid_peers_are_reported() {
         &SMALL.replace("id = 3, address", "id = 3, adress"),
         &[],
         expect![[r#"
-        the settings are not valid:
-          t.toml:4: peers: unknown field `adress`, expected one of `id`, `address`, `api_address`
-    "#]],
+            the settings are not valid:
+              t.toml:4: peers: unknown field `adress`, expected `id` or `address`
+        "#]],
     );
     refused(
         &SMALL.replace("id = 3,", "id = 1,"),

@@ -899,7 +899,9 @@ impl AlertTracker {
                 (None, None) => continue,
                 (None, Some(level)) => {
                     self.alerts.insert(problem.key.clone(), AlertTimes { justified_at: now.at, changed_at: now.at });
-                    new_alert(now, problem, level)
+                    let since_wall_ms = self.began_wall_ms(now, &problem);
+                    let Problem { key, incident, text: AlertText { title, details }, .. } = problem;
+                    Notification { key, level, title, details, incident, since_wall_ms }
                 }
                 (Some(alert), level) => match self.changed(now, alert, problem, level) {
                     Some(alert) => alert,
@@ -931,21 +933,30 @@ impl AlertTracker {
         highest
     }
 
+    /// Returns when a problem began. People hear of it only after it has lasted for a while.
+    fn began_wall_ms(&self, now: Now, problem: &Problem) -> u64 {
+        let times =
+            problem.levels.iter().filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
+        let lasts = times.map(|(first, _)| now.at.since(*first)).max().unwrap_or_default();
+        problem
+            .since_wall_ms
+            .unwrap_or(now.wall_ms.saturating_sub(u64::try_from(lasts.as_millis()).unwrap_or_default()))
+    }
+
     /// Returns the alert with its new text and level, or `None` if it is over.
     fn changed(
         &mut self,
-        Now { at: now, wall_ms, .. }: Now,
+        time @ Now { at: now, .. }: Now,
         alert: &Notification,
         problem: Problem,
         level: Option<AlertLevel>,
     ) -> Option<Notification> {
         let mut since_wall_ms = problem.since_wall_ms.unwrap_or(alert.since_wall_ms);
         if level.is_some() {
-            let times = self.times(now, &alert.key);
-            if NEW_FAILURE_AFTER <= now.since(times.justified_at) && problem.since_wall_ms.is_none() {
-                since_wall_ms = wall_ms;
+            if NEW_FAILURE_AFTER <= now.since(self.times(now, &alert.key).justified_at) {
+                since_wall_ms = self.began_wall_ms(time, &problem);
             }
-            times.justified_at = now;
+            self.times(now, &alert.key).justified_at = now;
         } else if self.is_over(now, &alert.key) && !self.returns_soon(now, &problem) {
             return None;
         }
@@ -979,9 +990,4 @@ impl AlertTracker {
     fn times(&mut self, now: Timestamp, key: &str) -> &mut AlertTimes {
         self.alerts.entry(key.to_owned()).or_insert(AlertTimes { justified_at: now, changed_at: now })
     }
-}
-
-fn new_alert(now: Now, problem: Problem, level: AlertLevel) -> Notification {
-    let Problem { key, incident, text: AlertText { title, details }, since_wall_ms, .. } = problem;
-    Notification { key, level, title, details, incident, since_wall_ms: since_wall_ms.unwrap_or(now.wall_ms) }
 }

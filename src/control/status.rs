@@ -151,7 +151,7 @@ fn incident_view(context: &StepContext<'_>, id: IncidentId, incident: &Incident,
         broker: incident.finding.broker,
         open_for: snapshot.taken_at.since(incident.failed_at),
         state: latest_action(context, id, incident),
-        failed_over: !context.state.original_orders_of(id).is_empty(),
+        failed_over: incident.failed_over_after.is_some() || !context.state.original_orders_of(id).is_empty(),
         failback: failback_view(context, id, incident.finding.broker, snapshot),
     }
 }
@@ -304,6 +304,9 @@ fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
         Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
         _ if !broker.is_unreachable() => None,
         Some(FindingKind::ClientListenerUnreachable) => Some(BrokerTrouble::CutOff),
+        Some(FindingKind::BrokerUnresponsive) if broker.state == BrokerState::Active => {
+            Some(BrokerTrouble::Unresponsive)
+        }
         _ => Some(BrokerTrouble::Down),
     }
 }

@@ -139,7 +139,9 @@ impl FreshFailures {
         let settled = self.settled(topology, row, |_| false);
         let now = match row.1.leader.map(|leader| self.troubles.get(&leader)) {
             None => Availability::NoLeader,
-            Some(Some(BrokerTrouble::Down | BrokerTrouble::CutOff)) => Availability::LeaderUnreachable,
+            Some(Some(BrokerTrouble::Down | BrokerTrouble::Unresponsive | BrokerTrouble::CutOff)) => {
+                Availability::LeaderUnreachable
+            }
             // It still answers reads.
             Some(Some(BrokerTrouble::DiskHangs)) => Availability::RefusesWrites,
             Some(None) if !settled.accepts_writes() || self.writes_wait(row, |_| false) => Availability::RefusesWrites,
@@ -191,15 +193,19 @@ impl FreshFailures {
         }
     }
 
-    /// Returns whether writes with `acks=all` wait for a follower that does not copy, also if the brokers fail for which
-    /// `fails` is true. Kafka removes it from the ISR after 30 to 45 s.
+    /// Returns whether writes with `acks=all` wait for a follower in the ISR that is down or does not copy, also if the brokers
+    /// fail for which `fails` is true. If it still sends heartbeats, Kafka removes it from the ISR only after 30 to 45 s.
     pub(super) fn writes_wait(
         &self,
         (id, partition, _): PartitionWithTopic<'_>,
         fails: impl Fn(BrokerId) -> bool,
     ) -> bool {
-        let works = |broker: &BrokerId| !fails(*broker) && !self.is_down(*broker);
-        partition.leader.as_ref().is_some_and(works) && self.not_copying.get(id).into_iter().flatten().any(works)
+        if self.troubles.is_empty() && self.not_copying.is_empty() {
+            return false;
+        }
+        let blocks = |follower: &BrokerId| !fails(*follower) && !self.is_in_sync(id, partition, *follower);
+        partition.leader.is_some_and(|leader| !fails(leader) && !self.is_down(leader))
+            && partition.isr.iter().any(blocks)
     }
 
     fn blame(&self, topology: &Topology, partition: &Partition, missing: &[BrokerId]) -> Blame {

@@ -38,7 +38,11 @@ impl std::str::FromStr for ChangeId {
 
     fn from_str(text: &str) -> Result<Self, IdError> {
         let number = text.strip_prefix("chg-").unwrap_or(text).parse();
-        let error = |_| IdError { text: text.to_owned(), wanted: "a change such as chg-31" };
+        let wanted = match text.starts_with("inc-") {
+            true => "a change such as chg-31. To undo a failover, a person runs: tanist undo inc-NUMBER",
+            false => "a change such as chg-31",
+        };
+        let error = |_| IdError { text: text.to_owned(), wanted };
         number.map(|number| Self(IncidentId(number))).map_err(error)
     }
 }
@@ -321,6 +325,10 @@ pub struct RetentionForecast {
     pub bytes_then: Option<u64>,
     /// Of all replicas together.
     pub bytes_per_s: u64,
+    /// What Kafka deletes if the records are spread evenly over the old retention time and segments are small. Tanist knows
+    /// neither the age of the records nor the size of the segments. `None` if Kafka keeps more than before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_bytes_max: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

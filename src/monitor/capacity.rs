@@ -39,7 +39,8 @@ impl Monitor {
         topics.sort_by_key(|topic| (Reverse(topic.bytes), Reverse(topic.bytes_in_per_s), topic.name.clone()));
         let more_topics = u32::try_from(topics.len().saturating_sub(TOPICS_MAX)).unwrap_or(u32::MAX);
         topics.truncate(TOPICS_MAX);
-        Some(CapacityView { traffic, disks, topics, more_topics })
+        let is_traffic_known = readings.log_dirs.values().all(|dirs| dirs.knows_rates());
+        Some(CapacityView { traffic, is_traffic_known, disks, topics, more_topics })
     }
 
     fn topic_size(&self, id: TopicId, topic: &Topic, size: Option<(u64, u64)>) -> TopicSize {

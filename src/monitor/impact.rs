@@ -142,13 +142,14 @@ impl Monitor {
     }
 }
 
-/// Returns for how long a broker has not served clients.
+/// Returns for how long a broker has not served clients. A disk that hangs stops writes before the broker stops to answer.
 fn trouble_time(broker: &BrokerView, status: &StatusView) -> Option<Duration> {
+    let incident = status.incidents.iter().find(|incident| incident.broker == broker.id);
+    let open_for = incident.map(|incident| incident.open_for);
     match broker.trouble? {
         BrokerTrouble::Down | BrokerTrouble::CutOff => Some(broker.unreachable_for()),
-        BrokerTrouble::DiskHangs => {
-            Some(status.incidents.iter().find(|incident| incident.broker == broker.id)?.open_for)
-        }
+        BrokerTrouble::Unresponsive => open_for.max(Some(broker.unreachable_for())),
+        BrokerTrouble::DiskHangs => open_for,
     }
 }
 

@@ -15,7 +15,7 @@ use crate::model::operator::restart_check::{
     Interruption, NamedPartitions, RestartCheck, RestartCheckView, RestartObjection,
 };
 use crate::model::operator::risk::TopicCounts;
-use crate::model::operator::view::{PlanState, Quorum, StatusView};
+use crate::model::operator::view::{BrokerView, PlanState, Quorum, StatusView};
 use crate::model::time::Timestamp;
 use crate::model::topology::{PartitionWithTopic, Topology};
 
@@ -57,6 +57,7 @@ impl Monitor {
             reasons: vec![reason],
             is_down: false,
             relieved: TopicCounts::new(),
+            impacts: Vec::new(),
         };
         let Some(current) = self.readings.topology.as_ref().filter(|current| asked_at <= current.confirmed_at) else {
             let age = self.readings.topology.as_ref().map(|current| now.since(current.confirmed_at));
@@ -70,17 +71,19 @@ impl Monitor {
         let effect = restart_effect(broker, topology, &fresh, &self.lags(now, log_end_age_max));
         let relieved = effect.relieved.clone();
         let mut reasons = effect.into_objections(check.interruption);
-        let is_down =
-            fresh.troubles.get(&broker) == Some(&BrokerTrouble::Down) || registration.state.is_out_of_service();
+        let is_down = matches!(fresh.troubles.get(&broker), Some(BrokerTrouble::Down | BrokerTrouble::Unresponsive))
+            || registration.state.is_out_of_service();
         let is_fresh = |impact: &Impact| {
             let begun = impact.since_wall_ms.map(|since| status.now_wall_ms.saturating_sub(since));
             begun.is_some_and(|ms| ms < CAUSE_UNCLEAR_FOR_MS)
         };
-        let mut fresh_impacts = self.impacts(status, now).into_iter().filter(is_fresh);
-        if let Some(Impact { topics, .. }) =
-            fresh_impacts.next().filter(|_| !is_down && relieved.is_empty() && reasons.is_empty())
-        {
-            reasons.push(RestartObjection::FreshFailure { topics });
+        let impacts = self.impacts(status, now);
+        if !is_down && relieved.is_empty() && reasons.is_empty() {
+            let fresh_impact = impacts.iter().find(|impact| is_fresh(impact));
+            reasons.extend(fresh_impact.map(|impact| RestartObjection::FreshFailure { topics: impact.topics.clone() }));
+            let lags = |other: &&BrokerView| other.id != broker && topology.is_active(other.id) && other.is_lagging();
+            reasons
+                .extend(status.brokers.iter().filter(lags).map(|other| RestartObjection::MayHang { broker: other.id }));
         }
         reasons.extend(self.controller_objection(check));
         let running = status.plans.iter().filter(|plan| plan.state == PlanState::InFlight);
@@ -97,7 +100,7 @@ impl Monitor {
         if status.quorum == Quorum::Lost {
             reasons.push(RestartObjection::NoMajority);
         }
-        RestartCheckView { broker, may_restart: reasons.is_empty(), reasons, is_down, relieved }
+        RestartCheckView { broker, may_restart: reasons.is_empty(), reasons, is_down, relieved, impacts }
     }
 
     /// Returns the failures that Kafka's metadata may not show yet. Followers in the ISR that lag count as not copying. Log

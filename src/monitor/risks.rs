@@ -254,7 +254,15 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
             && !readings.topic_settings.is_empty()
         {
             let free_bytes = volume.total.saturating_sub(volume.used);
-            risks.push(Risk::VolumeFills { broker, within, free_bytes });
+            let mut growths: BTreeMap<_, u64> = BTreeMap::new();
+            for (id, bytes_per_s) in readings.log_dirs.get(&broker).map(|dirs| dirs.rates()).unwrap_or_default().iter()
+            {
+                let growth = growths.entry(id.topic).or_default();
+                *growth = growth.saturating_add(*bytes_per_s);
+            }
+            let fastest = growths.into_iter().max_by_key(|(_, growth)| *growth);
+            let fastest = fastest.and_then(|(id, growth)| Some((topology.topics.get(&id)?.name.clone(), growth)));
+            risks.push(Risk::VolumeFills { broker, within, free_bytes, fastest });
         }
     }
     risks

@@ -39,9 +39,8 @@ const OVER: &str = "over: ";
 
 const ENDS_SOON: &str = "This alert ends in a minute unless the problem returns.";
 
-/// Why a broker pauses for seconds, the most frequent cause first.
-const PAUSE_CAUSES: &str = "The likely cause is garbage collection because the heap is too small. Check the broker's GC \
-                            log, then the CPU and the disks of its host.";
+const PAUSE_CAUSES: &str = "Frequent causes are garbage collection with too small a heap, and a disk that hangs. Check the \
+                            broker's GC log, then the disks and the CPU of its host.";
 
 /// Why followers do not copy from a leader that works.
 const NOT_COPYING_CAUSES: &str = "Check the network between these brokers. If the address of the leader has changed, \
@@ -200,6 +199,9 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
             Response::FailbackFailed(broker) => {
                 format!("{broker} cannot lead its partitions again, because other brokers do not copy from it")
             }
+            _ if effect.is_some() && outage.brokers.iter().all(|broker| broker.recovery == Recovery::InSync) => {
+                format!("{} had failed until a moment ago", join_and(outage.brokers.iter().map(|failed| failed.broker)))
+            }
             _ => recovery_title(&outage.brokers),
         },
         ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker)).title,
@@ -228,12 +230,17 @@ fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String
         let set = &partitions.offline;
         return Some(format!("{} {} no leader", few_or_count(set, topology), verb(set, "has", "have")));
     }
+    if 0 < partitions.leader_unreachable {
+        return Some(format!(
+            "clients cannot reach the leader of {}",
+            count_text(partitions.leader_unreachable, "partition")
+        ));
+    }
     if !partitions.under_min_isr.is_empty() {
         let set = &partitions.under_min_isr;
         return Some(format!("{} {} acks=all writes", few_or_count(set, topology), verb(set, "refuses", "refuse")));
     }
-    let led = partitions.leader_unreachable;
-    (0 < led).then(|| format!("clients cannot reach the leader of {}", count_text(led, "partition")))
+    None
 }
 
 /// Names the partitions if there are only a few.
@@ -321,7 +328,7 @@ fn partition_details(partitions: &AffectedPartitions) -> Vec<String> {
             _ => format!("Only {copies} have complete copies. Start them first, and do not replace their disks."),
         });
     }
-    if !partitions.under_min_isr.is_empty() {
+    if !partitions.under_min_isr.is_empty() && partitions.leader_unreachable == 0 {
         details.push("More replicas must copy their records before writes with acks=all work again.".to_owned());
     }
     details

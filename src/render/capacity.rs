@@ -22,7 +22,11 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> String {
             disk.broker.to_string(),
             bytes_text(disk.total_bytes),
             bytes_text(disk.free_bytes),
-            disk.percent_then.map_or_else(|| "grows forever".to_owned(), |percent| format!("{percent} %")),
+            match disk.percent_then {
+                None => "grows forever".to_owned(),
+                Some(101..) => "more than it has".to_owned(),
+                Some(percent) => format!("{percent} %"),
+            },
             disk.full_after.map_or_else(|| "-".to_owned(), duration_text),
         ]);
     }
@@ -59,6 +63,7 @@ pub fn headline(view: &CapacityView) -> String {
             disk.broker,
             disk.percent_then.unwrap_or(FULL_PERCENT)
         ),
+        _ if !view.is_traffic_known => "Tanist is still measuring the traffic: ask again in a minute.".to_owned(),
         _ => format!("{traffic}, all disks have enough space."),
     }
 }

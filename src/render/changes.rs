@@ -322,9 +322,19 @@ fn disk_text(disk: &DiskForecast) -> String {
 }
 
 fn retention_text(forecast: &RetentionForecast) -> String {
-    if let Some(then) = forecast.bytes_then.filter(|then| *then < forecast.bytes_now) {
-        let (deleted, now) = (bytes_text(forecast.bytes_now.saturating_sub(then)), bytes_text(forecast.bytes_now));
-        return format!("Kafka deletes about {deleted} of {now} on all disks together, within minutes");
+    if let Some(most) = forecast.deleted_bytes_max {
+        let likely = forecast.bytes_now.saturating_sub(forecast.bytes_then.unwrap_or(forecast.bytes_now));
+        let amount = if likely == 0 { "nothing".to_owned() } else { format!("about {}", bytes_text(likely)) };
+        let deletes = format!("Kafka deletes {amount} of {} on all disks together", bytes_text(forecast.bytes_now));
+        return match most.saturating_sub(likely) {
+            _ if most == 0 => format!("{deletes} now, and later what exceeds the new limit"),
+            more if more <= likely / 10 => format!("{deletes}, within minutes"),
+            _ => format!(
+                "{deletes} within minutes, and later what exceeds the new limit. If traffic used to be lower or segments \
+                 are small, it deletes up to {} at once",
+                bytes_text(most)
+            ),
+        };
     }
     let then =
         forecast.bytes_then.map_or_else(|| "without limit".to_owned(), |then| format!("to {}", bytes_text(then)));

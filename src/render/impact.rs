@@ -13,6 +13,11 @@ pub fn impact_text(impact: &Impact, now_wall_ms: u64) -> String {
     format!("{}{reason}.{next}", what(impact))
 }
 
+/// Like [`impact_text`], but does not say since when.
+pub(super) fn impact_without_time(impact: &Impact) -> String {
+    impact_text(&Impact { since_wall_ms: None, ..impact.clone() }, 0)
+}
+
 /// Returns only "4 partitions of orders refuse writes with acks=all."
 pub(super) fn impact_headline(impact: &Impact) -> String {
     format!("{}.", what(impact))
@@ -79,6 +84,10 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, String) {
             let disk = if count == 1 { "the disk of" } else { "the disks of" };
             let next = down.iter().map(|broker| format!(" If this lasts: tanist restart-check {broker}")).collect();
             (format!(", because {disk} {} {}", join_and(down), if count == 1 { "hangs" } else { "hang" }), next)
+        }
+        (count, _) if *trouble == BrokerTrouble::Unresponsive => {
+            let (does, brokers) = (if count == 1 { "does" } else { "do" }, join_and(down));
+            (format!(", because {brokers} {does} not respond"), format!(" Check the host and the disk of {brokers}."))
         }
         (count, _) => {
             let them = if count == 1 { join_and(down) } else { "them".to_owned() };

@@ -373,22 +373,29 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> String {
         view.session_timeout.as_millis()
     );
     text.push_str(&wrap(&basis, style));
+    let has_moved = |report: &&IncidentReport| {
+        report.end.is_none() && matches!(report.response, IncidentResponse::MovedLeadership { .. })
+    };
+    if let Some(IncidentReport { id, broker, .. }) = view.incidents.iter().find(has_moved) {
+        text.push_str(&wrap(&format!("To undo the last failover once {broker} works: tanist undo {id}"), style));
+    }
     text
 }
 
 /// Lists the pages. They also show refused writes, and outages in which no broker failed.
 fn pages(view: &IncidentsView, style: Style) -> String {
-    let mut table = table(style, &["paged at (UTC)", "lasted", "because"]);
+    let mut table = table(style, &["began (UTC)", "lasted", "paged after", "problem"]);
     for page in &view.pages {
         let lasted = duration_text(page_time(page, view.now_wall_ms));
         let lasted = if page.ended_wall_ms.is_some() { lasted } else { format!("{lasted}, not over") };
-        table.add_row([utc_seconds(page.sent_wall_ms), lasted, escape(&page.title)]);
+        let paged_after = duration_text(Duration::from_millis(page.sent_wall_ms.saturating_sub(page.began_wall_ms)));
+        table.add_row([utc_seconds(page.began_wall_ms), lasted, paged_after, escape(&page.title)]);
     }
     if view.pages.is_empty() { String::new() } else { format!("\n{}\n", table_text(&table)) }
 }
 
 fn page_time(page: &PageReport, now_wall_ms: u64) -> Duration {
-    Duration::from_millis(page.ended_wall_ms.unwrap_or(now_wall_ms).saturating_sub(page.sent_wall_ms))
+    Duration::from_millis(page.ended_wall_ms.unwrap_or(now_wall_ms).saturating_sub(page.began_wall_ms))
 }
 
 /// Names the consumer groups that an incident affects.
@@ -434,7 +441,7 @@ pub fn totals(view: &IncidentsView) -> String {
     let paged = match view.pages.len() {
         0 => String::new(),
         count => format!(
-            " Tanist sent {} about problems that then lasted {} in total.",
+            " Tanist sent {} about problems that lasted {} in total.",
             count_text(count, "page"),
             duration_text(paged_for)
         ),
@@ -449,7 +456,7 @@ pub fn totals(view: &IncidentsView) -> String {
         (sum(&|one| one.outage(view.now_wall_ms)), sum(&|one| one.outage_without_tanist(view.now_wall_ms)));
     let times = if failures.len() == 1 { "once".to_owned() } else { format!("{} times", failures.len()) };
     let mut text = format!(
-        "{period}, brokers have failed {times}. Their partitions had no working leader for {} in total.",
+        "{period}, leaders have failed {times}. Their partitions had no working leader for {} in total.",
         duration_text(with)
     );
     if with < alone {

@@ -8,6 +8,7 @@ use crate::model::operator::restart_check::{NamedPartitions, RestartCheckView, R
 use super::Style;
 use super::alerts::full_sentence;
 use super::formatting::{count_text, duration_text, escape, join_and, join_commas, named_partitions, wrap};
+use super::impact::impact_without_time;
 use super::replication::lag_text;
 use super::risks::{partitions, refuse};
 
@@ -15,10 +16,14 @@ pub(super) fn restart_check(view: &RestartCheckView, style: Style) -> String {
     let broker = view.broker;
     if view.may_restart {
         let why = match (view.is_down, view.relieved.is_empty()) {
-            (true, _) => ". It is down, so start it".to_owned(),
-            (false, true) => String::new(),
+            (true, _) => ". It does not answer: start it, or restart it if it hangs.".to_owned(),
+            (false, true) if view.impacts.is_empty() => String::new(),
+            (false, true) => {
+                let first = view.impacts.iter().map(impact_without_time).collect::<Vec<_>>().join(" ");
+                format!(", but that does not help with what comes first: {first}")
+            }
             (false, false) => format!(
-                ". {} {} writes because of it, and other brokers will then lead them",
+                ". {} {} writes because of it, and work again without it.",
                 partitions(&view.relieved),
                 refuse(&view.relieved)
             ),
@@ -47,6 +52,9 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> String {
                 |age| format!("the cluster's metadata is {} old", duration_text(age)),
             );
             format!("{age}, so Tanist cannot tell: see `tanist status`")
+        }
+        RestartObjection::MayHang { broker: other } => {
+            format!("{other} lags in the metadata log, so its disk may hang: see `tanist status`")
         }
         RestartObjection::NoMajority => {
             "Tanist has no majority, so it may not know which brokers work: see `tanist status`".to_owned()

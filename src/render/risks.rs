@@ -73,7 +73,7 @@ fn problem(risk: &Risk) -> String {
             escape(path),
             bytes_text(*free_bytes)
         ),
-        Risk::VolumeFills { broker, within, free_bytes } => format!(
+        Risk::VolumeFills { broker, within, free_bytes, .. } => format!(
             "At the present traffic, the disk of {broker} is full in {}: it has {} left.",
             duration_text(*within),
             bytes_text(*free_bytes)
@@ -145,6 +145,14 @@ fn remedy(risk: &Risk) -> String {
         Risk::ControllerMajority { silent, .. } if silent.is_empty() => "Run three controllers.",
         Risk::ControllerMajority { silent, .. } => return format!("Start {} again.", join_and(silent)),
         Risk::LogDirOffline { broker, .. } => return format!("Repair the disk, then restart {broker}."),
+        Risk::VolumeFills { fastest: Some((topic, bytes_per_s)), .. } => {
+            return format!(
+                "{topic} grows fastest there, by {}/s. Limit it, or add disk space. To see what a limit frees: tanist change \
+                 config {topic} retention.ms=1h --dry-run",
+                bytes_text(*bytes_per_s),
+                topic = escape(topic)
+            );
+        }
         Risk::VolumeFull { .. } | Risk::VolumeFills { .. } => {
             "Shorten the retention of large topics, move replicas to other brokers, or enlarge the disk."
         }

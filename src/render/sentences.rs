@@ -74,8 +74,8 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
         }
         Objection::Maintenance(broker) => format!("{broker} is in maintenance"),
         Objection::Paused => "Tanist is paused".to_owned(),
-        Objection::CoolDown { broker, incident, until } => {
-            format!("Tanist changed {broker} in {incident} and waits before the next change (until log time {until})")
+        Objection::CoolDown { broker, incident, .. } => {
+            format!("Tanist has just changed {broker} in {incident}, and waits up to 5 minutes before it does so again")
         }
         Objection::BlastRadius { unreachable, limit, racks } => {
             let what = count_text(*unreachable, "broker");

@@ -1,4 +1,4 @@
-//! Forecasts how large a topic becomes if Kafka keeps its records for longer, and whether a disk then fills up.
+//! Forecasts how large a topic becomes with another retention, and whether a disk then fills up.
 
 use std::time::Duration;
 
@@ -10,13 +10,6 @@ use crate::model::operator::capacity::Traffic;
 use crate::model::topic_setting::{RETENTION_BYTES, RETENTION_MS};
 
 const HOUR_MS: u64 = 3_600_000;
-
-/// Whether Kafka keeps more or less of a topic than before.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Keeps {
-    More,
-    Less,
-}
 
 impl Planner<'_> {
     /// Returns `None` if Kafka keeps as much as before, or if the sizes are not known yet.
@@ -40,8 +33,8 @@ impl Planner<'_> {
         };
         if !is_longer {
             let is_shorter = matches!(name, RETENTION_MS | RETENTION_BYTES) && then != now;
-            let forecast = self.topic_growth(topic, now, then, Keeps::Less);
-            return is_shorter.then_some((forecast, None, None));
+            let segment_bytes = settings.get("segment.bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(1);
+            return is_shorter.then(|| (self.topic_shrinkage(topic, now, then, segment_bytes), None, None));
         }
         let with = |retention: Retention| {
             disk_outlooks(readings, Traffic::PRESENT, move |other, own| if *other == topic { retention } else { own })
@@ -66,27 +59,58 @@ impl Planner<'_> {
             within_s: within.as_secs(),
             fits_ms: now.time.filter(|_| name == RETENTION_MS).and_then(|now| longest(now, then.time, fits)),
         });
-        Some((self.topic_growth(topic, now, then, Keeps::More), disk, warning))
+        Some((self.topic_growth(topic, now, then), disk, warning))
     }
 
-    /// Adds up all replicas of a topic.
-    fn topic_growth(&self, topic: TopicId, now: Retention, then: Retention, keeps: Keeps) -> RetentionForecast {
-        let mut forecast = RetentionForecast { bytes_now: 0, bytes_then: Some(0), bytes_per_s: 0 };
+    fn topic_growth(&self, topic: TopicId, now: Retention, then: Retention) -> RetentionForecast {
+        self.add_up_replicas(topic, now, |bytes, bytes_per_s| then.final_bytes(bytes_per_s).map(|then| then.max(bytes)))
+    }
+
+    fn topic_shrinkage(
+        &self,
+        topic: TopicId,
+        now: Retention,
+        then: Retention,
+        segment_bytes: u64,
+    ) -> RetentionForecast {
+        // The share of the old retention time that is left.
+        let share_of = |bytes: u64| {
+            let old_ms = now.time.map_or(u128::MAX, |time| time.as_millis().max(1));
+            then.time.map(|time| u64::try_from(u128::from(bytes) * time.as_millis() / old_ms).unwrap_or(u64::MAX))
+        };
+        let least = self.add_up_replicas(topic, now, |bytes, _| {
+            [Some(bytes), share_of(bytes), then.partition_bytes].into_iter().flatten().min()
+        });
+        let likely = self.add_up_replicas(topic, now, |bytes, bytes_per_s| {
+            let by_time = then.time.map(|time| bytes_per_s.saturating_mul(time.as_secs())).max(share_of(bytes));
+            // Kafka deletes a segment only if the rest still reaches the limit.
+            let by_size = then
+                .partition_bytes
+                .map(|limit| limit.saturating_add(bytes.saturating_sub(limit) % segment_bytes.max(1)));
+            [Some(bytes), by_time, by_size].into_iter().flatten().min()
+        });
+        RetentionForecast {
+            deleted_bytes_max: least.bytes_then.map(|then| least.bytes_now.saturating_sub(then)),
+            ..likely
+        }
+    }
+
+    /// `final_bytes` gets the size of a replica and how much it receives per second.
+    fn add_up_replicas(
+        &self,
+        topic: TopicId,
+        now: Retention,
+        final_bytes: impl Fn(u64, u64) -> Option<u64>,
+    ) -> RetentionForecast {
+        let mut forecast =
+            RetentionForecast { bytes_now: 0, bytes_then: Some(0), bytes_per_s: 0, deleted_bytes_max: None };
         for dirs in self.cluster.readings.log_dirs.values() {
             for (id, bytes) in dirs.replica_sizes().iter().filter(|(id, _)| id.topic == topic) {
-                let average = || bytes.checked_div(now.time.map_or(0, |time| time.as_secs())).unwrap_or_default();
-                let (bytes_per_s, final_bytes) = match keeps {
-                    Keeps::More => {
-                        let bytes_per_s = dirs.arriving_bytes_per_s(id, now.time);
-                        (bytes_per_s, then.final_bytes(bytes_per_s).map(|then| then.max(*bytes)))
-                    }
-                    // What is stored now does not depend on the present traffic.
-                    Keeps::Less => (average(), then.final_bytes(average()).map(|then| then.min(*bytes))),
-                };
+                let bytes_per_s = dirs.arriving_bytes_per_s(id, now.time);
                 forecast.bytes_now = forecast.bytes_now.saturating_add(*bytes);
                 forecast.bytes_per_s = forecast.bytes_per_s.saturating_add(bytes_per_s);
-                forecast.bytes_then =
-                    forecast.bytes_then.zip(final_bytes).map(|(sum, bytes)| sum.saturating_add(bytes));
+                let then = forecast.bytes_then.zip(final_bytes(*bytes, bytes_per_s));
+                forecast.bytes_then = then.map(|(sum, bytes)| sum.saturating_add(bytes));
             }
         }
         forecast

@@ -150,6 +150,10 @@ impl BrokerLogDirs {
         self.reading.replica_bytes.values().fold(0, |sum, bytes| u64::saturating_add(sum, *bytes))
     }
 
+    pub fn knows_rates(&self) -> bool {
+        self.bytes_per_s.is_some()
+    }
+
     /// Returns the growth of each replica in bytes per second. Empty before the second reading.
     pub fn rates(&self) -> BrokerValues<u64> {
         self.bytes_per_s.clone().unwrap_or_default()

@@ -32,6 +32,8 @@ fn is_zero(bytes: &u64) -> bool {
 pub struct CapacityView {
     #[serde(flatten)]
     pub traffic: Traffic,
+    /// The traffic is known only after the sizes of all replicas have been read twice.
+    pub is_traffic_known: bool,
     /// The disk that fills up first comes first.
     pub disks: Vec<DiskView>,
     /// The largest topic comes first.

@@ -62,6 +62,8 @@ pub struct PartitionsAtRisk {
 pub enum BrokerTrouble {
     #[default]
     Down,
+    /// They leave connections open without an answer, and Kafka still counts on them.
+    Unresponsive,
     /// They run, but clients cannot reach them.
     CutOff,
     /// They run, but their disks hang.

@@ -11,7 +11,7 @@ use super::AuditEntry;
 use crate::model::checkup::{BrokerFailure, DEFAULT_SESSION_TIMEOUT, Outage};
 use crate::model::finding::{Ballot, Finding, FindingKind};
 use crate::model::ids::{BrokerId, IncidentId, NodeId};
-use crate::model::notification::AlertLevel;
+use crate::model::notification::{AlertLevel, Notification};
 use crate::model::observation::Reachability;
 use crate::model::plan::Origin;
 use crate::model::record::{
@@ -41,33 +41,45 @@ pub struct IncidentsView {
 /// A time in which an alert had the level page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PageReport {
-    /// The title with which people were paged.
+    /// The title that the page had for the longest time.
     pub title: String,
-    /// When Tanist sent the page, and when the problem was over, in milliseconds since 1970 UTC.
+    /// When the problem began, when Tanist sent the page, and when the problem was over, in milliseconds since 1970 UTC.
+    pub began_wall_ms: u64,
     pub sent_wall_ms: u64,
     pub ended_wall_ms: Option<u64>,
 }
 
+/// Tanist pages within this time. If an alert is older, it was about something else that clients did not notice.
+const PAGED_WITHIN_MS: u64 = 60_000;
+
 impl PageReport {
     /// Finds the pages in records, which come oldest first. Returns the newest page first.
     pub fn all_in<'a>(records: impl IntoIterator<Item = &'a Record>) -> Vec<Self> {
-        let (mut ended, mut open) = (Vec::new(), BTreeMap::new());
+        let mut open: BTreeMap<&String, Vec<(u64, &Notification)>> = BTreeMap::new();
+        let mut pages = Vec::new();
         for record in records {
-            let key = match &record.body {
+            match &record.body {
                 Body::Alert { alert } if alert.level == AlertLevel::Page => {
-                    let page = Self { title: alert.title.clone(), sent_wall_ms: record.wall_ms, ended_wall_ms: None };
-                    open.entry(&alert.key).or_insert(page);
-                    continue;
+                    open.entry(&alert.key).or_default().push((record.wall_ms, alert));
                 }
-                Body::Alert { alert } => &alert.key,
-                Body::AlertEnded { key } => key,
-                _ => continue,
-            };
-            ended.extend(open.remove(key).map(|page| Self { ended_wall_ms: Some(record.wall_ms), ..page }));
+                Body::Alert { alert: Notification { key, .. } } | Body::AlertEnded { key } => {
+                    pages.extend(open.remove(key).and_then(|versions| Self::of(&versions, Some(record.wall_ms))));
+                }
+                _ => {}
+            }
         }
-        ended.extend(open.into_values());
-        ended.sort_by_key(|page| Reverse(page.sent_wall_ms));
-        ended
+        pages.extend(open.values().filter_map(|versions| Self::of(versions, None)));
+        pages.sort_by_key(|page| Reverse(page.sent_wall_ms));
+        pages
+    }
+
+    /// Sums up the versions of one page, each with the time when it was sent.
+    fn of(versions: &[(u64, &Notification)], ended_wall_ms: Option<u64>) -> Option<Self> {
+        let (sent_wall_ms, first) = *versions.first()?;
+        let ends = versions.iter().skip(1).map(|(next, _)| *next).chain([ended_wall_ms.unwrap_or(u64::MAX)]);
+        let ((_, longest), _) = versions.iter().zip(ends).max_by_key(|((sent, _), end)| end.saturating_sub(*sent))?;
+        let began_wall_ms = first.since_wall_ms.clamp(sent_wall_ms.saturating_sub(PAGED_WITHIN_MS), sent_wall_ms);
+        Some(Self { title: longest.title.clone(), began_wall_ms, sent_wall_ms, ended_wall_ms })
     }
 }
 
@@ -175,10 +187,19 @@ impl IncidentReport {
         let led = u64::from(opened.partitions_led);
         let partitions = replicas.max().and_then(|count| u64::try_from(count).ok()).unwrap_or_default().max(led);
         let affects_clients = 0 < opened.partitions_led;
-        let response = response(until_kafka_helped(records));
+        let began_wall_ms = first.wall_ms.saturating_sub(ms(opened.unreachable_for));
+        let mut response = response(until_kafka_helped(records));
+        // If a disk hangs, writes stop when the broker begins to lag. It answers until all its threads wait for the disk.
+        let disk_hung = opened.kind == FindingKind::MetadataLagging && failure.kind == FindingKind::BrokerUnresponsive;
+        let has_worked = |record: &&&Record| matches!(&record.body, Body::Outcome(outcome) if outcome.has_worked());
+        if let IncidentResponse::MovedLeadership { after, .. } = &mut response
+            && let Some(moved) = records.iter().find(has_worked)
+            && disk_hung
+        {
+            *after = Some(Duration::from_millis(moved.wall_ms.saturating_sub(began_wall_ms))).max(*after);
+        }
         let plan = failover_plans(records.iter().copied()).last().map(|(decision, _)| *decision);
         let has_only_planned = matches!(response, IncidentResponse::WouldHaveActed | IncidentResponse::AwaitedApproval);
-        let began_wall_ms = first.wall_ms.saturating_sub(ms(opened.unreachable_for));
         // If a partition has no other copy, neither Tanist nor Kafka can give it a new leader.
         let has_only_copy = decisions.iter().any(|decision| {
             let mut choices = decision.plan.iter().flat_map(|plan| &plan.choices);
@@ -201,7 +222,9 @@ impl IncidentReport {
             }
             other => other,
         };
-        let kafka_alone = BrokerFailure::from_finding(failure.kind).filter(|_| affects_clients).map(kafka_alone);
+        let cause =
+            if disk_hung { Some(BrokerFailure::DiskStalled) } else { BrokerFailure::from_finding(failure.kind) };
+        let kafka_alone = if affects_clients { cause.map(kafka_alone) } else { None };
         Some(Self {
             id: first.incident?,
             broker: opened.broker,
@@ -320,7 +343,7 @@ fn response(records: &[&Record]) -> IncidentResponse {
     let was_held = |decision: &&&Decision| matches!(decision.verdict, DecisionVerdict::DoNothing(Inaction::Held(_)));
     let about_failure =
         |decision: &&&Decision| decision.finding.as_ref().is_some_and(|finding| finding.kind.is_failure());
-    let last = decisions.iter().find(was_held).or(decisions.iter().rev().find(about_failure)).or(decisions.last());
+    let last = decisions.iter().find(was_held).or(decisions.iter().rev().find(about_failure)).or(decisions.first());
     let no_action = last.and_then(|decision| match &decision.verdict {
         DecisionVerdict::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),
         _ => None,

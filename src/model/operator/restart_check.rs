@@ -6,6 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::impact::Impact;
 use super::replication::Lag;
 use super::risk::TopicCounts;
 use crate::model::change::ChangeId;
@@ -41,6 +42,8 @@ pub struct RestartCheckView {
     pub is_down: bool,
     /// Partitions that refuse writes because of the broker. After the restart, others lead them.
     pub relieved: TopicCounts,
+    /// What clients feel now.
+    pub impacts: Vec<Impact>,
 }
 
 /// Why a broker must not be restarted now.
@@ -54,6 +57,8 @@ pub enum RestartObjection {
         #[serde(with = "OptionalMillis", rename = "age_ms")]
         age: Option<Duration>,
     },
+    /// This other broker lags in the metadata log. That is the first sign of a disk that hangs.
+    MayHang { broker: BrokerId },
     /// Tanist has no majority, so it may not know about incidents.
     NoMajority,
     /// Tanist does not know `min.insync.replicas` of these topics.

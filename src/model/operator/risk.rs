@@ -72,6 +72,8 @@ pub enum Risk {
         #[serde(with = "Millis", rename = "within_ms")]
         within: Duration,
         free_bytes: u64,
+        /// The topic that grows fastest on this broker, with its growth there in bytes per second.
+        fastest: Option<(String, u64)>,
     },
     /// Kafka's own topics with a single replica.
     InternalTopicOneReplica {

@@ -160,7 +160,7 @@ fn broker_that_keeps_pausing_is_named_with_the_likely_cause() {
         expect![[r#"
             b2 keeps pausing for seconds
             - It leads its partitions again when it has been healthy for 5 min. To do this now: tanist undo inc-4
-            - The likely cause is garbage collection because the heap is too small. Check the broker's GC log, then the CPU and the disks of its host.
+            - Frequent causes are garbage collection with too small a heap, and a disk that hangs. Check the broker's GC log, then the disks and the CPU of its host.
             - Details: tanist why inc-4
         "#]],
     );

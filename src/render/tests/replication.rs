@@ -168,6 +168,7 @@ fn restart_check_names_what_speaks_against_it() {
         may_restart: reasons.is_empty(),
         reasons,
         is_down,
+        impacts: Vec::new(),
         relieved,
     };
     shows(
@@ -200,14 +201,13 @@ fn restart_check_names_what_speaks_against_it() {
     shows(
         &yes(true, TopicCounts::new()),
         expect![[r#"
-        yes, b2 may be restarted now. It is down, so start it
-    "#]],
+            yes, b2 may be restarted now. It does not answer: start it, or restart it if it hangs.
+        "#]],
     );
     shows(
         &yes(false, [("orders".to_owned(), 4)].into()),
         expect![[r#"
-        yes, b2 may be restarted now. 4 partitions of orders refuse writes because of it, and other brokers will then
-          lead them
-    "#]],
+            yes, b2 may be restarted now. 4 partitions of orders refuse writes because of it, and work again without it.
+        "#]],
     );
 }

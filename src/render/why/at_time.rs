@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::model::finding::FindingKind;
 use crate::model::ids::{IncidentId, NodeId, RecordIndex};
 use crate::model::notification::{AlertLevel, Notification};
 use crate::model::record::{Body, DecisionVerdict, Inaction, PauseFile, Record};
@@ -89,6 +90,16 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
         };
         let end = records.iter().find(|(later, record)| index < *later && ends(record));
         let end = end.map_or("not over yet".to_owned(), |(_, end)| format!("over since {} UTC", utc_text(end.wall_ms)));
+        // The record may only update an alert that people have received before.
+        let earlier = records.iter().rev().filter(|(earlier, _)| *earlier < index);
+        let versions = earlier.filter_map(|(_, record)| match &record.body {
+            Body::Alert { alert: old } if old.key == alert.key => {
+                Some((old.level == alert.level).then_some(record.wall_ms))
+            }
+            Body::AlertEnded { key } if *key == alert.key => Some(None),
+            _ => None,
+        });
+        let sent_at = versions.map_while(|same_level| same_level).last().unwrap_or(sent_at);
         let level = if alert.level == AlertLevel::Page { "page" } else { "ticket" };
         reply.add_line(format!(
             "{level} at {} UTC, {end}: {} (record {index})",
@@ -131,7 +142,8 @@ fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, (index, record): (Recor
             let incident = record.incident.unwrap_or(IncidentId(index.0));
             then.incidents.insert(incident, OpenIncident { finding: (index, record), decided: None });
         }
-        Body::IncidentReclassified { .. } => {
+        // That the broker starts again does not explain the incident.
+        Body::IncidentReclassified { to, .. } if to.kind != FindingKind::BrokerRecovering => {
             if let Some(open) = record.incident.and_then(|incident| then.incidents.get_mut(&incident)) {
                 open.finding = (index, record);
             }
