@@ -193,7 +193,7 @@ impl FreshFailures {
         }
     }
 
-    /// Returns whether writes with `acks=all` wait for a follower in the ISR that is down or does not copy, also if the brokers
+    /// Returns whether writes with `acks=all` wait for a follower in the ISR that hangs or does not copy, also if the brokers
     /// fail for which `fails` is true. If it still sends heartbeats, Kafka removes it from the ISR only after 30 to 45 s.
     pub(super) fn writes_wait(
         &self,
@@ -203,7 +203,9 @@ impl FreshFailures {
         if self.troubles.is_empty() && self.not_copying.is_empty() {
             return false;
         }
-        let blocks = |follower: &BrokerId| !fails(*follower) && !self.is_in_sync(id, partition, *follower);
+        // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back before the nodes notice it.
+        let is_gone = |follower: &BrokerId| fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down);
+        let blocks = |follower: &BrokerId| !is_gone(follower) && !self.is_in_sync(id, partition, *follower);
         partition.leader.is_some_and(|leader| !fails(leader) && !self.is_down(leader))
             && partition.isr.iter().any(blocks)
     }
