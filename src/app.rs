@@ -42,7 +42,7 @@ use crate::api::client::ApiAddress;
 use crate::api::exit::{CommandError, ExitStatus};
 use crate::api::query::{ApiEndpoint, OutputStyle, run_query};
 use crate::api::terminal;
-use crate::config::{self, Loaded, Settings};
+use crate::config::{self, Settings};
 use crate::model::checkup::ModeSource;
 use crate::model::ids::ClusterId;
 use crate::render;
@@ -92,7 +92,7 @@ pub fn main() -> ExitStatus {
                         (loaded, ModeSource::Default, Some(secrets))
                     }
                 };
-                let settings = accept(loaded);
+                let settings = loaded.settings;
                 let checked = async {
                     match what {
                         DoctorOutput::Checkup => doctor::run(&settings, source, output).await,
@@ -163,32 +163,20 @@ fn error_json(error: &anyhow::Error, status: ExitStatus) -> String {
 }
 
 fn load(file: &Path) -> anyhow::Result<Settings> {
-    Ok(accept(config::load(file, std::env::vars_os())?))
-}
-
-/// Returns the settings, after it has named those that no longer exist.
-fn accept(loaded: Loaded) -> Settings {
-    for removed in &loaded.removed {
-        // If the stream is closed, there is no other place to report this.
-        let _ = writeln!(std::io::stderr(), "tanist: {removed}");
-    }
-    loaded.settings
+    Ok(config::load(file, std::env::vars_os())?.settings)
 }
 
 fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus> {
     let checked = config::check(file, std::env::vars_os());
     match output {
         OutputFormat::Table => {
-            accept(checked?);
+            checked?;
             writeln!(std::io::stdout(), "{}: good", file.display())?;
             Ok(ExitStatus::Yes)
         }
         OutputFormat::Json => {
-            let (problems, removed) = match checked {
-                Ok(loaded) => (Vec::new(), loaded.removed),
-                Err(error) => (error.problems, Vec::new()),
-            };
-            let result = serde_json::json!({ "good": problems.is_empty(), "problems": problems, "removed": removed });
+            let problems = checked.err().map(|error| error.problems).unwrap_or_default();
+            let result = serde_json::json!({ "good": problems.is_empty(), "problems": problems });
             write!(std::io::stdout(), "{}", render::json::line("config_check", result))?;
             Ok(if problems.is_empty() { ExitStatus::Yes } else { ExitStatus::Usage })
         }

@@ -5,7 +5,6 @@
 mod host_port;
 pub mod import;
 mod print;
-mod removed;
 mod rules;
 pub mod sections;
 
@@ -23,7 +22,6 @@ use crate::model::similar::similar;
 
 pub use host_port::HostPort;
 pub use print::{print, to_json, values};
-use removed::{Removed, removed};
 pub use sections::Settings;
 
 /// In bytes. A file with all settings and comments has about 20 KiB.
@@ -58,8 +56,6 @@ struct Written {
 #[derive(Debug)]
 pub struct Loaded {
     pub settings: Settings,
-    /// Settings that no longer exist, with what Tanist does instead.
-    pub removed: Vec<Problem>,
     written: Vec<Written>,
 }
 
@@ -142,7 +138,6 @@ fn parse_needed(
     let names: Vec<String> = entries.iter().map(|entry| entry.name.clone()).collect();
     let mut written = read_text(file, text, &names)?;
     written.extend(variables.into_iter().filter_map(|(name, value)| read_variable(&name, &value)));
-    let removed = take_removed(&mut written);
     let mut problems = Vec::new();
     let mut report = |location: &str, setting: &str, reason: String| {
         problems.push(Problem { location: location.to_owned(), setting: Some(setting.to_owned()), reason });
@@ -176,25 +171,7 @@ fn parse_needed(
             reason: reason.to_owned(),
         }));
     }
-    if problems.is_empty() { Ok(Loaded { settings, removed, written }) } else { Err(ConfigError { problems }) }
-}
-
-/// Takes out the settings that no longer exist, and gives the renamed ones their new names.
-fn take_removed(written: &mut Vec<Written>) -> Vec<Problem> {
-    let mut found = Vec::new();
-    written.retain_mut(|item| {
-        let Some(removed) = removed(&item.name) else { return true };
-        let reason = match removed {
-            Removed::Renamed(new) => format!("is now called {new}. The value applies, but rename the setting."),
-            Removed::Replaced(instead) => format!("no longer exists. {instead} Remove this setting."),
-        };
-        found.push(Problem { location: item.location.clone(), setting: Some(item.name.clone()), reason });
-        if let Removed::Renamed(new) = removed {
-            item.name = new.to_owned();
-        }
-        matches!(removed, Removed::Renamed(_))
-    });
-    found
+    if problems.is_empty() { Ok(Loaded { settings, written }) } else { Err(ConfigError { problems }) }
 }
 
 /// Returns the settings in the text, in their order.

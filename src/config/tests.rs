@@ -5,7 +5,7 @@ use expect_test::{Expect, expect, expect_file};
 use super::*;
 use crate::decide::policy::Mode;
 use crate::model::ids::{ClusterId, NodeId};
-use crate::model::setting::{Bytes, Permille};
+use crate::model::setting::{Permille};
 
 use super::sections::SecurityProtocol;
 
@@ -86,28 +86,6 @@ fn controllers_accept_the_login_of_the_brokers_unless_they_have_their_own() {
     };
     assert_eq!(with(""), SecurityProtocol::Ssl);
     assert_eq!(with("kafka.controllers_security.protocol = \"PLAINTEXT\"\n"), SecurityProtocol::Plaintext);
-}
-
-#[test]
-fn file_with_removed_settings_works() {
-    let text = format!(
-        "{SMALL}change.throttle_bytes_per_s = 20000000\n[act]\nfence.heartbeat = true\ncatchup_check_timeout = \"2s\"\n\
-         [guard]\nbroker_cool_down = \"1m\"\n[score]\nlag_weight = 3\n"
-    );
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("t.toml");
-    std::fs::write(&file, text).unwrap();
-    let loaded = load(&file, variables(&[("TANIST__GUARD__AT_RISK_RECORDS_MAX", "5")])).unwrap();
-    assert_eq!(loaded.settings.policy.change.throttle, Bytes(20_000_000));
-    let removed = lines(&loaded.removed).replace(&file.display().to_string(), "t.toml").trim().to_owned();
-    expect![[r#"
-        t.toml:9: change.throttle_bytes_per_s: is now called change.throttle. The value applies, but rename the setting.
-          t.toml:11: act.fence.heartbeat: no longer exists. Tanist takes a failed broker out of every ISR with ordinary rights, which needs no setting. Remove this setting.
-          t.toml:12: act.catchup_check_timeout: no longer exists. Tanist takes a failed broker out of every ISR with ordinary rights, which needs no setting. Remove this setting.
-          t.toml:14: guard.broker_cool_down: no longer exists. Tanist uses act.failback_after, but at most 5 minutes. Remove this setting.
-          t.toml:16: score.lag_weight: no longer exists. Tanist uses a value that fits every cluster. Remove this setting.
-          environment TANIST__GUARD__AT_RISK_RECORDS_MAX: guard.at_risk_records_max: no longer exists. Tanist derives this limit from the traffic of each topic. Remove this setting.
-    "#]].assert_eq(&(removed + "\n"));
 }
 
 #[test]

@@ -204,7 +204,8 @@ impl FreshFailures {
             return false;
         }
         // A crashed follower leaves the ISR within seconds. If the ISR has it later, it is back before the nodes notice it.
-        let is_gone = |follower: &BrokerId| fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down);
+        let is_gone =
+            |follower: &BrokerId| fails(*follower) || self.troubles.get(follower) == Some(&BrokerTrouble::Down);
         let blocks = |follower: &BrokerId| !is_gone(follower) && !self.is_in_sync(id, partition, *follower);
         partition.leader.is_some_and(|leader| !fails(leader) && !self.is_down(leader))
             && partition.isr.iter().any(blocks)

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::AuditEntry;
-use crate::model::checkup::{BrokerFailure, DEFAULT_SESSION_TIMEOUT, Outage};
+use crate::model::checkup::{BrokerFailure, Outage};
 use crate::model::finding::{Ballot, Finding, FindingKind};
 use crate::model::ids::{BrokerId, IncidentId, NodeId};
 use crate::model::notification::{AlertLevel, Notification};
@@ -28,7 +28,7 @@ pub struct IncidentsView {
     #[serde(with = "Millis", rename = "since_ms")]
     pub since: Duration,
     /// Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.
-    #[serde(with = "Millis", rename = "session_timeout_ms", default = "default_session_timeout")]
+    #[serde(with = "Millis", rename = "session_timeout_ms")]
     pub session_timeout: Duration,
     pub incidents: Vec<IncidentReport>,
     /// When people were paged, newest first. This includes outages in which no leader failed.
@@ -81,11 +81,6 @@ impl PageReport {
         let began_wall_ms = first.since_wall_ms.clamp(sent_wall_ms.saturating_sub(PAGED_WITHIN_MS), sent_wall_ms);
         Some(Self { title: longest.title.clone(), began_wall_ms, sent_wall_ms, ended_wall_ms })
     }
-}
-
-/// For answers of nodes that do not know it yet.
-fn default_session_timeout() -> Duration {
-    DEFAULT_SESSION_TIMEOUT
 }
 
 /// The consumer groups that read the topics of an incident.
