@@ -9,6 +9,7 @@ use crate::decide::change::read_reassignment;
 use crate::model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount, TopicProfile};
 use crate::model::ids::BrokerId;
 use crate::model::operator::{Reason, RequestBody, TopicName};
+use crate::model::tanist_setting::TANIST_SETTINGS;
 use crate::model::topic_setting::parse_bytes;
 
 #[derive(Debug, Args)]
@@ -92,9 +93,7 @@ enum RequestSubcommand {
         internal: bool,
     },
     /// Change a setting of Tanist without a restart, such as act.mode=auto
-    ///
-    /// These settings can change: act.mode, act.failback_after, act.failback_batch_partitions,
-    /// act.max_partitions_per_request, change.throttle_bytes_per_s, detect.timeout and detect.healthy_after.
+    #[command(after_help = changeable_settings())]
     Setting {
         /// act.mode=default returns to the value in the settings files
         #[arg(value_name = "NAME=VALUE", value_parser = setting)]
@@ -115,8 +114,8 @@ enum RequestSubcommand {
         #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         partitions: u32,
         /// How safe its records are
-        #[arg(long, value_enum, default_value_t = ProfileArgument::Standard)]
-        profile: ProfileArgument,
+        #[arg(long, value_enum, default_value_t = TopicProfile::Standard)]
+        profile: TopicProfile,
     },
     /// Restore what a change has replaced
     Undo { change: ChangeId },
@@ -156,16 +155,6 @@ struct BalanceArguments {
     /// Copy at most this much, for example 50GB
     #[arg(long, value_name = "SIZE", value_parser = size, requires = "replicas")]
     max_bytes: Option<u64>,
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum ProfileArgument {
-    /// Three replicas; survives one failure without interruption
-    Standard,
-    /// The same, and Kafka never elects a leader that lacks records
-    Critical,
-    /// One replica, for data that can be produced again
-    Scratch,
 }
 
 impl ChangeArguments {
@@ -216,14 +205,7 @@ impl RequestSubcommand {
                 let what = if replicas { BalanceGoal::Replicas } else { BalanceGoal::Leaders };
                 ChangeRequest::Balance { what, bytes_max: max_bytes }
             }
-            Self::Create { topic, partitions, profile } => {
-                let profile = match profile {
-                    ProfileArgument::Standard => TopicProfile::Standard,
-                    ProfileArgument::Critical => TopicProfile::Critical,
-                    ProfileArgument::Scratch => TopicProfile::Scratch,
-                };
-                ChangeRequest::Create { topic, partitions, profile }
-            }
+            Self::Create { topic, partitions, profile } => ChangeRequest::Create { topic, partitions, profile },
             Self::Undo { change } => ChangeRequest::Undo { change },
         }
     }
@@ -246,6 +228,11 @@ pub(super) fn parse_request(text: &str) -> Result<ChangeRequest, String> {
         Ok(SuggestedChange { request }) => Ok(request.into_request()),
         Err(error) => Err(error.render().to_string()),
     }
+}
+
+fn changeable_settings() -> String {
+    let names: Vec<&str> = TANIST_SETTINGS.iter().map(|setting| setting.name).collect();
+    format!("These settings can change: {}", names.join(", "))
 }
 
 fn setting(text: &str) -> Result<(String, Option<String>), String> {
@@ -272,7 +259,6 @@ pub(super) fn size(text: &str) -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::tanist_setting::TANIST_SETTINGS;
     use crate::render::request_command;
 
     #[test]
@@ -295,14 +281,6 @@ mod tests {
         }
         assert!(parse_request("config num.io.threads=16").is_err());
         assert!(parse_request("config --broker 2 orders num.io.threads=16").is_err());
-    }
-
-    #[test]
-    fn help_lists_the_settings_of_tanist() {
-        let mut command = <SuggestedChange as clap::CommandFactory>::command();
-        let help = command.find_subcommand_mut("setting").unwrap().render_long_help().to_string();
-        let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(TANIST_SETTINGS.iter().all(|setting| help.contains(setting.name)), "{help}");
     }
 
     #[test]

@@ -31,7 +31,7 @@ use crate::model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserR
 /// One list has at most this many records.
 const LIST_RECORDS_MAX: u32 = 200;
 
-/// An answer in the chat lists at most this many partitions.
+/// An answer in the chat or for an assistant lists at most this many partitions. The worst come first.
 const CHAT_PARTITIONS_MAX: u32 = 20;
 
 /// Move Kafka leadership away from failed brokers, and explain every decision
@@ -101,7 +101,7 @@ enum CommandArguments {
     Partitions(PartitionArguments),
     /// Check whether a broker may be restarted now (exit status 0 means yes)
     ///
-    /// The answer is no while another broker is down or still catches up, while an incident is open, and if partitions
+    /// The answer is no while another broker is down or still catches up, while another one may hang, and if partitions
     /// would stop. Do not restart the broker after any other exit status than 0.
     RestartCheck {
         /// The broker to restart, for example b3
@@ -149,7 +149,8 @@ enum CommandArguments {
     },
     /// Explain a decision: name a partition, a broker, an incident or a time
     Why {
-        /// inc-17, b2, orders-7, 03:12 (UTC), or `not b3 orders-7`: why b3 does not lead orders-7
+        /// An incident (`inc-17`), a broker (`b2`), a partition (`orders-7`), a time in UTC (`03:12`), a partition at a time
+        /// (`orders-7 5 min ago`), or `not b3 orders-7`: why b3 does not lead orders-7
         #[arg(required = true, value_name = "QUESTION")]
         question: Vec<String>,
         /// Also show votes, steps, scores and records
@@ -172,16 +173,16 @@ enum CommandArguments {
     Mcp,
     /// Show what would hurt next, the worst first, and how to prevent it
     Risks {
-        /// Show only what stops if these brokers or racks fail together, for example b3, or b1,rack:a
+        /// Show only what stops if these brokers or racks fail together, for example `b3` or `b1,rack:a`
         #[arg(long, value_name = "BROKER|rack:NAME", value_delimiter = ',')]
         if_fails: Vec<FailureTarget>,
     },
-    /// Show how large the topics are, how much arrives, and when disks are full
+    /// Show how large the topics are, how much arrives, their own settings, and when disks are full
     Capacity {
-        /// Forecast for so many times the present traffic
+        /// Forecast for this many times the present traffic
         #[arg(long, value_name = "FACTOR", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
         times: u32,
-        /// Add a new topic that receives so much per second, for example 50MB (three replicas, kept for 7 days)
+        /// Add a new topic that receives this much per second, for example 50MB (three replicas, kept for 7 days)
         #[arg(long, value_name = "SIZE", value_parser = size, default_value = "0")]
         new_topic: u64,
     },
@@ -434,19 +435,9 @@ enum AlertsArguments {
     /// Send a sample to each receiver in the settings, and report whether it arrived
     Test {
         /// Choose how urgent the sample is
-        #[arg(long, value_enum, default_value_t = LevelArgument::Information)]
-        level: LevelArgument,
+        #[arg(long, value_enum, default_value_t = AlertLevel::Information)]
+        level: AlertLevel,
     },
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum LevelArgument {
-    /// No action is needed
-    Information,
-    /// Somebody should look at it during the day
-    Ticket,
-    /// Somebody must look at it now (this may wake a colleague)
-    Page,
 }
 
 #[derive(Debug, Subcommand)]
@@ -693,7 +684,7 @@ impl Arguments {
             CommandArguments::Alerts { command: None } => Query::Alerts,
             CommandArguments::Alerts { command: Some(AlertsArguments::Test { level }) } => {
                 let config = config.ok_or(UsageError::NoConfig("alerts test"))?;
-                return Ok(Command::TestAlerts { config, level: level.level() });
+                return Ok(Command::TestAlerts { config, level });
             }
             CommandArguments::Config(ConfigArguments::Check { file }) => return Ok(Command::CheckConfig(file)),
             CommandArguments::Config(ConfigArguments::Print) => return Ok(Command::PrintConfig(config)),
@@ -768,8 +759,12 @@ impl Arguments {
 
 /// Reads a command of the chat, such as `tanist restart-check b2`.
 pub(super) fn read_request(command: &str) -> anyhow::Result<RequestBody> {
-    let arguments = Arguments::try_parse_from(command.split_whitespace())?;
-    match arguments.into_command()? {
+    read_words(command.split_whitespace())
+}
+
+/// Reads a command that has one answer. The first word is the name of the program.
+pub(super) fn read_words<'a>(words: impl Iterator<Item = &'a str> + Clone) -> anyhow::Result<RequestBody> {
+    match Arguments::try_parse_from(words.clone())?.into_command()? {
         Command::Ask { query: Query::Single(request), .. } => Ok(request),
         Command::Ask { query: Query::RestartCheck { check, .. }, .. } => Ok(RequestBody::RestartCheck(check)),
         Command::Ask { query: Query::List(Listing::Brokers), .. } => Ok(RequestBody::Brokers),
@@ -777,17 +772,7 @@ pub(super) fn read_request(command: &str) -> anyhow::Result<RequestBody> {
             let page = PartitionPage::Worst { limit: CHAT_PARTITIONS_MAX };
             Ok(RequestBody::Partitions(PartitionQuery { topic, problem, page }))
         }
-        _ => anyhow::bail!("the chat cannot run this. Run it in a terminal: {command}"),
-    }
-}
-
-impl LevelArgument {
-    fn level(self) -> AlertLevel {
-        match self {
-            Self::Information => AlertLevel::Information,
-            Self::Ticket => AlertLevel::Ticket,
-            Self::Page => AlertLevel::Page,
-        }
+        _ => anyhow::bail!("the chat cannot run this. Run it in a terminal: {}", words.collect::<Vec<_>>().join(" ")),
     }
 }
 

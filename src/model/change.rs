@@ -141,12 +141,26 @@ pub enum TopicOwner {
 }
 
 /// How safe a new topic is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    clap::ValueEnum,
+    strum::Display,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum TopicProfile {
     /// Three replicas, and a write with acks=all needs two. It survives one failure without interruption.
     Standard,
-    /// Like `Standard`, but Kafka never elects a leader that lacks records.
+    /// The same, and Kafka never elects a leader that lacks records.
     Critical,
     /// One replica, for data that can be produced again.
     Scratch,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::ids::IncidentId;
 
 /// How urgent an alert is. Each level includes the ones before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum AlertLevel {
     /// No action is needed.

@@ -12,7 +12,7 @@ use crate::model::broker_setting::broker_setting;
 use crate::model::change::{
     BalanceGoal, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeView,
     ChangeWarning, ChangedSince, DiskForecast, ExcludedBrokers, PartitionCount, ReplicaChange, RetentionForecast,
-    SettingChange, SettingOwner, TopicOwner, TopicProfile,
+    SettingChange, SettingOwner, TopicOwner,
 };
 use crate::model::ids::{BrokerId, PartitionId, TopicId};
 use crate::model::operator::restart_check::NamedPartitions;
@@ -62,20 +62,12 @@ pub fn request_command(request: &ChangeRequest) -> String {
             format!("balance {what}{limit}")
         }
         ChangeRequest::Create { topic, partitions, profile } => {
-            format!("create {} --partitions {partitions} --profile {}", topic.text(), profile_text(*profile))
+            format!("create {} --partitions {partitions} --profile {profile}", topic.text())
         }
         ChangeRequest::Reassign { .. } => "reassign FILE".to_owned(),
         ChangeRequest::Undo { change } => format!("undo {change}"),
     };
     format!("tanist change {words}")
-}
-
-fn profile_text(profile: TopicProfile) -> &'static str {
-    match profile {
-        TopicProfile::Standard => "standard",
-        TopicProfile::Critical => "critical",
-        TopicProfile::Scratch => "scratch",
-    }
 }
 
 /// Returns what a plan does and costs. A preview has no ID. `names` contains the names of the topics.

@@ -1,364 +1,157 @@
-//! The tools of an AI assistant. Each call becomes one request to a node.
+//! The tools of an AI assistant. They are commands of the command line, which describes and checks their arguments.
 //!
 //! Some assistants refuse a tool whose schema uses `$ref`, `null` or formats of numbers. So all fields are plain texts.
 
-use std::fmt::Display;
-use std::str::FromStr;
-
+use clap::{Arg, Command, CommandFactory as _};
 use rmcp::model::{JsonObject, Tool, ToolAnnotations};
-use rmcp::schemars::JsonSchema;
-use rmcp::schemars::generate::SchemaSettings;
-use serde::de::{DeserializeOwned, Error as _};
-use serde::{Deserialize, Deserializer};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use crate::api::change_arguments::{parse_request, size};
-use crate::api::since::Since;
-use crate::model::change::{ChangeCommand, ChangeId};
-use crate::model::ids::BrokerId;
-use crate::model::operator::capacity::Traffic;
-use crate::model::operator::event::EventFilter;
-use crate::model::operator::question::{NamedPartition, WhyQuestion};
-use crate::model::operator::replication::{PartitionPage, PartitionProblem, PartitionQuery};
-use crate::model::operator::restart_check::{Interruption, RestartCheck};
-use crate::model::operator::risk::FailureTarget;
-use crate::model::operator::{RequestBody, TopicName};
+use crate::api::change_arguments::parse_request;
+use crate::api::cli::{Arguments, read_words};
+use crate::model::change::ChangeCommand;
+use crate::model::operator::RequestBody;
 
-/// The worst partitions come first, so more would not help.
-const PARTITIONS_MAX: u32 = 50;
+/// The commands that are tools, each with the arguments that assistants may use.
+const COMMANDS: [(&str, &[&str]); 10] = [
+    ("status", &[]),
+    ("brokers", &[]),
+    ("partitions", &["topic", PROBLEM]),
+    ("restart-check", &["broker"]),
+    ("risks", &["if_fails"]),
+    ("capacity", &["times", "new_topic"]),
+    ("events", &["since", "topic", "partition", "broker"]),
+    ("report", &["since"]),
+    ("why", &["question"]),
+    ("advise", &[]),
+];
 
-const EVENTS_SINCE: std::time::Duration = std::time::Duration::from_secs(3600);
+/// The argument whose values are flags on the command line.
+const PROBLEM: &str = "problem";
+const PROBLEMS: [&str; 6] = ["any", "offline", "under_min_isr", "at_min_isr", "under_replicated", "lagging"];
 
-const REPORT_SINCE: std::time::Duration = std::time::Duration::from_secs(86_400);
-const INCIDENTS_MAX: u32 = 50;
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct NoArguments {}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct PartitionArguments {
-    /// List only partitions of this topic.
-    #[serde(default, deserialize_with = "optional")]
-    #[schemars(with = "String")]
-    topic: Option<TopicName>,
-    /// List only partitions with this problem: no leader, too few in-sync replicas for acks=all writes, too few after the
-    /// loss of one more, a replica that is not in sync, or a replica that is 5 s behind.
-    #[serde(default)]
-    problem: ProblemArgument,
-}
-
-#[derive(Debug, Clone, Copy, Default, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-#[schemars(crate = "rmcp::schemars")]
-enum ProblemArgument {
-    #[default]
-    Any,
-    Offline,
-    UnderMinIsr,
-    AtMinIsr,
-    UnderReplicated,
-    Lagging,
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct RestartArguments {
-    /// The broker to restart, for example b3.
-    #[serde(deserialize_with = "required")]
-    #[schemars(with = "String")]
-    broker: BrokerId,
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct RiskArguments {
-    /// Forecast what stops if these brokers or racks fail together, for example `b3` or `b1,rack:a`.
-    #[serde(default, deserialize_with = "optional")]
-    #[schemars(with = "String")]
-    if_fails: Option<FailureTargets>,
-}
-
-#[derive(Debug)]
-struct FailureTargets(Vec<FailureTarget>);
-
-impl FromStr for FailureTargets {
-    type Err = <FailureTarget as FromStr>::Err;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        text.split(',').map(|target| target.trim().parse()).collect::<Result<_, _>>().map(Self)
-    }
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct EventArguments {
-    /// Go back this far, for example 30m, 2d or 02:44 (UTC). Without it, 1h.
-    #[serde(default, deserialize_with = "optional")]
-    #[schemars(with = "String")]
-    since: Option<Since>,
-    /// List only events of this topic.
-    #[serde(default, deserialize_with = "optional")]
-    #[schemars(with = "String")]
-    topic: Option<TopicName>,
-    /// List only events of this partition, for example orders-7.
-    #[serde(default, deserialize_with = "optional")]
-    #[schemars(with = "String")]
-    partition: Option<NamedPartition>,
-    /// List only events of this broker, for example b3.
-    #[serde(default, deserialize_with = "optional")]
-    #[schemars(with = "String")]
-    broker: Option<BrokerId>,
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct ReportArguments {
-    /// Go back this far, for example 1h, 7d or 02:44 (UTC). Without it, 1d.
-    #[serde(default, deserialize_with = "optional")]
-    #[schemars(with = "String")]
-    since: Option<Since>,
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct WhyArguments {
-    /// An incident (`inc-17`), a broker (`b2`), a partition (`orders-7`), a time in UTC (`03:12`), a partition at a time
-    /// (`orders-7 5 min ago`), or `not b3 orders-7` for why b3 does not lead orders-7. With the word details at the end, the answer
-    /// also has votes, steps and scores.
-    #[serde(deserialize_with = "required")]
-    #[schemars(with = "String")]
-    question: WhyQuestion,
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct ChangeArguments {
-    /// Show the plan and the progress of this change, for example chg-31. Without it, list all changes.
-    #[serde(default, deserialize_with = "optional")]
-    #[schemars(with = "String")]
-    change: Option<ChangeId>,
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct CapacityArguments {
-    /// Forecast for so many times the present traffic, for example 3. Without it, for the present traffic.
-    #[serde(default, deserialize_with = "optional")]
-    #[schemars(with = "String")]
-    times: Option<u32>,
-    /// Add a new topic with three replicas that receives so much per second, for example 50MB.
-    #[serde(default)]
-    #[schemars(with = "String")]
-    new_topic: Option<String>,
-}
-
-#[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[schemars(crate = "rmcp::schemars")]
-struct SuggestionArguments {
-    /// One of these, with your names and values:
-    /// `replicas orders 3`,
-    /// `partitions clicks --to 24` (the new total),
-    /// `partitions clicks --by 6` (how many to add),
-    /// `config orders retention.ms=7d`,
-    /// `config --broker b2 num.io.threads=16` (a setting of one broker),
-    /// `config --all-brokers log.retention.ms=7d`,
-    /// `drain b4` (moves everything away from a broker),
-    /// `return b4`,
-    /// `balance --leaders` (copies no data),
-    /// `balance --replicas --max-bytes 50GB`,
-    /// `create payments --partitions 12 --profile critical` (or standard, scratch),
-    /// `undo chg-31`.
-    /// To end a suggestion of your own that still waits, write withdraw and its ID.
-    change: String,
-}
+const SUGGESTIONS: &str = "One of these, with your names and values: `replicas orders 3`, `partitions clicks --to 24` (the new \
+    total), `partitions clicks --by 6` (how many to add), `config orders retention.ms=7d`, `config --broker b2 \
+    num.io.threads=16` (a setting of one broker), `config --all-brokers log.retention.ms=7d`, `drain b4` (moves everything \
+    away from a broker), `return b4`, `balance --leaders` (copies no data), `balance --replicas --max-bytes 50GB`, `create \
+    payments --partitions 12 --profile critical` (or standard, scratch), `undo chg-31`. To end a suggestion of your own that \
+    still waits, write withdraw and its ID.";
 
 /// Returns all tools. Their names are those of the commands that give the same answer.
 pub(super) fn list() -> Vec<Tool> {
-    let suggest = "Suggest a change of topics, replicas, leaders or settings. Tanist answers with the plan, its cost \
-                   and its risk, and waits until a person approves it with `tanist approve`. Nothing changes \
-                   before.";
-    vec![
-        read::<NoArguments>("status", "Show what is wrong, what Tanist does about it, and what waits for an approval"),
-        read::<NoArguments>("brokers", "Show for each broker how far its replicas are behind"),
-        read::<PartitionArguments>("partitions", "List partitions with their leader and replicas, the worst first"),
-        read::<RestartArguments>("restart_check", "Check whether a broker may be restarted now, and if not, why"),
-        read::<RiskArguments>(
-            "risks",
-            "Show what would hurt next and how to prevent it, or what stops after a failure",
-        ),
-        read::<CapacityArguments>(
-            "capacity",
-            "Show how large the topics are, how much arrives, their own settings, and when disks are full",
-        ),
-        read::<EventArguments>("events", "Show what has changed in the cluster: brokers, leaders, replicas, settings"),
-        read::<ReportArguments>(
-            "report",
-            "List the incidents: what failed, what Tanist did, and how long clients waited. Undoing a failover takes a person",
-        ),
-        read::<WhyArguments>("why", "Explain a decision of Tanist, who leads a partition, or who led it at some time"),
-        read::<NoArguments>(
-            "advise",
-            "Show the few changes that would help most, each with its effect and its command",
-        ),
-        read::<ChangeArguments>("changes", "List requested changes and their progress, or show one of them"),
-        tool::<SuggestionArguments>(
-            "suggest_change",
-            suggest,
-            ToolAnnotations::new().read_only(false).destructive(false),
-        ),
-    ]
-}
-
-fn read<Arguments: JsonSchema>(name: &'static str, description: &'static str) -> Tool {
-    tool::<Arguments>(name, description, ToolAnnotations::new().read_only(true))
-}
-
-fn tool<Arguments: JsonSchema>(name: &'static str, description: &'static str, hints: ToolAnnotations) -> Tool {
-    let settings = SchemaSettings::draft07().with(|settings| {
-        settings.inline_subschemas = true;
-        settings.meta_schema = None;
-    });
-    let mut schema = settings.into_generator().into_root_schema_for::<Arguments>();
-    let schema = std::mem::take(schema.ensure_object());
-    Tool::new(name, description, clean(schema)).with_annotations(hints.open_world(false))
-}
-
-/// Removes what tells an assistant nothing and what some of them refuse.
-fn clean(mut schema: JsonObject) -> JsonObject {
-    let remove = |part: &mut JsonObject| {
-        part.retain(|key, _| !matches!(key.as_str(), "title" | "default" | "additionalProperties"));
+    let (program, reads) = (Arguments::command(), || ToolAnnotations::new().read_only(true));
+    let of_command = |(name, arguments): &(&str, &[&str])| {
+        let command = program.find_subcommand(name)?;
+        let fields: JsonObject = arguments.iter().map(|name| ((*name).to_owned(), field(command, name))).collect();
+        let is_required = |name: &&&str| find_argument(command, name).is_some_and(Arg::is_required_set);
+        let required: Vec<&str> = arguments.iter().filter(is_required).copied().collect();
+        Some(tool(&name.replace('-', "_"), &command.get_about()?.to_string(), fields.into(), &required, reads()))
     };
-    remove(&mut schema);
-    // Some assistants refuse a tool without this key.
-    let fields = schema.entry("properties").or_insert_with(|| JsonObject::new().into());
-    for field in fields.as_object_mut().into_iter().flat_map(JsonObject::values_mut).filter_map(Value::as_object_mut) {
-        remove(field);
-        if let Some(Value::String(description)) = field.get_mut("description") {
-            *description = description.replace('\n', " ");
-        }
+    let change = |description: &str| json!({ "change": { "type": "string", "description": description } });
+    let changes = tool(
+        "changes",
+        "List requested changes and their progress, or show one of them",
+        change("Show the plan and the progress of this change, for example chg-31"),
+        &[],
+        reads(),
+    );
+    let suggest_change = tool(
+        "suggest_change",
+        "Suggest a change of topics, replicas, leaders or settings. Tanist answers with the plan, its cost and its risk, and \
+         waits until a person approves it with `tanist approve`. Nothing changes before.",
+        change(SUGGESTIONS),
+        &["change"],
+        ToolAnnotations::new().read_only(false).destructive(false),
+    );
+    COMMANDS.iter().filter_map(of_command).chain([changes, suggest_change]).collect()
+}
+
+fn tool(name: &str, description: &str, fields: Value, required: &[&str], hints: ToolAnnotations) -> Tool {
+    // Some assistants refuse a tool without the key `properties`.
+    let mut schema = JsonObject::from_iter([("type".to_owned(), "object".into()), ("properties".to_owned(), fields)]);
+    if !required.is_empty() {
+        schema.insert("required".to_owned(), required.into());
     }
-    schema
+    Tool::new(name.to_owned(), description.to_owned(), schema).with_annotations(hints.open_world(false))
+}
+
+fn find_argument<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|argument| argument.get_id() == name)
+}
+
+/// Returns the schema of an argument.
+fn field(command: &Command, name: &str) -> Value {
+    let help = |name: &str| find_argument(command, name).and_then(Arg::get_help).map(ToString::to_string);
+    if name == PROBLEM {
+        let meanings: Vec<String> =
+            PROBLEMS.iter().filter_map(|flag| Some(format!("{flag}: {}.", help(flag)?))).collect();
+        return json!({ "type": "string", "enum": PROBLEMS, "description": meanings.join(" ") });
+    }
+    let default = find_argument(command, name).and_then(|argument| argument.get_default_values().first());
+    let default = default.map(|value| format!(". Without it: {}", value.display())).unwrap_or_default();
+    json!({ "type": "string", "description": help(name).unwrap_or_default() + &default })
 }
 
 /// Returns what a call asks. The error tells the assistant how to correct it.
 pub(super) fn request(tool: &str, arguments: JsonObject) -> Result<RequestBody, String> {
-    Ok(match tool {
-        "status" => parse::<NoArguments>(arguments).map(|_| RequestBody::Status)?,
-        "brokers" => parse::<NoArguments>(arguments).map(|_| RequestBody::Brokers)?,
-        "advise" => parse::<NoArguments>(arguments).map(|_| RequestBody::Change(ChangeCommand::Advise))?,
-        "partitions" => {
-            let PartitionArguments { topic, problem } = parse(arguments)?;
-            let page = PartitionPage::Worst { limit: PARTITIONS_MAX };
-            RequestBody::Partitions(PartitionQuery { topic, problem: problem.chosen(), page })
-        }
-        "restart_check" => {
-            let RestartArguments { broker } = parse(arguments)?;
-            RequestBody::RestartCheck(RestartCheck { broker, interruption: Interruption::Forbidden })
-        }
-        "risks" => match parse(arguments)? {
-            RiskArguments { if_fails: None } => RequestBody::Risks,
-            RiskArguments { if_fails: Some(FailureTargets(failed)) } => {
-                RequestBody::Forecast { failed: failed.into_iter().collect() }
-            }
+    let name = tool.replace('_', "-");
+    let allowed = match COMMANDS.iter().find(|(command, _)| *command == name) {
+        Some((_, arguments)) => *arguments,
+        None if matches!(tool, "changes" | "suggest_change") => &["change"],
+        None => return Err(format!("there is no tool {tool:?}: list the tools again")),
+    };
+    if let Some(unknown) = arguments.keys().find(|name| !allowed.contains(&name.as_str())) {
+        return Err(format!("{tool} has no argument {unknown:?}. Its arguments are {allowed:?}"));
+    }
+    let mut values = arguments.iter().map(|(name, value)| (name, text(value))).filter(|(_, value)| !value.is_empty());
+    let words = match tool {
+        "suggest_change" => return suggestion(&values.next().map(|(_, change)| change).unwrap_or_default()),
+        "changes" => match values.next() {
+            Some((_, change)) => vec!["change".to_owned(), "show".to_owned(), "--".to_owned(), change],
+            None => vec!["change".to_owned(), "list".to_owned()],
         },
-        "events" => {
-            let EventArguments { since, topic, partition, broker } = parse(arguments)?;
-            let since = since.map_or(EVENTS_SINCE, |Since(since)| since);
-            RequestBody::Events(EventFilter { since, topic, partition, broker })
-        }
-        "capacity" => {
-            let CapacityArguments { times, new_topic } = parse(arguments)?;
-            let new_topic_bytes_per_s = new_topic.map(|bytes| size(&bytes)).transpose()?.unwrap_or_default();
-            RequestBody::Capacity(Traffic { times: times.unwrap_or(1).max(1), new_topic_bytes_per_s })
-        }
-        "report" => {
-            let ReportArguments { since } = parse(arguments)?;
-            let since = since.map_or(REPORT_SINCE, |Since(since)| since);
-            RequestBody::Incidents { since, limit: INCIDENTS_MAX }
-        }
-        "why" => {
-            let WhyArguments { question } = parse(arguments)?;
-            RequestBody::Why { question }
-        }
-        "changes" => RequestBody::Change(match parse(arguments)? {
-            ChangeArguments { change: None } => ChangeCommand::List,
-            ChangeArguments { change: Some(change) } => ChangeCommand::Show { change },
-        }),
-        "suggest_change" => {
-            let SuggestionArguments { change } = parse(arguments)?;
-            RequestBody::Change(match change.trim().strip_prefix("withdraw ") {
-                Some(own) => {
-                    ChangeCommand::Withdraw { change: own.trim().parse().map_err(|error| format!("{error}"))? }
+        _ => {
+            let (program, mut words) = (Arguments::command(), vec![name.clone()]);
+            for (argument, value) in values {
+                match program.find_subcommand(&name).and_then(|command| find_argument(command, argument)) {
+                    // With `=` and `--`, a value cannot be taken for an option.
+                    Some(known) => match known.get_long() {
+                        Some(option) => words.push(format!("--{option}={}", value.replace(", ", ","))),
+                        None => words.extend(["--".to_owned(), value]),
+                    },
+                    None if value == "any" => {}
+                    None if PROBLEMS.contains(&value.as_str()) => words.push(format!("--{}", value.replace('_', "-"))),
+                    None => return Err(format!("{PROBLEM} must be one of {PROBLEMS:?}")),
                 }
-                None => ChangeCommand::Suggest { request: parse_request(&change)? },
-            })
+            }
+            words
         }
-        _ => return Err(format!("there is no tool {tool:?}: list the tools again")),
-    })
+    };
+    read_words(std::iter::once("tanist").chain(words.iter().map(String::as_str))).map_err(|error| error.to_string())
 }
 
-fn parse<Arguments: DeserializeOwned>(arguments: JsonObject) -> Result<Arguments, String> {
-    serde_json::from_value(Value::Object(arguments)).map_err(|error| error.to_string())
-}
-
-/// Reads a field that may be missing or empty.
-fn optional<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
-where
-    D: Deserializer<'de>,
-    T: FromStr<Err: Display>,
-{
-    let text = text(deserializer)?;
-    if text.is_empty() { Ok(None) } else { text.parse().map(Some).map_err(D::Error::custom) }
-}
-
-fn required<'de, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: Deserializer<'de>,
-    T: FromStr<Err: Display>,
-{
-    text(deserializer)?.parse().map_err(D::Error::custom)
+fn suggestion(change: &str) -> Result<RequestBody, String> {
+    Ok(RequestBody::Change(match change.strip_prefix("withdraw ") {
+        Some(own) => ChangeCommand::Withdraw { change: own.trim().parse().map_err(|error| format!("{error}"))? },
+        None => ChangeCommand::Suggest { request: parse_request(change)? },
+    }))
 }
 
 /// Some language models write `3` instead of `"3"`, or `null` instead of nothing.
-fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
-    Ok(match Value::deserialize(deserializer)? {
+fn text(value: &Value) -> String {
+    match value {
         Value::Null => String::new(),
         Value::String(text) => text.trim().to_owned(),
         other => other.to_string(),
-    })
-}
-
-impl ProblemArgument {
-    fn chosen(self) -> Option<PartitionProblem> {
-        match self {
-            Self::Any => None,
-            Self::Offline => Some(PartitionProblem::Offline),
-            Self::UnderMinIsr => Some(PartitionProblem::UnderMinIsr),
-            Self::AtMinIsr => Some(PartitionProblem::AtMinIsr),
-            Self::UnderReplicated => Some(PartitionProblem::UnderReplicated),
-            Self::Lagging => Some(PartitionProblem::Lagging),
-        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+    use crate::model::ids::BrokerId;
     use crate::model::operator::UserRole;
+    use crate::model::operator::event::EventFilter;
+    use crate::model::operator::replication::{PartitionPage, PartitionProblem, PartitionQuery};
 
     fn call(tool: &str, arguments: Value) -> Result<RequestBody, String> {
         let Value::Object(arguments) = arguments else { panic!("{arguments}") };
@@ -368,7 +161,7 @@ mod tests {
     #[test]
     fn every_assistant_accepts_the_schemas() {
         let tools = list();
-        assert!(tools.len() <= 12, "small models fail with many tools");
+        assert_eq!(tools.len(), 12, "small models fail with more tools");
         for tool in &tools {
             let schema = Value::Object(tool.input_schema.as_ref().clone());
             let mut keys: Vec<&str> = tool.input_schema.keys().map(String::as_str).collect();
@@ -379,7 +172,7 @@ mod tests {
             for field in fields.values() {
                 let keys: Vec<&str> = field.as_object().unwrap().keys().map(String::as_str).collect();
                 assert!(keys.iter().all(|key| ["description", "enum", "type"].contains(key)), "{schema:#}");
-                assert_eq!((&field["type"], field["description"].is_string()), (&json!("string"), true), "{schema:#}");
+                assert_eq!((&field["type"], field["description"] != ""), (&json!("string"), true), "{schema:#}");
             }
             assert!(tool.description.as_ref().is_some_and(|text| !text.is_empty()));
         }
@@ -404,9 +197,10 @@ mod tests {
     #[test]
     fn arguments_become_requests() {
         let topic = Some("orders".parse().unwrap());
-        let page = PartitionPage::Worst { limit: PARTITIONS_MAX };
-        let partitions = RequestBody::Partitions(PartitionQuery { topic, problem: None, page });
-        assert_eq!(call("partitions", json!({ "topic": "orders", "problem": "any" })).unwrap(), partitions);
+        let page = PartitionPage::Worst { limit: 20 };
+        let partitions =
+            RequestBody::Partitions(PartitionQuery { topic, problem: Some(PartitionProblem::AtMinIsr), page });
+        assert_eq!(call("partitions", json!({ "topic": "orders", "problem": "at_min_isr" })).unwrap(), partitions);
         let failed = ["b1", "rack:a"].map(|target| target.parse().unwrap()).into();
         assert_eq!(call("risks", json!({ "if_fails": "b1, rack:a" })).unwrap(), RequestBody::Forecast { failed });
         let (since, broker) = (std::time::Duration::from_secs(7200), Some(BrokerId(3)));
@@ -423,10 +217,12 @@ mod tests {
     fn mistakes_are_explained() {
         for (tool, arguments, part) in [
             ("approve", json!({}), "no tool"),
-            ("restart_check", json!({}), "broker"),
+            ("restart_check", json!({}), "<BROKER>"),
             ("restart_check", json!({ "broker": "orders" }), "orders"),
-            ("partitions", json!({ "topics": "orders" }), "`topic`"),
-            ("partitions", json!({ "problem": "slow" }), "`under_min_isr`"),
+            ("partitions", json!({ "topics": "orders" }), "\"topic\""),
+            ("partitions", json!({ "problem": "slow" }), "under_min_isr"),
+            ("restart_check", json!({ "broker": "--accept-interruption" }), "invalid value"),
+            ("restart_check", json!({ "broker": "b1", "wait": "1h" }), "no argument"),
             ("suggest_change", json!({ "change": "replica orders 3" }), "'replicas'"),
             ("suggest_change", json!({ "change": "replicas orders" }), "<COUNT>"),
         ] {
