@@ -75,7 +75,9 @@ impl RequestHandler {
         let is_empty = match &answer {
             OperatorResponse::Events(view) => view.events.is_empty(),
             OperatorResponse::Explained(explanation) => explanation.found == AnswerFound::No,
-            OperatorResponse::PastPartition(view) => view.state == PastState::Unknown,
+            OperatorResponse::PastPartition(view) => {
+                matches!(view.state, PastState::Unknown | PastState::NotRecorded { .. })
+            }
             _ => false,
         };
         let unknown = if is_empty { self.monitor.with(|monitor| monitor.unknown_name(&body)) } else { None };

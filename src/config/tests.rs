@@ -5,7 +5,7 @@ use expect_test::{Expect, expect, expect_file};
 use super::*;
 use crate::decide::policy::Mode;
 use crate::model::ids::{ClusterId, NodeId};
-use crate::model::setting::{Permille};
+use crate::model::setting::Permille;
 
 use super::sections::SecurityProtocol;
 

@@ -63,7 +63,9 @@ pub fn headline(view: &CapacityView) -> String {
             disk.broker,
             disk.percent_then.unwrap_or(FULL_PERCENT)
         ),
-        _ if !view.is_traffic_known => "Tanist is still measuring the traffic: ask again in a minute.".to_owned(),
+        _ if !view.is_traffic_known => {
+            format!("{traffic}, Tanist cannot tell yet whether a disk fills up: ask again in a minute.")
+        }
         _ => format!("{traffic}, all disks have enough space."),
     }
 }

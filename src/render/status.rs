@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use comfy_table::{Cell, Color};
 
+use crate::model::finding::FindingKind;
 use crate::model::ids::{BrokerId, NodeId};
 use crate::model::maintenance::{Maintenance, Maintenances};
 use crate::model::notification::{AlertLevel, Notification};
@@ -215,7 +216,13 @@ fn next_text(incident: &IncidentView, state: &IncidentState, failed_over: bool) 
         | IncidentState::Executed { status: OutcomeStatus::Done, .. }
             if failed_over =>
         {
-            format!("other brokers lead its partitions. Start {} again", incident.broker)
+            let IncidentView { broker, kind, .. } = incident;
+            let next = if *kind == FindingKind::BrokerCrashed {
+                format!("Start {broker} again")
+            } else {
+                format!("Check {broker}")
+            };
+            format!("other brokers lead its partitions. {next}")
         }
         IncidentState::NoAction(why) => {
             format!("Tanist does not act: {}", sentences::inaction(why, &TopicNames::default()))

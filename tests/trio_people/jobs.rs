@@ -102,7 +102,7 @@ async fn ask_while_followers_are_cut_off(testbed: &Testbed, nodes: &TestTrio, fo
         nodes,
         follower,
         &[
-            (ask("is everything all right?"), ("status", json!({})), &["NOW: ", name, "because b2 and b3 are not"]),
+            (ask("is everything all right?"), ("status", json!({})), &["NOW: ", name, "other brokers do not"]),
             (ask("may I restart b1?"), ("restart_check", json!({ "broker": "b1" })), &["yes, b1 may be restarted now"]),
             (ask("what if b1 fails?"), ("risks", json!({ "if_fails": "b1" })), &["writes again then"]),
         ],
