@@ -826,6 +826,8 @@ struct JudgedTopology {
 pub(super) struct AlertTracker {
     check_due_at: Timestamp,
     judged: Option<JudgedTopology>,
+    /// Since when writes wait for followers, according to the log ends.
+    writes_wait_since: Option<Timestamp>,
     /// When each level of each problem was first and last justified.
     lasting: BTreeMap<(String, AlertLevel, Duration), (Timestamp, Timestamp)>,
     /// When each alert was last seen to be justified, and when it was changed.
@@ -852,6 +854,7 @@ impl AlertTracker {
     ) -> BTreeMap<String, Notification> {
         self.check_due_at = now.at.plus(CHECK_INTERVAL);
         let topology = &situation.snapshot.topology;
+        self.writes_wait_since = situation.readings.partitions_that_wait().map(|waiting| waiting.since).min();
         let failures = confirmed_failures(situation);
         let is_current =
             |judged: &JudgedTopology| Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures;
@@ -899,7 +902,7 @@ impl AlertTracker {
                 (None, None) => continue,
                 (None, Some(level)) => {
                     self.alerts.insert(problem.key.clone(), AlertTimes { justified_at: now.at, changed_at: now.at });
-                    let since_wall_ms = self.began_wall_ms(now, &problem);
+                    let since_wall_ms = self.began_wall_ms(now, &problem, level);
                     let Problem { key, incident, text: AlertText { title, details }, .. } = problem;
                     Notification { key, level, title, details, incident, since_wall_ms }
                 }
@@ -933,14 +936,20 @@ impl AlertTracker {
         highest
     }
 
-    /// Returns when a problem began. People hear of it only after it has lasted for a while.
-    fn began_wall_ms(&self, now: Now, problem: &Problem) -> u64 {
-        let times =
-            problem.levels.iter().filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
-        let lasts = times.map(|(first, _)| now.at.since(*first)).max().unwrap_or_default();
-        problem
-            .since_wall_ms
-            .unwrap_or(now.wall_ms.saturating_sub(u64::try_from(lasts.as_millis()).unwrap_or_default()))
+    /// Returns when a problem began. People hear of it only after it has lasted for a while. A page begins when clients notice
+    /// something, also if its broker has had an incident for much longer.
+    fn began_wall_ms(&self, now: Now, problem: &Problem, level: AlertLevel) -> u64 {
+        let is_page = level == AlertLevel::Page;
+        let levels = problem.levels.iter().filter(|(other, _)| !is_page || *other == AlertLevel::Page);
+        let times = levels.filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
+        let first = times.map(|(first, _)| *first).chain(self.writes_wait_since.filter(|_| is_page)).min();
+        let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or_default();
+        let noticed = now.wall_ms.saturating_sub(ms(now.at.since(first.unwrap_or(now.at))));
+        match problem.since_wall_ms {
+            Some(since) if !is_page => since,
+            Some(since) if noticed.saturating_sub(since) < ms(NEW_FAILURE_AFTER) => since.min(noticed),
+            _ => noticed,
+        }
     }
 
     /// Returns the alert with its new text and level, or `None` if it is over.
@@ -952,9 +961,13 @@ impl AlertTracker {
         level: Option<AlertLevel>,
     ) -> Option<Notification> {
         let mut since_wall_ms = problem.since_wall_ms.unwrap_or(alert.since_wall_ms);
-        if level.is_some() {
-            if NEW_FAILURE_AFTER <= now.since(self.times(now, &alert.key).justified_at) {
-                since_wall_ms = self.began_wall_ms(time, &problem);
+        if alert.level == AlertLevel::Page && level.is_none_or(|level| level == AlertLevel::Page) {
+            since_wall_ms = alert.since_wall_ms;
+        }
+        if let Some(level) = level {
+            let becomes_page = level == AlertLevel::Page && alert.level != AlertLevel::Page;
+            if becomes_page || NEW_FAILURE_AFTER <= now.since(self.times(now, &alert.key).justified_at) {
+                since_wall_ms = self.began_wall_ms(time, &problem, level);
             }
             self.times(now, &alert.key).justified_at = now;
         } else if self.is_over(now, &alert.key) && !self.returns_soon(now, &problem) {

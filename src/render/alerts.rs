@@ -230,17 +230,11 @@ fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String
         let set = &partitions.offline;
         return Some(format!("{} {} no leader", few_or_count(set, topology), verb(set, "has", "have")));
     }
-    if 0 < partitions.leader_unreachable {
-        return Some(format!(
-            "clients cannot reach the leader of {}",
-            count_text(partitions.leader_unreachable, "partition")
-        ));
-    }
-    if !partitions.under_min_isr.is_empty() {
-        let set = &partitions.under_min_isr;
-        return Some(format!("{} {} acks=all writes", few_or_count(set, topology), verb(set, "refuses", "refuse")));
-    }
-    None
+    let (led, set) = (partitions.leader_unreachable, &partitions.under_min_isr);
+    let unreachable = (0 < led).then(|| format!("clients cannot reach the leader of {}", count_text(led, "partition")));
+    let refusing = (!set.is_empty())
+        .then(|| format!("{} {} acks=all writes", few_or_count(set, topology), verb(set, "refuses", "refuse")));
+    unreachable.into_iter().chain(refusing).reduce(|unreachable, refusing| format!("{unreachable}, and {refusing}"))
 }
 
 /// Names the partitions if there are only a few.
@@ -328,7 +322,7 @@ fn partition_details(partitions: &AffectedPartitions) -> Vec<String> {
             _ => format!("Only {copies} have complete copies. Start them first, and do not replace their disks."),
         });
     }
-    if !partitions.under_min_isr.is_empty() && partitions.leader_unreachable == 0 {
+    if !partitions.under_min_isr.is_empty() {
         details.push("More replicas must copy their records before writes with acks=all work again.".to_owned());
     }
     details

@@ -319,11 +319,11 @@ fn retention_text(forecast: &RetentionForecast) -> String {
         let amount = if likely == 0 { "nothing".to_owned() } else { format!("about {}", bytes_text(likely)) };
         let deletes = format!("Kafka deletes {amount} of {} on all disks together", bytes_text(forecast.bytes_now));
         return match most.saturating_sub(likely) {
-            _ if most == 0 => format!("{deletes} now, and later what exceeds the new limit"),
+            _ if most == 0 => format!("{deletes} yet, only later what exceeds the new limit"),
             more if more <= likely / 10 => format!("{deletes}, within minutes"),
             _ => format!(
-                "{deletes} within minutes, and later what exceeds the new limit. If traffic used to be lower or segments \
-                 are small, it deletes up to {} at once",
+                "{deletes}{}. If traffic used to be lower or segments are small, it deletes up to {} within minutes",
+                if likely == 0 { " yet, only later what exceeds the new limit" } else { ", within minutes" },
                 bytes_text(most)
             ),
         };

@@ -23,7 +23,7 @@ pub(super) fn restart_check(view: &RestartCheckView, style: Style) -> String {
                 format!(", but that does not help with what comes first: {first}")
             }
             (false, false) => format!(
-                ". {} {} writes because of it, and work again without it.",
+                ". {} {} writes because of it. Without it, writes work again.",
                 partitions(&view.relieved),
                 refuse(&view.relieved)
             ),

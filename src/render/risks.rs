@@ -145,11 +145,13 @@ fn remedy(risk: &Risk) -> String {
         Risk::ControllerMajority { silent, .. } if silent.is_empty() => "Run three controllers.",
         Risk::ControllerMajority { silent, .. } => return format!("Start {} again.", join_and(silent)),
         Risk::LogDirOffline { broker, .. } => return format!("Repair the disk, then restart {broker}."),
-        Risk::VolumeFills { fastest: Some((topic, bytes_per_s)), .. } => {
+        Risk::VolumeFills { fastest: Some((topic, bytes_per_s)), within, .. } => {
             return format!(
                 "{topic} grows fastest there, by {}/s. Limit it, or add disk space. To see what a limit frees: tanist change \
-                 config {topic} retention.ms=1h --dry-run",
+                 config {topic} retention.ms={}m --dry-run",
                 bytes_text(*bytes_per_s),
+                // What arrives in half of the time that is left fits in any case.
+                (within.as_secs() / 120).max(1),
                 topic = escape(topic)
             );
         }

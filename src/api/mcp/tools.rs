@@ -33,7 +33,8 @@ const SUGGESTIONS: &str = "One of these, with your names and values: `replicas o
     total), `partitions clicks --by 6` (how many to add), `config orders retention.ms=7d`, `config --broker b2 \
     num.io.threads=16` (a setting of one broker), `config --all-brokers log.retention.ms=7d`, `drain b4` (moves everything \
     away from a broker), `return b4`, `balance --leaders` (copies no data), `balance --replicas --max-bytes 50GB`, `create \
-    payments --partitions 12 --profile critical` (or standard, scratch), `undo chg-31`. To end a suggestion of your own that \
+    payments --partitions 12 --profile critical` (or standard, scratch), `undo chg-31`. With --dry-run at the end, you only \
+    get the plan. To end a suggestion of your own that \
     still waits, write withdraw and its ID.";
 
 /// Returns all tools. Their names are those of the commands that give the same answer.
@@ -132,7 +133,10 @@ pub(super) fn request(tool: &str, arguments: JsonObject) -> Result<RequestBody, 
 fn suggestion(change: &str) -> Result<RequestBody, String> {
     Ok(RequestBody::Change(match change.strip_prefix("withdraw ") {
         Some(own) => ChangeCommand::Withdraw { change: own.trim().parse().map_err(|error| format!("{error}"))? },
-        None => ChangeCommand::Suggest { request: parse_request(change)? },
+        None => match change.strip_suffix("--dry-run") {
+            Some(change) => ChangeCommand::Preview { request: parse_request(change)? },
+            None => ChangeCommand::Suggest { request: parse_request(change)? },
+        },
     }))
 }
 
@@ -245,6 +249,8 @@ mod tests {
             }
         }
         // The answers of other tools contain complete commands.
+        let preview = call("suggest_change", json!({ "change": "config logs retention.ms=13m --dry-run" }));
+        assert!(matches!(preview, Ok(RequestBody::Change(ChangeCommand::Preview { .. }))), "{preview:?}");
         call("suggest_change", json!({ "change": "tanist change balance" })).unwrap();
     }
 

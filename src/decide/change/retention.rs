@@ -11,6 +11,9 @@ use crate::model::topic_setting::{RETENTION_BYTES, RETENTION_MS};
 
 const HOUR_MS: u64 = 3_600_000;
 
+/// Kafka's default for `segment.bytes`.
+const DEFAULT_SEGMENT_BYTES: u64 = 1 << 30;
+
 impl Planner<'_> {
     /// Returns `None` if Kafka keeps as much as before, or if the sizes are not known yet.
     pub(super) fn retention_forecast(
@@ -33,7 +36,8 @@ impl Planner<'_> {
         };
         if !is_longer {
             let is_shorter = matches!(name, RETENTION_MS | RETENTION_BYTES) && then != now;
-            let segment_bytes = settings.get("segment.bytes").and_then(|bytes| bytes.parse().ok()).unwrap_or(1);
+            let segment_bytes = self.effective_value(topic, "segment.bytes").and_then(|bytes| bytes.parse().ok());
+            let segment_bytes = segment_bytes.unwrap_or(DEFAULT_SEGMENT_BYTES);
             return is_shorter.then(|| (self.topic_shrinkage(topic, now, then, segment_bytes), None, None));
         }
         let with = |retention: Retention| {

@@ -199,7 +199,7 @@ impl Planner<'_> {
         Some(own.get(name).map(|value| comparable(setting, value)))
     }
 
-    fn effective_value(&self, topic: TopicId, name: &str) -> Option<String> {
+    pub(super) fn effective_value(&self, topic: TopicId, name: &str) -> Option<String> {
         let monitored =
             || Some(comparable(topic_setting(name), self.cluster.readings.topic_settings.get(&topic)?.get(name)?));
         self.own_value(SettingOwner::Topic(topic), name).flatten().or_else(monitored)

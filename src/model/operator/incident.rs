@@ -49,9 +49,6 @@ pub struct PageReport {
     pub ended_wall_ms: Option<u64>,
 }
 
-/// Tanist pages within this time. If an alert is older, it was about something else that clients did not notice.
-const PAGED_WITHIN_MS: u64 = 60_000;
-
 impl PageReport {
     /// Finds the pages in records, which come oldest first. Returns the newest page first.
     pub fn all_in<'a>(records: impl IntoIterator<Item = &'a Record>) -> Vec<Self> {
@@ -78,7 +75,7 @@ impl PageReport {
         let (sent_wall_ms, first) = *versions.first()?;
         let ends = versions.iter().skip(1).map(|(next, _)| *next).chain([ended_wall_ms.unwrap_or(u64::MAX)]);
         let ((_, longest), _) = versions.iter().zip(ends).max_by_key(|((sent, _), end)| end.saturating_sub(*sent))?;
-        let began_wall_ms = first.since_wall_ms.clamp(sent_wall_ms.saturating_sub(PAGED_WITHIN_MS), sent_wall_ms);
+        let began_wall_ms = first.since_wall_ms.min(sent_wall_ms);
         Some(Self { title: longest.title.clone(), began_wall_ms, sent_wall_ms, ended_wall_ms })
     }
 }

@@ -207,7 +207,8 @@ fn restart_check_names_what_speaks_against_it() {
     shows(
         &yes(false, [("orders".to_owned(), 4)].into()),
         expect![[r#"
-            yes, b2 may be restarted now. 4 partitions of orders refuse writes because of it, and work again without it.
+            yes, b2 may be restarted now. 4 partitions of orders refuse writes because of it. Without it, writes work
+              again.
         "#]],
     );
 }

@@ -127,7 +127,9 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
 /// Says what clients noticed.
 fn impact(first: &Finding, response: Option<&IncidentResponse>) -> Option<String> {
     if first.partitions_led == 0 {
-        return (first.kind.is_failure()).then(|| "none: it led no partitions".to_owned());
+        return (first.kind.is_failure()).then(|| {
+            "it led no partitions, so only writes with acks=all waited for it, until it left the ISR".to_owned()
+        });
     }
     let led = count_text(first.partitions_led, "partition");
     Some(match response {
