@@ -24,6 +24,18 @@ fn rename(nodes: &TestTrio, lost: u8) {
     }
 }
 
+/// Creates the certificate for the new ID, as docs/install.md says.
+async fn replace_certificate(nodes: &TestTrio, lost: u8) {
+    let config = nodes.trio.config(lost).unwrap();
+    let folder = config.parent().unwrap().with_file_name("certificates");
+    let hosts = ["localhost"; 4].join(",");
+    nodes
+        .run_expecting(lost, &["node", "certificates", "--for", &hosts, "--folder", folder.to_str().unwrap()], 0)
+        .await;
+    let text = fs::read_to_string(config).unwrap();
+    fs::write(config, text.replace(&format!("node-{lost}."), &format!("node-{NEW}."))).unwrap();
+}
+
 async fn problems(nodes: &TestTrio, id: u8) -> Option<String> {
     Some(nodes.status(id).await?["problems"].to_string())
 }
@@ -47,6 +59,7 @@ fn wiped_node_can_only_return_under_a_new_id() {
         assert!(!nodes.trio.data_dir(lost).unwrap().exists(), "a refused init must not leave a data directory");
 
         rename(&nodes, lost);
+        replace_certificate(&nodes, lost).await;
         let refused = nodes.run_expecting(lost, &["node", "init"], 1).await;
         assert!(refused.stderr.contains("node rejoin"), "{}", refused.stderr);
         let ready = nodes.run_expecting(lost, &["node", "rejoin"], 0).await;
