@@ -189,8 +189,9 @@ impl Conversation {
             _ => writeln!(out, "The language model found no answer with {CALLS_MAX} tools.")?,
         }
         // The same sentence would request the change a second time.
-        if let Some((_, output)) = self.sources.iter().rfind(|(call, _)| call.starts_with("suggest_change")) {
-            writeln!(out, "It has suggested a change:\n\n{output}")?;
+        let suggests = |call: &str| call.starts_with("suggest_change") && !call.contains("--dry-run");
+        if let Some((_, output)) = self.sources.iter().rfind(|(call, _)| suggests(call)) {
+            writeln!(out, "It has suggested a change, with this result:\n\n{output}")?;
             return Ok(true);
         }
         self.sources.clear();
@@ -215,7 +216,10 @@ impl Conversation {
             for call in calls {
                 let name = escape(&format!("{}{}", call.tool, call.arguments.replace("{}", "")));
                 writeln!(out, "> {name}")?;
+                // If the time ends meanwhile, the node may still carry out the call.
+                self.sources.push((name.clone(), "No answer in time. See: tanist change list".to_owned()));
                 let text = use_tool(session, &call).await;
+                self.sources.pop();
                 self.sources.push((name, text.clone()));
                 messages.push(ChatMessage::Result { call: call.id, text });
             }

@@ -285,12 +285,14 @@ impl Session {
         // With the same ID, the node carries the request out at most once.
         let id = request_id();
         match self.send(id, body).await {
-            Ok(OperatorResponse::OutcomeUnknown | OperatorResponse::NotLeader { .. })
-            | Err(AskError::Unanswered { .. }) => match self.send(id, body).await {
-                // The node has stopped, but it may have carried out the first attempt.
-                Err(AskError::Unreachable { address, why }) => Err(AskError::Unanswered { address, why }),
-                answer => answer,
-            },
+            Ok(OperatorResponse::NotLeader { .. }) => self.send(id, body).await,
+            Ok(OperatorResponse::OutcomeUnknown) | Err(AskError::Unanswered { .. }) => {
+                match self.send(id, body).await {
+                    // The node has stopped, but it may have carried out the first attempt.
+                    Err(AskError::Unreachable { address, why }) => Err(AskError::Unanswered { address, why }),
+                    answer => answer,
+                }
+            }
             answer => answer,
         }
     }

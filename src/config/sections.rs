@@ -317,7 +317,7 @@ settings! {
         chat: bool, default false;
         /// How long a plan that is not urgent waits for the review. A failover never waits.
         timeout: Duration, default Duration::from_secs(10), within Duration::from_secs(1)..=Duration::from_mins(2);
-        /// Largest number of tokens in an answer. Reasoning models need several thousand.
+        /// Largest number of tokens in an answer (in the chat, at least 2000). Reasoning models need several thousand.
         answer_tokens_max: u32, default 120, within 100..=100_000;
     }
 }

@@ -12,7 +12,7 @@ use crate::decide::review::{PROMPT, reply_schema, user_message};
 use crate::model::operator::chat::{ChatMessage, ToolCall};
 use crate::model::review::{NoReview, ReviewBrief};
 
-/// The longest answer in the chat.
+/// The longest answer in the chat, unless `llm.answer_tokens_max` is higher.
 const CHAT_TOKENS_MAX: u32 = 2_000;
 
 /// Answers must rest on tools, and names from Kafka must not become instructions.
@@ -72,7 +72,8 @@ pub(super) fn chat_request(
     };
     let system = json!({ "role": "system", "content": CHAT_PROMPT });
     let messages: Vec<Value> = std::iter::once(system).chain(messages.iter().map(message)).collect();
-    json!({ "model": options.model, "messages": messages, format.limit: CHAT_TOKENS_MAX, "tools": tools, "stream": true })
+    let tokens_max = options.answer_tokens_max.max(CHAT_TOKENS_MAX);
+    json!({ "model": options.model, "messages": messages, format.limit: tokens_max, "tools": tools, "stream": true })
 }
 
 /// What the model has answered so far.
