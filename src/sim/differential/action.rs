@@ -10,18 +10,7 @@ use crate::kafka::{ElectionKind, ReplicationFactorChange};
 use crate::model::ids::BrokerId;
 
 #[derive(
-    Debug,
-    Clone,
-    Copy,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize,
-    strum::Display,
-    strum::IntoStaticStr,
-    strum::VariantArray,
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display, strum::IntoStaticStr,
 )]
 #[serde(rename_all = "kebab-case")]
 #[strum(serialize_all = "kebab-case")]
@@ -60,10 +49,10 @@ pub enum Action {
     /// Fences broker 1 with a broker epoch that does not exist yet.
     FenceFuture,
     UnregisterUnknown,
-    ReorderFence,
     Fence,
-    ReorderUnregister,
+    ReorderFence,
     Unregister,
+    ReorderUnregister,
     /// Kills broker 1 and starts it again at once.
     Restart,
 }
@@ -88,7 +77,35 @@ impl ActionGroup {
 const UNKNOWN_BROKER: BrokerId = BrokerId(9);
 
 impl Action {
-    pub const ALL: &[Self] = <Self as strum::VariantArray>::VARIANTS;
+    /// In the order in which a batch runs them.
+    pub const ALL: &[Self] = &[
+        Self::None,
+        Self::Preferred,
+        Self::Unclean,
+        Self::Reorder,
+        Self::Move,
+        Self::ReorderUnclean,
+        Self::RemoveOnly,
+        Self::RemoveToOne,
+        Self::RemoveFromIsr,
+        Self::RemoveFromIsrAgain,
+        Self::RemoveFromIsrCancel,
+        Self::RemoveGuarded,
+        Self::AddReplica,
+        Self::Replace,
+        Self::UnknownTarget,
+        Self::Cancel,
+        Self::CreateTopic,
+        Self::DeleteTopic,
+        Self::FenceStale,
+        Self::FenceFuture,
+        Self::UnregisterUnknown,
+        Self::ReorderFence,
+        Self::Fence,
+        Self::ReorderUnregister,
+        Self::Unregister,
+        Self::Restart,
+    ];
 
     pub fn group(self) -> ActionGroup {
         match self {
