@@ -297,8 +297,14 @@ impl Readings {
     pub(super) fn broken_pairs(&self) -> BTreeSet<(BrokerId, BrokerId)> {
         let leader = |id| self.topology.as_ref()?.topology.partitions.get(id)?.leader;
         let pairs = self.stuck_followers.iter().filter_map(|(id, followers)| Some((leader(id)?, followers)));
-        let pairs = pairs.flat_map(|(leader, followers)| followers.iter().map(move |follower| (leader, *follower)));
-        pairs.filter(|(leader, follower)| leader != follower).collect()
+        let pairs = pairs.map(|(leader, followers)| (leader, followers.iter().copied().collect::<Vec<_>>()));
+        // The log end of a follower can show that writes wait, seconds before the next reading of the leader.
+        let waiting =
+            self.partitions_that_wait().filter_map(|waiting| Some((waiting.partition.leader?, waiting.followers)));
+        let pairs = pairs.chain(waiting);
+        let pairs = pairs.flat_map(|(leader, followers)| followers.into_iter().map(move |follower| (leader, follower)));
+        let runs = |broker| self.topology.as_ref().is_some_and(|current| current.topology.is_active(broker));
+        pairs.filter(|(leader, follower)| leader != follower && runs(*follower)).collect()
     }
 
     /// Returns the partitions whose writes with acks=all wait for followers that do not copy.
