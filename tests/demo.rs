@@ -103,9 +103,9 @@ fn pages_work_in_a_browser() {
     std::fs::create_dir_all(&screenshots).expect("can create a folder");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/page.py");
     let output = Command::new(python).arg(script).args(&addresses).arg(screenshots).output().expect("Python starts");
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let (status, seen) = demo.ends();
     assert_eq!(status, 0, "{seen}");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// Schemathesis sends valid and invalid requests, and compares the answers with the description of the API.

@@ -152,6 +152,12 @@ impl Checks {
             let what = || format!("{} is recorded as done but was not verified", outcome.plan.short());
             scene.fail("14", node, what)?;
         }
+        if let Origin::Change { change, .. } = &plan.origin
+            && let Some(change) = self.changes.get(change)
+            && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
+        {
+            self.pending_undos.retain(|id, _| !change.reduced.contains(id));
+        }
         let gives_back = matches!(plan.origin, Origin::Failback { .. } | Origin::Undo { .. });
         for (id, step) in done_partitions(outcome, &plan) {
             if step == ExpectedState::ReplicaOrderAndLeader {

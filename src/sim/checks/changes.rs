@@ -22,6 +22,8 @@ pub(super) struct RequestedChange {
     request: ChangeRequest,
     pub(super) approvals_needed: u8,
     pub(super) approvals: BTreeSet<Person>,
+    /// The partitions that get fewer replicas. Their replicas from before a failover must not return.
+    pub(super) reduced: BTreeSet<PartitionId>,
 }
 
 impl Checks {
@@ -29,7 +31,9 @@ impl Checks {
         match (change, kept.record.incident) {
             (ChangeRecord::Requested { plan, approvals_needed, .. }, _) => {
                 let (request, approvals_needed) = (plan.request.clone(), *approvals_needed);
-                let change = RequestedChange { request, approvals_needed, approvals: BTreeSet::new() };
+                let reduced = plan.replica_changes().filter(|moved| moved.to.len() < moved.from.len());
+                let reduced = reduced.map(|moved| moved.partition).collect();
+                let change = RequestedChange { request, approvals_needed, approvals: BTreeSet::new(), reduced };
                 self.changes.insert(ChangeId(IncidentId(kept.head.index.0)), change);
             }
             (ChangeRecord::Approved { by, .. }, Some(id)) => {
