@@ -14,7 +14,7 @@ use super::tls::{self, TlsError, TlsFiles};
 use crate::model::ids::RequestId;
 use crate::model::operator::{OPERATOR_VERSION, OperatorResponse, RequestBody};
 
-const API_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer than the trio the client waits. The server waits 3 s longer, and its answer should arrive first.
 const ANSWER_MARGIN: Duration = Duration::from_secs(8);
 
@@ -97,7 +97,7 @@ fn client(address: &ApiAddress, tls: Option<&TlsFiles>) -> Result<(Client, Strin
     // It fails only if there is a provider already.
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
     let unusable = |error: reqwest::Error| TlsError::Unusable(anyhow::Error::new(error).root_cause().to_string());
-    let builder = Client::builder().connect_timeout(API_CONNECT_TIMEOUT).no_proxy();
+    let builder = Client::builder().connect_timeout(CONNECT_TIMEOUT).no_proxy();
     let builder = builder.redirect(redirect::Policy::none()).retry(retry::never()).tls_certs_only([]);
     let (builder, origin) = match (address, tls) {
         (ApiAddress::Unix(path), _) => (builder.unix_socket(path.as_path()), "http://localhost".to_owned()),

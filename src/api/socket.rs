@@ -1,4 +1,4 @@
-//! The Unix socket for commands on the node's own machine. The kernel names the user, so nobody needs a token.
+//! The Unix socket for commands on the node's own machine. The kernel reports which user has connected, so users need no token.
 //!
 //! It shares no thread and no limit with the HTTP port, so it answers even if strangers flood the port.
 

@@ -942,11 +942,13 @@ impl AlertTracker {
         let is_page = level == AlertLevel::Page;
         let levels = problem.levels.iter().filter(|(other, _)| !is_page || *other == AlertLevel::Page);
         let times = levels.filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
-        let first = times.map(|(first, _)| *first).chain(self.writes_wait_since.filter(|_| is_page)).min();
+        let writes_wait_since = if is_page { self.writes_wait_since } else { None };
+        let first = times.map(|(first, _)| *first).chain(writes_wait_since).min();
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or_default();
         let noticed = now.wall_ms.saturating_sub(ms(now.at.since(first.unwrap_or(now.at))));
         match problem.since_wall_ms {
             Some(since) if !is_page => since,
+            // The incident began shortly before, so it is the same failure.
             Some(since) if noticed.saturating_sub(since) < ms(NEW_FAILURE_AFTER) => since.min(noticed),
             _ => noticed,
         }

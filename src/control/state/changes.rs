@@ -189,8 +189,8 @@ impl State {
                 if matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
                     change.steps_done = change.steps_done.max(index.saturating_add(1));
                     // Otherwise, Tanist would add these replicas again after an incident.
-                    for one in change.plan.replica_changes().filter(|moved| moved.to.len() < moved.from.len()) {
-                        self.original_orders.remove(&one.partition);
+                    for moved in change.plan.replica_changes().filter(|moved| moved.to.len() < moved.from.len()) {
+                        self.original_orders.remove(&moved.partition);
                     }
                 }
                 // If the outcome is unknown, Kafka may have carried the step out.

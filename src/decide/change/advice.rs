@@ -144,9 +144,9 @@ impl<'a> Advisor<'a> {
     fn hot_partitions(&self, found: &Balance) -> Option<Advice> {
         let mut worst: BTreeMap<PartitionId, (u64, Goal)> = BTreeMap::new();
         // If there are fewer partitions than brokers, each has more than a fair share of the leaders.
-        for one in found.oversized.iter().filter(|large| large.goal != Goal::Leaders) {
-            let share = worst.entry(one.partition).or_insert((one.percent, one.goal));
-            *share = (*share).max((one.percent, one.goal));
+        for large in found.oversized.iter().filter(|large| large.goal != Goal::Leaders) {
+            let share = worst.entry(large.partition).or_insert((large.percent, large.goal));
+            *share = (*share).max((large.percent, large.goal));
         }
         let mut worst: Vec<_> = worst.into_iter().collect();
         worst.sort_by_key(|(id, (percent, _))| (Reverse(*percent), *id));
