@@ -37,6 +37,7 @@ use crate::model::time::Timestamp;
 pub use answers::AnswerSettings;
 use changes::ChangeCounts;
 pub use durations::{BUCKETS, DurationCounts, FailoverPhase};
+use events::EndedProcesses;
 use impact::StoppedPartitions;
 use leader_logs::LeaderLogs;
 use metadata_log::MetadataLog;
@@ -56,6 +57,7 @@ pub struct Monitor {
     started_at: Option<Timestamp>,
     reassignments: Reassignments,
     stopped: StoppedPartitions,
+    ended_processes: EndedProcesses,
 }
 
 impl Monitor {
@@ -69,7 +71,8 @@ impl Monitor {
             Fact::Ping { broker, outcome: PingOutcome::Answered { rtt }, .. } => {
                 self.response_times.entry(*broker).or_default().add(*rtt);
             }
-            Fact::Topology(_) | Fact::Unavailable { .. } => self.changes.note(&self.readings),
+            Fact::Connection { broker, event, .. } => self.ended_processes.note(*broker, *event, &self.readings),
+            Fact::Topology(_) => self.changes.note(&self.readings),
             _ => {}
         }
         if matches!(observation.fact, Fact::Topology(_) | Fact::Offsets(_)) {
@@ -90,13 +93,6 @@ impl Monitor {
             }
             _ => {}
         }
-    }
-
-    /// Returns whether this node knows the epochs of the brokers, which change when they restart. Only Kafka's controllers
-    /// tell them.
-    pub fn notices_restarts(&self) -> bool {
-        let brokers = self.readings.topology.iter().flat_map(|current| current.topology.brokers.values());
-        brokers.into_iter().all(|broker| broker.epoch.is_some())
     }
 
     pub fn readings(&self) -> &Readings {

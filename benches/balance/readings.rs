@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tanist::decide::balance::{BalanceInput, BrokerCapacity};
 use tanist::decide::readings::Readings;
-use tanist::model::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId};
-use tanist::model::observation::{Fact, LogDirsReading, Observation, TopologyReading, TopologySource};
+use tanist::model::ids::{BrokerId, LeaderEpoch, PartitionId};
+use tanist::model::observation::{Fact, LogDirsReading, Observation, TopologyReading};
 use tanist::model::time::Timestamp;
 use tanist::model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
@@ -14,7 +14,7 @@ const SECOND: Timestamp = Timestamp(1_000_000);
 
 pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
     let broker = |(id, capacity): (&BrokerId, &BrokerCapacity)| {
-        (*id, Registration { state: BrokerState::Active, epoch: Some(BrokerEpoch(1)), rack: capacity.rack.clone() })
+        (*id, Registration { state: BrokerState::Active, rack: capacity.rack.clone() })
     };
     let partitions = cluster.partitions.iter().map(|source| {
         let partition = Partition {
@@ -36,11 +36,7 @@ pub(crate) fn readings(cluster: &BalanceInput) -> Readings {
     };
     let mut readings = Readings::default();
     let mut note = |fact| readings.note(&Observation { at: SECOND, fact });
-    note(Fact::Topology(TopologyReading {
-        topology: Arc::new(topology),
-        source: TopologySource::Observer,
-        sent_at: SECOND,
-    }));
+    note(Fact::Topology(TopologyReading { topology: Arc::new(topology), sources: [].into(), sent_at: SECOND }));
     // The second reading shows how fast the replicas grow.
     for second in [1, 2] {
         let mut replica_bytes: BTreeMap<BrokerId, BTreeMap<PartitionId, u64>> = BTreeMap::new();

@@ -18,11 +18,11 @@ use tanist::decide::evaluate::evaluate;
 use tanist::decide::policy::Policy;
 use tanist::decide::tracker::BrokerTracker;
 use tanist::model::ids::{
-    BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, TopicId,
+    BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, TopicId,
 };
 use tanist::model::observation::{
     BrokerObservation, Fact, LogEnd, MetadataLag, MetadataLagState, Observation, OffsetsReading, QuorumReading,
-    Reachability, Report, TopologyReading, TopologySource,
+    Reachability, Report, TopologyReading,
 };
 use tanist::model::record::Inaction;
 use tanist::model::ruling::Ruling;
@@ -50,8 +50,7 @@ const LAYOUTS: [(&str, ReplicaLayout); 3] = [
 fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
     let mut topology = Topology::default();
     for broker in 1..=BROKERS {
-        let epoch = Some(BrokerEpoch(i64::from(broker)));
-        topology.brokers.insert(BrokerId(broker), Registration { rack: None, epoch, state: BrokerState::Active });
+        topology.brokers.insert(BrokerId(broker), Registration { rack: None, state: BrokerState::Active });
     }
     for number in 0..partitions {
         // Each topic has 50 partitions. Broker 1 is the dead one.
@@ -81,7 +80,7 @@ fn topology(partitions: i32, layout: ReplicaLayout) -> Topology {
 fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
     let mut tracker = BrokerTracker::new(NodeId(1), policy, Listener("CLIENTS".into()), BTreeSet::new());
     let sent_at = NOW.minus(Duration::from_millis(50));
-    let reading = TopologyReading { topology: Arc::clone(topology), source: TopologySource::Observer, sent_at };
+    let reading = TopologyReading { topology: Arc::clone(topology), sources: [].into(), sent_at };
     let mut note = |fact| {
         let _ = tracker.note(&Observation { at: NOW, fact });
     };
@@ -100,7 +99,6 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
         controller_log_end: Offset(9),
         log_ends: topology.brokers.keys().map(|broker| (*broker, Offset(9))).collect(),
         voters: BTreeMap::new(),
-        on_write_path: true,
     }));
     tracker
 }

@@ -197,12 +197,10 @@ fn write_changes(page: &mut Page<'_>, cluster: &ClusterMetrics) -> fmt::Result {
         "How often a partition has got a new leader",
         [(NO_LABELS, changes.leader_changes)],
     )?;
-    let unclean = cluster.sees_unclean_elections.then_some((NO_LABELS, changes.unclean_elections));
     page.counter(
         "tanist_unclean_elections",
-        "How often a replica that was not in sync has become leader, so that records may be lost. Needs \
-         kafka.bootstrap.controllers",
-        unclean,
+        "How often a replica that was not in sync has become leader, so that records may be lost",
+        [(NO_LABELS, changes.unclean_elections)],
     )?;
     let brokers = cluster.replication.iter().flat_map(|replication| &replication.brokers);
     let shrinks = brokers
@@ -221,7 +219,7 @@ fn write_changes(page: &mut Page<'_>, cluster: &ClusterMetrics) -> fmt::Result {
 fn write_logins(page: &mut Page<'_>, logins: &LoginProblems) -> fmt::Result {
     page.number(
         "tanist_login_failures",
-        "Reasons why this node cannot log in to brokers or controllers. tanist status explains them",
+        "Reasons why this node cannot log in to brokers. tanist status explains them",
         logins.failures.len(),
     )?;
     page.number(

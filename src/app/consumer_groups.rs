@@ -41,7 +41,7 @@ pub(super) async fn groups_that_read(kafka: &KafkaAccess, topics: &BTreeSet<Stri
 async fn brokers(kafka: &KafkaAccess) -> Option<Vec<BrokerNode>> {
     let ask = |broker| {
         let answer = async move {
-            let connection = Connection::open(broker, &kafka.connect_brokers).await?;
+            let connection = Connection::open(broker, &kafka.connect).await?;
             Ok::<_, WireError>(connection.topology(TopicFilter::Brokers, TIMEOUT).await?.body.brokers)
         };
         answer.boxed()
@@ -61,7 +61,7 @@ async fn groups_of(
     broker: &BrokerNode,
     topics: &BTreeSet<String>,
 ) -> Result<BTreeSet<String>, WireError> {
-    let connection = Connection::open(&broker.endpoint, &kafka.connect_brokers).await?;
+    let connection = Connection::open(&broker.endpoint, &kafka.connect).await?;
     let groups = connection.groups(TIMEOUT).await?.body;
     let mut found = BTreeSet::new();
     for some in groups.chunks(GROUPS_PER_REQUEST) {

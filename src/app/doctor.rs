@@ -21,9 +21,8 @@ use crate::model::change::advice::KafkaTimeout;
 use crate::model::checkup::{Ability, Access, Checkup, CheckupSettings, DEFAULT_SESSION_TIMEOUT, ModeSource};
 use crate::model::operator::OperatorResponse;
 use crate::render;
-use crate::render::AclNeeds;
 
-use super::kafka_access::{KafkaAccess, controllers_principal, principal};
+use super::kafka_access::{KafkaAccess, principal};
 
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -38,13 +37,8 @@ pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus
     let (connection, _) = connect(&KafkaAccess::from_settings(settings)).await?;
     let text = match resources_safe_to_extend(&connection).await {
         Ok(safe) => {
-            let needs = AclNeeds {
-                metadata_log: settings.kafka.bootstrap_controllers.is_some(),
-                change: settings.policy.mode != Mode::Observe,
-            };
             let bootstrap = settings.kafka.bootstrap_servers.first().map(ToString::to_string).unwrap_or_default();
-            let (user, controllers_user) = (principal(&settings.brokers_security), controllers_principal(settings));
-            render::acls(&bootstrap, &user, controllers_user.as_deref(), needs, &safe)
+            render::acls(&bootstrap, &principal(&settings.brokers_security), settings.policy.mode, &safe)
         }
         Err(error) if error.code() == Some(ResponseError::SecurityDisabled) => {
             "# This cluster has no authorizer, so every user may do everything. Tanist needs no ACLs.\n".to_owned()
@@ -120,18 +114,12 @@ async fn check(
 ) -> Checkup {
     let topology = connection.topology(TopicFilter::All, DOCTOR_TIMEOUT).await;
     let allowed = connection.allowed(Endpoints::Brokers, DOCTOR_TIMEOUT).await.map(|answer| answer.body);
-    let has_own_user = kafka.controllers_know_another_user;
-    let controller = connect_controller(kafka, has_own_user).await;
     let visible = topology.as_ref().map(|answer| answer.body.topics.len()).unwrap_or_default();
-    let mut metadata = match &topology {
+    let metadata = match &topology {
         Ok(answer) => check_topics(connection, &cluster, &answer.body).await,
         Err(error) => TopicAccess::all(&access_of(error)),
     };
-    if has_own_user {
-        let unknown = Access::Unanswered("the controllers do not report the rights of their user on topics".to_owned());
-        (metadata.add_partitions, metadata.change_settings) = (unknown.clone(), unknown);
-    }
-    let changes = |ability| change_access(ability, connection, controller.as_ref(), allowed.as_ref());
+    let changes = |ability| change_access(ability, connection, allowed.as_ref());
     let move_leadership = changes(Ability::MoveLeadership);
     let remove_from_isr = match &move_leadership {
         Access::Allowed if rights == Rights::ReadWrite => check_isr_removal(kafka.clone()).await,
@@ -145,7 +133,6 @@ async fn check(
         (Ability::ReadQuorum, access(&connection.quorum(DOCTOR_TIMEOUT).await)),
         (Ability::ReadReassignments, access(&connection.reassignments(DOCTOR_TIMEOUT).await)),
         (Ability::ReadLogDirs, access(&connection.log_dirs(DOCTOR_TIMEOUT).await)),
-        (Ability::ReadMetadataLog, changes(Ability::ReadMetadataLog)),
         (Ability::MoveLeadership, move_leadership),
         (Ability::RemoveFromIsr, remove_from_isr),
         (Ability::AddPartitions, metadata.add_partitions),
@@ -202,12 +189,12 @@ async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView
     let mut most_telling = None;
     for endpoint in &kafka.brokers {
         let answer = async {
-            let first = Connection::open(endpoint, &kafka.connect_brokers).await?;
+            let first = Connection::open(endpoint, &kafka.connect).await?;
             let cluster = first.cluster(Endpoints::Brokers, DOCTOR_TIMEOUT).await?.body;
             // Clients use the advertised addresses, so a wrong one must show here.
             let advertised = cluster.nodes.iter().find(|node| !node.fenced).map(|node| node.endpoint.clone());
             let connection = match advertised {
-                Some(address) if address != *endpoint => Connection::open(&address, &kafka.connect_brokers).await?,
+                Some(address) if address != *endpoint => Connection::open(&address, &kafka.connect).await?,
                 Some(_) | None => first,
             };
             Ok::<_, WireError>((connection, cluster))
@@ -231,29 +218,6 @@ async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView
 /// Returns the error that helps more. A broker that is down says nothing about the login, but another one may.
 fn more_telling(previous: Option<WireError>, error: WireError) -> WireError {
     previous.filter(|_| matches!(error, WireError::Unreachable { .. })).unwrap_or(error)
-}
-
-/// A controller and the rights that it reports. It reports them only to users with the right Alter.
-struct Controller {
-    connection: Connection,
-    allowed: Result<Allowed, WireError>,
-    /// Whether the brokers know Tanist as another user.
-    has_own_user: bool,
-}
-
-/// Returns `None` if the settings name no controllers.
-async fn connect_controller(kafka: &KafkaAccess, has_own_user: bool) -> Option<Result<Controller, WireError>> {
-    let mut most_telling = None;
-    for endpoint in &kafka.controllers {
-        match Connection::open(endpoint, &kafka.connect_controllers).await {
-            Ok(connection) => {
-                let allowed = connection.allowed(Endpoints::Controllers, DOCTOR_TIMEOUT).await;
-                return Some(Ok(Controller { connection, allowed: allowed.map(|answer| answer.body), has_own_user }));
-            }
-            Err(error) => most_telling = Some(more_telling(most_telling, error)),
-        }
-    }
-    most_telling.map(Err)
 }
 
 struct TopicAccess {
@@ -301,35 +265,12 @@ async fn check_topics(connection: &Connection, cluster: &ClusterView, topology: 
     TopicAccess { settings, log_ends, add_partitions, change_settings, unneeded_rights }
 }
 
-/// Returns whether Kafka would carry out a request that changes it, or let Tanist read the metadata log. Never tries.
-fn change_access(
-    ability: Ability,
-    broker: &Connection,
-    controller: Option<&Result<Controller, WireError>>,
-    allowed_by_broker: Result<&Allowed, &WireError>,
-) -> Access {
-    let (operation, api, needs_controller) = match ability {
-        Ability::ReadMetadataLog => (Operation::ClusterAction, Api::Fetch, true),
-        Ability::CreateTopics => (Operation::Create, Api::CreateTopics, false),
-        Ability::ThrottleCopies => (Operation::AlterConfigs, Api::IncrementalAlterConfigs, false),
-        _ => (Operation::Alter, Api::AlterPartitionReassignments, false),
-    };
-    let (connection, allowed) = match controller {
-        None if needs_controller => return Access::NoControllers,
-        None => (broker, allowed_by_broker),
-        Some(Err(error)) => return access_of(error),
-        // Without Alter, the controller reports no rights at all. For the same user, those that the broker reports are the
-        // same.
-        Some(Ok(Controller { connection, allowed: Err(WireError::Denied { .. }), has_own_user }))
-            if operation != Operation::Alter =>
-        {
-            if *has_own_user {
-                let why = "the controllers report the rights of their user only if it has Alter on the cluster";
-                return Access::Unanswered(why.to_owned());
-            }
-            (connection, allowed_by_broker)
-        }
-        Some(Ok(controller)) => (&controller.connection, controller.allowed.as_ref()),
+/// Returns whether Kafka would carry out a request that changes it. Never tries.
+fn change_access(ability: Ability, connection: &Connection, allowed: Result<&Allowed, &WireError>) -> Access {
+    let (operation, api) = match ability {
+        Ability::CreateTopics => (Operation::Create, Api::CreateTopics),
+        Ability::ThrottleCopies => (Operation::AlterConfigs, Api::IncrementalAlterConfigs),
+        _ => (Operation::Alter, Api::AlterPartitionReassignments),
     };
     if connection.features().agreed(api).is_none() {
         return Access::NotOffered;
@@ -343,13 +284,12 @@ fn change_access(
 /// The partition in this request does not exist, so Kafka changes nothing.
 async fn check_isr_removal(kafka: KafkaAccess) -> Access {
     let kafka = kafka.with_rights(Rights::ReadWrite);
-    let (_, endpoints, options) = kafka.peers_for_changes();
     let order = Order { partition: TopicPartition::new(UNUSED_TOPIC, 0), replicas: Some(vec![0]) };
     let orders = [order.clone(), order];
     let mut access = Access::Unanswered("the settings name no address".to_owned());
-    for endpoint in endpoints {
+    for endpoint in &kafka.brokers {
         let answer = async {
-            let connection = Connection::open(endpoint, options).await?;
+            let connection = Connection::open(endpoint, &kafka.connect).await?;
             connection.reassign(&orders, ReplicationFactorChange::Allowed, DOCTOR_TIMEOUT).await
         };
         access = match answer.await {

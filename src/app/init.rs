@@ -104,7 +104,7 @@ pub(super) async fn query_cluster_id(kafka: &KafkaAccess) -> Result<ClusterId, S
     let mut last_error = None;
     for broker in &kafka.brokers {
         let query = async {
-            let connection = Connection::open(broker, &kafka.connect_brokers).await?;
+            let connection = Connection::open(broker, &kafka.connect).await?;
             Ok::<_, WireError>(connection.topology(TopicFilter::Brokers, CLUSTER_ID_TIMEOUT).await?.body.cluster_id)
         };
         match query.await {

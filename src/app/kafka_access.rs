@@ -11,8 +11,8 @@ use x509_parser::objects::{oid_registry, oid2abbrev};
 use super::permissions::PermissionProblem;
 use crate::adapters::clock;
 use crate::adapters::kafka::wire::{
-    ClientEncoding, Connection, Endpoint, Endpoints, HostNameCheck, Options, Rights, SaslOptions, Security,
-    SecurityOptions, TlsOptions, TokenOptions, certificate_file_expiry,
+    ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
+    TlsOptions, TokenOptions, certificate_file_expiry,
 };
 use crate::config::sections::{ListenerSecurity, SecurityProtocol};
 use crate::config::{HostPort, Settings};
@@ -33,12 +33,7 @@ const REPORTED_PROBLEMS_MAX: usize = 5;
 pub(super) struct KafkaAccess {
     /// Brokers to contact first.
     pub(super) brokers: Vec<Endpoint>,
-    /// Empty if the settings name no controllers.
-    pub(super) controllers: Vec<Endpoint>,
-    pub(super) connect_brokers: Options,
-    pub(super) connect_controllers: Options,
-    /// Whether the controllers know Tanist as another user than the brokers.
-    pub(super) controllers_know_another_user: bool,
+    pub(super) connect: Options,
     /// For connections to the other nodes and to people. The node reads these files only when it starts.
     own_certificates: Vec<CertificateExpiry>,
 }
@@ -47,21 +42,10 @@ impl KafkaAccess {
     /// Returns read-only access. Call this within a tokio runtime, which reads certificates and passwords again when
     /// they change.
     pub(super) fn from_settings(settings: &Settings) -> Self {
-        let kafka = &settings.kafka;
-        let options = |listener, section, security| Options {
-            security: Security::new(security_options(listener, section, security)),
-            ..Options::new(Rights::ReadOnly)
-        };
+        let security = Security::new(security_options(&settings.brokers_security));
         Self {
-            brokers: endpoints(&kafka.bootstrap_servers),
-            controllers: kafka.bootstrap_controllers.as_deref().map(endpoints).unwrap_or_default(),
-            connect_brokers: options(Endpoints::Brokers, "kafka.brokers_security", &settings.brokers_security),
-            connect_controllers: options(
-                Endpoints::Controllers,
-                "kafka.controllers_security",
-                &settings.controllers_security,
-            ),
-            controllers_know_another_user: controllers_principal(settings).is_some(),
+            brokers: endpoints(&settings.kafka.bootstrap_servers),
+            connect: Options { security, ..Options::new(Rights::ReadOnly) },
             own_certificates: [&settings.node.tls_cert, &settings.node.tls_ca]
                 .into_iter()
                 .chain(&settings.api.tls_cert)
@@ -71,49 +55,36 @@ impl KafkaAccess {
         }
     }
 
-    /// Returns where changes go: to the controllers if the settings name some, and otherwise to the brokers.
-    pub(super) fn peers_for_changes(&self) -> (Endpoints, &[Endpoint], &Options) {
-        if self.controllers.is_empty() {
-            (Endpoints::Brokers, &self.brokers, &self.connect_brokers)
-        } else {
-            (Endpoints::Controllers, &self.controllers, &self.connect_controllers)
-        }
-    }
-
     pub(super) fn with_rights(mut self, rights: Rights) -> Self {
-        self.connect_brokers.rights = rights;
-        self.connect_controllers.rights = rights;
+        self.connect.rights = rights;
         self
     }
 
     /// Returns why this node cannot log in, and which certificates expire soon.
     pub(super) fn login_problems(&self) -> LoginProblems {
-        let failures = [&self.connect_brokers, &self.connect_controllers].map(|options| options.security.problems());
         let certificates = expiring_certificates(self.certificate_expiry(), clock::wall_ms());
         LoginProblems {
-            failures: failures.concat(),
+            failures: self.connect.security.problems(),
             expiring_certificates: certificates.map(|risk| risk_text(&risk)).collect(),
             lacks_rights: false,
         }
     }
 
-    /// Reads the certificates of all listeners again. A broker may have a new one, or may have left the cluster.
+    /// Reads the certificates of all brokers again. A broker may have a new one, or may have left the cluster.
     async fn recheck_certificates(&self) {
-        for options in [&self.connect_brokers, &self.connect_controllers] {
-            for peer in options.security.certified_peers() {
-                options.security.forget_certificate(&peer);
-                // A successful connection records the certificate. Other tasks report errors.
-                drop(Connection::open(&peer, options).await);
-            }
+        let options = &self.connect;
+        for peer in options.security.certified_peers() {
+            options.security.forget_certificate(&peer);
+            // A successful connection records the certificate. Other tasks report errors.
+            drop(Connection::open(&peer, options).await);
         }
     }
 
     /// Returns when each certificate expires on which this node's connections depend.
     pub(super) fn certificate_expiry(&self) -> Vec<CertificateExpiry> {
-        let both = [&self.connect_brokers, &self.connect_controllers];
-        let mut certificates = both.map(|options| options.security.certificate_expiry()).concat();
+        let mut certificates = self.connect.security.certificate_expiry();
         certificates.extend_from_slice(&self.own_certificates);
-        // Both kinds of listener often use the same files.
+        // The connections to Kafka and to other nodes often use the same files.
         certificates.sort();
         certificates.dedup();
         certificates
@@ -154,14 +125,14 @@ fn endpoints(addresses: &[HostPort]) -> Vec<Endpoint> {
     addresses.iter().map(|address| Endpoint::new(address.host.clone(), address.port)).collect()
 }
 
-fn security_options(listener: Endpoints, section: &'static str, settings: &ListenerSecurity) -> SecurityOptions {
+fn security_options(settings: &ListenerSecurity) -> SecurityOptions {
     let tls = settings.protocol.uses_tls().then(|| TlsOptions {
         ca: settings.tls_ca.clone(),
         certificate: settings.tls_cert.clone().zip(settings.tls_key.clone()),
         host_name_check: if settings.tls_verify_hostname { HostNameCheck::On } else { HostNameCheck::Off },
     });
     let sasl = settings.sasl_mechanism.filter(|_| settings.protocol.uses_sasl());
-    SecurityOptions { listener, section, tls, sasl: sasl.map(|mechanism| sasl_options(mechanism, settings)) }
+    SecurityOptions { tls, sasl: sasl.map(|mechanism| sasl_options(mechanism, settings)) }
 }
 
 /// The rules of the settings guarantee that a user and a password file are set if the mechanism needs them.
@@ -184,13 +155,6 @@ fn sasl_options(mechanism: SaslMechanism, settings: &ListenerSecurity) -> SaslOp
         }),
         extensions: settings.oauth_extensions.clone(),
     }
-}
-
-/// Returns the user that sends changes, unless it is the user of the brokers' listener.
-pub(super) fn controllers_principal(settings: &Settings) -> Option<String> {
-    // If the settings name controllers, all changes go to them.
-    settings.kafka.bootstrap_controllers.as_ref()?;
-    Some(principal(&settings.controllers_security)).filter(|name| *name != principal(&settings.brokers_security))
 }
 
 /// Returns the name that Kafka's rights use for this node, with Kafka's default rules.

@@ -384,8 +384,8 @@ fn ledger_options(settings: &Settings, configured_members: BTreeSet<NodeId>) -> 
 /// In `observe` mode, the connections refuse every request that changes Kafka.
 fn client_options(settings: &Settings, kafka: KafkaAccess) -> ClientOptions {
     let rights = rights(settings.policy.mode);
-    let KafkaAccess { brokers, controllers, connect_brokers, connect_controllers, .. } = kafka.with_rights(rights);
-    ClientOptions { bootstrap: brokers, controllers, connect: connect_brokers, connect_controllers }
+    let KafkaAccess { brokers, connect, .. } = kafka.with_rights(rights);
+    ClientOptions { bootstrap: brokers, connect }
 }
 
 fn rights(mode: Mode) -> Rights {
@@ -398,11 +398,9 @@ fn rights(mode: Mode) -> Rights {
 fn probe_options(settings: &Settings, kafka: &KafkaAccess, cluster: ClusterId) -> ProbeOptions {
     ProbeOptions {
         bootstrap: kafka.brokers.clone(),
-        controllers: kafka.controllers.clone(),
         listener: Listener("clients".into()),
         cluster: Some(cluster),
-        connect: kafka.connect_brokers.clone(),
-        connect_controllers: kafka.connect_controllers.clone(),
+        connect: kafka.connect.clone(),
         intervals: PollIntervals { ping_timeout: settings.policy.detect.timeout_max(), ..PollIntervals::default() },
     }
 }

@@ -27,11 +27,10 @@ pub(super) struct PermissionProblem {
     pub(super) lacks_rights: bool,
 }
 
-/// Asks brokers or controllers whether they would accept this node's changes.
+/// Asks the brokers whether they would accept this node's changes.
 #[derive(Debug, Clone)]
 struct PermissionCheck {
     needed: Needed,
-    endpoint_kind: Endpoints,
     endpoints: Vec<Endpoint>,
     connect_options: Options,
 }
@@ -55,25 +54,23 @@ impl Needed {
 
 impl PermissionCheck {
     fn new(settings: &Settings, kafka: &KafkaAccess) -> Self {
-        let (endpoint_kind, endpoints, options) = kafka.peers_for_changes();
-        let connect_options = Options { connect_within: PERMISSION_QUERY_TIMEOUT, ..options.clone() };
-        Self { needed: Needed::of(settings.policy.mode), endpoint_kind, endpoints: endpoints.to_vec(), connect_options }
+        let connect_options = Options { connect_within: PERMISSION_QUERY_TIMEOUT, ..kafka.connect.clone() };
+        Self { needed: Needed::of(settings.policy.mode), endpoints: kafka.brokers.clone(), connect_options }
     }
 
-    /// Asks one broker or controller after the other until one answers.
+    /// Asks one broker after the other until one answers.
     async fn query(&self) -> PermissionReply {
         let (mut last_error, mut login_failed) = ("the settings name none".to_owned(), false);
         for endpoint in &self.endpoints {
             let answer = async {
                 Ok(Connection::open(endpoint, &self.connect_options)
                     .await?
-                    .allowed(self.endpoint_kind, PERMISSION_QUERY_TIMEOUT)
+                    .allowed(Endpoints::Brokers, PERMISSION_QUERY_TIMEOUT)
                     .await?
                     .body)
             };
             match answer.await {
                 Ok(allowed) => return PermissionReply::Known(allowed),
-                Err(WireError::Denied { .. }) => return PermissionReply::Denied,
                 Err(WireError::LoginFailed { .. }) => login_failed = true,
                 Err(error) => last_error = error.to_string(),
             }
@@ -92,11 +89,7 @@ impl PermissionCheck {
             reply if reply.lacks_rights() => Some(self.missing_alter().to_owned()),
             // The probe already reports that Kafka does not answer, and this node sends no changes.
             PermissionReply::Unanswered(error) if self.needed == Needed::Now => Some(format!(
-                "This node's permissions in Kafka are not known yet: none of the {} answers ({error}).",
-                match self.endpoint_kind {
-                    Endpoints::Brokers => "brokers of kafka.bootstrap.servers",
-                    Endpoints::Controllers => "controllers of kafka.bootstrap.controllers",
-                }
+                "This node's permissions in Kafka are not known yet: no broker of kafka.bootstrap.servers answers ({error})."
             )),
             // `tanist status` already names the problem with the login.
             _ => None,
@@ -121,8 +114,6 @@ impl PermissionCheck {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum PermissionReply {
     Known(Allowed),
-    /// A controller answers this request only if the user has ALTER.
-    Denied,
     LoginFailed,
     /// No answer. Contains the last error.
     Unanswered(String),
@@ -134,7 +125,6 @@ impl PermissionReply {
         match self {
             // Without DESCRIBE, the other rights are unknown.
             Self::Known(allowed) => allowed.may(Operation::Describe) && !allowed.may(Operation::Alter),
-            Self::Denied => true,
             Self::LoginFailed | Self::Unanswered(_) => false,
         }
     }
@@ -208,11 +198,7 @@ mod tests {
     #[test]
     fn tanist_reports_if_it_cannot_read_its_permissions() {
         let unanswered = || PermissionReply::Unanswered("refused".to_owned());
-        for (reply, part, lacks_rights) in [
-            (known(&[]), "DESCRIBE", false),
-            (PermissionReply::Denied, "ALTER", true),
-            (unanswered(), "not known yet", false),
-        ] {
+        for (reply, part, lacks_rights) in [(known(&[]), "DESCRIBE", false), (unanswered(), "not known yet", false)] {
             let problem = problem(Mode::Auto, &reply);
             assert!(problem.contains(part) && reply.lacks_rights() == lacks_rights, "{problem}");
         }

@@ -173,10 +173,7 @@ impl RequestHandler {
                 self.monitor.with(|monitor| monitor.complete_advice(view, &status, now, settings));
             }
             let mode = *self.mode.borrow();
-            // Otherwise, a restart looks like a pause.
-            if self.monitor.with(|monitor| monitor.notices_restarts()) {
-                view.advice.extend(advise_timeouts(&self.events, mode, self.clock.wall_ms()).await);
-            }
+            view.advice.extend(advise_timeouts(&self.events, mode, self.clock.wall_ms()).await);
         }
         answer
     }

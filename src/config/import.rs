@@ -18,7 +18,6 @@ use key_files::{Block, OpenPkcs12};
 use login_module::LoginModule;
 
 const BROKERS: &str = "kafka.brokers_security";
-const CONTROLLERS: &str = "kafka.controllers_security";
 
 /// Properties that can contain references such as `${env:NAME}` and that Tanist needs.
 const NEEDED_PREFIXES: [&str; 4] = ["bootstrap.", "security.protocol", "sasl.", "ssl."];
@@ -99,17 +98,15 @@ pub fn import(content: &[u8], folder: &Path, sources: &Sources<'_>) -> Result<Im
                        security.protocol=SASL_SSL, not YAML";
         return Err(ImportError { problems: vec![problem.to_owned()] });
     }
-    let only_controllers = !values.contains_key("bootstrap.servers") && values.contains_key("bootstrap.controllers");
-    let file_prefix = folder.join(if only_controllers { "kafka-controllers" } else { "kafka" });
+    let file_prefix = folder.join("kafka");
     let (used, files, to_do, problems) = (BTreeSet::new(), Vec::new(), Vec::new(), Vec::new());
     let mut import = Import { values, used, sources, file_prefix, files, to_do, problems };
 
     let mut settings = import.addresses();
     let security = import.security();
-    let section = if only_controllers { CONTROLLERS } else { BROKERS };
-    settings.push_str(&section_text(section, &security));
+    settings.push_str(&section_text(&security));
     if import.problems.is_empty() {
-        let broken = security_rules(section, &security);
+        let broken = security_rules(BROKERS, &security);
         import.problems.extend(broken.into_iter().map(|(name, reason)| format!("{name}: {reason}")));
     }
     if !import.problems.is_empty() {
@@ -138,9 +135,9 @@ fn read_values(content: &[u8], sources: &Sources<'_>) -> Result<BTreeMap<String,
 }
 
 /// Prints the settings that differ from their defaults.
-fn section_text(section: &str, security: &ListenerSecurity) -> String {
+fn section_text(security: &ListenerSecurity) -> String {
     let mut text = String::new();
-    for entry in security.clone().entries(section) {
+    for entry in security.clone().entries(BROKERS) {
         let is_default = entry.presence == Presence::HasDefault && entry.value == entry.example;
         if entry.name.ends_with(".protocol") || !(is_default || entry.value.is_null()) {
             text.push_str(&format!("{} = {}\n", entry.name, toml_text(&entry.value)));
@@ -189,24 +186,18 @@ impl Import<'_> {
         path
     }
 
-    /// Returns the settings with the addresses of the brokers and controllers.
+    /// Returns the setting with the addresses of the brokers.
     fn addresses(&mut self) -> String {
-        let mut text = String::new();
-        for key in ["bootstrap.servers", "bootstrap.controllers"] {
-            if let Some(addresses) = self.value(key) {
-                let addresses = addresses.split(',').map(str::trim).filter(|address| !address.is_empty());
-                // Kafka ignores a protocol in front of an address.
-                let addresses = addresses.map(|address| address.rsplit("://").next().unwrap_or(address).parse());
-                let addresses: Result<Vec<HostPort>, String> = addresses.collect();
-                let addresses = addresses.map_err(|error| format!("{key}: {error}: write it as HOST:PORT"));
-                let addresses = self.accept(addresses).unwrap_or_default();
-                text.push_str(&format!("kafka.{key} = {}\n", toml_text(&addresses.to_file())));
-            } else if key == "bootstrap.servers" {
-                text.push_str("# kafka.bootstrap.servers = \"kafka-1:9092\"\n");
-                self.to_do.push("Set kafka.bootstrap.servers, because the file does not name the brokers.".into());
-            }
-        }
-        text
+        let Some(addresses) = self.value("bootstrap.servers") else {
+            self.to_do.push("Set kafka.bootstrap.servers, because the file does not name the brokers.".into());
+            return "# kafka.bootstrap.servers = \"kafka-1:9092\"\n".to_owned();
+        };
+        let addresses = addresses.split(',').map(str::trim).filter(|address| !address.is_empty());
+        // Kafka ignores a protocol in front of an address.
+        let addresses = addresses.map(|address| address.rsplit("://").next().unwrap_or(address).parse());
+        let addresses: Result<Vec<HostPort>, String> = addresses.collect();
+        let addresses = addresses.map_err(|error| format!("bootstrap.servers: {error}: write it as HOST:PORT"));
+        format!("kafka.bootstrap.servers = {}\n", toml_text(&self.accept(addresses).unwrap_or_default().to_file()))
     }
 
     fn security(&mut self) -> ListenerSecurity {

@@ -160,10 +160,6 @@ fn parse_needed(
             report(file, &entry.name, format!("must be set; example: {}", entry.example));
         }
     }
-    // Usually, the controllers accept the same login as the brokers.
-    if !written.iter().any(|item| item.name.starts_with("kafka.controllers_security.")) {
-        settings.controllers_security = settings.brokers_security.clone();
-    }
     if problems.is_empty() {
         problems.extend(rules::broken_rules(&settings).into_iter().map(|(name, reason)| Problem {
             location: location_of(&name).unwrap_or(file).to_owned(),

@@ -39,11 +39,7 @@ const PARTS: [(&str, &[&str]); 8] = [
 
 pub fn print(settings: &Settings) -> String {
     let mut settings = settings.clone();
-    let hides_controllers = settings.controllers_security == settings.brokers_security;
     let mut entries = settings.entries();
-    if hides_controllers {
-        entries.retain(|entry| !entry.name.starts_with("kafka.controllers_security."));
-    }
     let mut take = |is_meant: &dyn Fn(&str) -> bool| -> String {
         entries.extract_if(.., |entry| is_meant(&entry.name)).map(|entry| entry_text(&entry)).collect()
     };

@@ -15,7 +15,6 @@ use super::sections::{ListenerSecurity, Settings};
 pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let mut broken = rules_between_sections(settings);
     broken.extend(security_rules("kafka.brokers_security", &settings.brokers_security));
-    broken.extend(security_rules("kafka.controllers_security", &settings.controllers_security));
     broken
 }
 

@@ -27,8 +27,6 @@ pub struct Settings {
     pub kafka: KafkaSection,
     /// How to log in at the brokers.
     pub brokers_security: ListenerSecurity,
-    /// How to log in at the controllers.
-    pub controllers_security: ListenerSecurity,
     pub policy: Policy,
     pub alerts: AlertsSection,
     pub llm: LlmSection,
@@ -132,7 +130,6 @@ impl Settings {
             peers: vec![peer(1, 7401), peer(2, 7411), peer(3, 7421)],
             kafka: KafkaSection::default(),
             brokers_security: ListenerSecurity::default(),
-            controllers_security: ListenerSecurity::default(),
             policy: Policy::default(),
             alerts: AlertsSection::default(),
             llm: LlmSection::default(),
@@ -168,7 +165,6 @@ impl Settings {
         entries.push(peers);
         entries.extend(self.kafka.entries("kafka"));
         entries.extend(self.brokers_security.entries("kafka.brokers_security"));
-        entries.extend(self.controllers_security.entries("kafka.controllers_security"));
         entries.extend(self.policy.entries());
         entries.extend(self.alerts.entries("alerts"));
         entries.extend(self.llm.entries("llm"));
@@ -212,10 +208,6 @@ settings! {
     pub struct KafkaSection {
         /// Brokers to connect to first, as in a Kafka client. Use the listener of your clients: Tanist judges brokers by it.
         bootstrap_servers as "bootstrap.servers": Vec<HostPort>, required vec![HostPort::new("localhost", 9092)];
-        /// Controllers to connect to first. Tanist works without them. With them, it sees changes within tens of
-        /// milliseconds. If they need another login than the brokers, set it like that of the brokers, with names that
-        /// begin with kafka.controllers_security.
-        bootstrap_controllers as "bootstrap.controllers": Option<Vec<HostPort>>, optional "localhost:9093";
     }
 }
 

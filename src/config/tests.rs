@@ -52,8 +52,7 @@ fn printed_file_has_every_setting() {
     let printed = print(&Settings::example());
     let has = |name: &str| printed.lines().any(|line| line.trim_start_matches("# ").starts_with(&format!("{name} = ")));
     let missing: Vec<String> = Settings::example().entries().into_iter().map(|entry| entry.name).collect();
-    let missing: Vec<&String> =
-        missing.iter().filter(|name| !name.starts_with("kafka.controllers_security.") && !has(name)).collect();
+    let missing: Vec<&String> = missing.iter().filter(|name| !has(name)).collect();
     assert!(missing.is_empty(), "{missing:?}");
 }
 
@@ -76,16 +75,6 @@ fn node_listens_on_the_port_of_its_own_address() {
     assert_eq!(listen("localhost:7411"), "127.0.0.1:7411");
     assert_eq!(listen("tanist-2.example:7401"), "0.0.0.0:7401");
     assert_eq!(listen("[2001:db8::2]:7401"), "[::]:7401");
-}
-
-#[test]
-fn controllers_accept_the_login_of_the_brokers_unless_they_have_their_own() {
-    let with = |more: &str| {
-        let text = format!("{SMALL}kafka.brokers_security.protocol = \"SSL\"\n{more}");
-        parse("t.toml", &text, NO_VARIABLES).unwrap().controllers_security.protocol
-    };
-    assert_eq!(with(""), SecurityProtocol::Ssl);
-    assert_eq!(with("kafka.controllers_security.protocol = \"PLAINTEXT\"\n"), SecurityProtocol::Plaintext);
 }
 
 #[test]

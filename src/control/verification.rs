@@ -74,7 +74,7 @@ fn add_partitions<K: Ord>(
 pub(super) fn missing_effects(sent: &[(&Step, &StepStatus)], topology: &Topology) -> MissingEffects {
     let (mut checked, mut missing) = (BTreeSet::new(), MissingEffects::default());
     for (step, status) in sent.iter().rev() {
-        if let Action::Unregister { broker, .. } = &step.action {
+        if let Action::Unregister { broker } = &step.action {
             if !serves_nothing(*broker, topology) {
                 missing.pending.insert(step.number, PartitionSet::default());
             }
@@ -145,11 +145,9 @@ fn is_in_new_order(step: &Step, one: &Move, partition: &Partition) -> bool {
 
 /// Returns whether a broker leads no partition and is in no ISR with other members.
 fn serves_nothing(broker: BrokerId, topology: &Topology) -> bool {
-    let serves = topology.partitions.values().any(|partition| {
+    !topology.partitions.values().any(|partition| {
         partition.leader == Some(broker) || (1 < partition.isr.len() && partition.isr.contains(&broker))
-    });
-    // An active broker in this state has just come back.
-    !serves && broker_state(broker, topology) != Some(BrokerState::ShuttingDown)
+    })
 }
 
 /// Returns the outcome of an earlier leader's plan, according to the present topology.
@@ -202,7 +200,7 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
         // The change itself finds out how far it got.
         Action::Change(_) => StepStatus::Unanswered,
         // A broker without partitions may only be fenced, so its registration has to show it.
-        Action::Unregister { broker, .. } => match broker_state(*broker, topology) {
+        Action::Unregister { broker } => match broker_state(*broker, topology) {
             Some(BrokerState::Unregistered) => done_status(PartitionSet::default()),
             Some(BrokerState::Active | BrokerState::Fenced | BrokerState::ShuttingDown) => {
                 StepStatus::NotSent(NotSentReason::TermChanged)

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::policy::{METADATA_LAG_AGE_MAX, Policy};
 use super::readings::Readings;
 use crate::model::ids::{BrokerId, NodeId};
-use crate::model::observation::{BrokerObservation, LogEnd, ProbeError, ProbeKind, Report, TopologySource};
+use crate::model::observation::{BrokerObservation, LogEnd, ProbeError, ProbeKind, Report};
 use crate::model::per_replica::PerReplica;
 use crate::model::snapshot::{ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot};
 use crate::model::time::{LogTime, Timestamp, truncate_to_ms};
@@ -42,8 +42,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         voters: inputs.voters.clone(),
         topology: topology.map_or_else(|| Arc::new(Topology::default()), |current| Arc::clone(&current.topology)),
         topology_age: truncate_to_ms(topology.map_or(Duration::MAX, |current| inputs.now.since(current.confirmed_at))),
-        topology_source: topology
-            .map_or_else(|| TopologySource::Metadata(BTreeSet::new()), |current| current.source.clone()),
+        topology_sources: topology.map(|current| current.sources.clone()).unwrap_or_default(),
         loads: loads(inputs.readings),
         log_ends: PerReplica::default(),
         records_in_per_sec: PerReplica::default(),
@@ -129,13 +128,10 @@ fn missing(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Policy) ->
         missing.insert(MissingData::Topology);
     }
     let answered: BTreeSet<BrokerId> = snapshot.log_ends.brokers().collect();
-    for (broker, registration) in &snapshot.topology.brokers {
+    for broker in snapshot.topology.brokers.keys() {
         let holds = snapshot.loads.get(broker).is_some_and(|load| 0 < load.replicas);
         if holds && !answered.contains(broker) {
             missing.insert(MissingData::LogEnds(*broker));
-        }
-        if registration.epoch.is_none() {
-            missing.insert(MissingData::BrokerEpoch(*broker));
         }
     }
     if snapshot.topology.topics.values().any(|topic| topic.min_isr.is_none()) {

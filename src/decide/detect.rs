@@ -15,7 +15,7 @@ use super::votes::{self, VoteCount};
 use crate::model::finding::{CatchUpResult, Finding, FindingKind};
 use crate::model::ids::BrokerId;
 use crate::model::login::LoginFailure;
-use crate::model::observation::{MetadataLagState, ProbeError, TopologySource};
+use crate::model::observation::{MetadataLagState, ProbeError};
 use crate::model::snapshot::{BrokerLoad, OpenIncident, Snapshot};
 use crate::model::topology::BrokerState;
 
@@ -53,7 +53,7 @@ const INCONCLUSIVE_AFTER: Duration = Duration::from_secs(1);
 /// Whether the metadata is newer than the failure, so that it would show a controlled shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum TopologyRecency {
-    /// Also if the metadata log is read directly, or if [`INCONCLUSIVE_AFTER`] has passed.
+    /// Also if [`INCONCLUSIVE_AFTER`] has passed.
     AfterFailure,
     BeforeFailure,
 }
@@ -242,10 +242,6 @@ pub fn conflicting_brokers(snapshot: &Snapshot, policy: &Policy) -> Vec<BrokerId
 
 /// Returns the brokers that refuse connections, but have no finding yet because the metadata is older than the failure.
 pub fn awaiting_topology(snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
-    if snapshot.topology_source == TopologySource::Observer {
-        // The metadata log is pushed, so nothing has to be requested.
-        return BTreeSet::new();
-    }
     let awaits = |broker: &BrokerId| {
         let evidence = broker_evidence(*broker, snapshot, policy);
         evidence.confirmed_refused() && evidence.topology_recency == TopologyRecency::BeforeFailure
@@ -281,11 +277,8 @@ fn classify(broker: BrokerId, unreachable_brokers: u32, snapshot: &Snapshot, pol
 
 fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> BrokerEvidence {
     let votes = votes::count_votes(broker, snapshot, policy);
-    let from_metadata_log = snapshot.topology_source == TopologySource::Observer;
     // Equal ages are enough: the metadata is requested as soon as the second connection is refused.
-    let is_recent = from_metadata_log
-        || snapshot.topology_age <= votes.unreachable_for
-        || INCONCLUSIVE_AFTER <= votes.unreachable_for;
+    let is_recent = snapshot.topology_age <= votes.unreachable_for || INCONCLUSIVE_AFTER <= votes.unreachable_for;
     let catch_up = votes::catch_up(broker, snapshot, policy);
     BrokerEvidence {
         topology_recency: if is_recent { TopologyRecency::AfterFailure } else { TopologyRecency::BeforeFailure },

@@ -124,7 +124,6 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
     let topics: BTreeSet<_> = partitions.iter().map(|id| id.topic).collect();
     let topology = Topology {
         cluster: whole.cluster.clone(),
-        metadata_offset: whole.metadata_offset,
         brokers: whole.brokers.clone(),
         topics: topics.iter().filter_map(|id| whole.topics.get(id).map(|topic| (*id, topic.clone()))).collect(),
         partitions: partitions
@@ -144,7 +143,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         reports: snapshot.reports.clone(),
         voters: snapshot.voters.clone(),
         topology_age: snapshot.topology_age,
-        topology_source: snapshot.topology_source.clone(),
+        topology_sources: snapshot.topology_sources.clone(),
         loads: snapshot.loads.clone(),
         cordoned: snapshot.cordoned.clone(),
         known_directories: snapshot

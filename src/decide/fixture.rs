@@ -1,7 +1,7 @@
 //! Parses test fixtures. Each line states one fact; everything else is healthy.
 //!
 //! ```text
-//! broker b1 rack a epoch 101            # or: fenced, unregistered, unknown
+//! broker b1 rack a            # or: fenced, unregistered, unknown
 //! p0..p5 led b1 of 1,2,3 isr 1,2,3      # also: min 2, elr 2, e 7, internal, reassigning
 //! n1 sees b1 refused 60ms               # or: timed-out, late, recovering, reachable, denied, login-refused; also: sent 300ms
 //! n2 metadata b1 lagging 2 records 1    # or: caught-up, missing, unknown
@@ -23,12 +23,12 @@ use super::policy::{Mode, Policy, PromotionRule};
 use super::readings::broker_loads;
 use crate::model::finding::FindingKind;
 use crate::model::ids::{
-    BrokerEpoch, BrokerId, ControllerId, IncidentId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, Rack, TopicId,
+    BrokerId, ControllerId, IncidentId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, Rack, TopicId,
 };
 use crate::model::login::LoginFailure;
 use crate::model::observation::{
     BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, ProbeError, ProbeKind, Reachability,
-    Report, TopologySource,
+    Report,
 };
 use crate::model::per_replica::PerReplica;
 use crate::model::snapshot::{ActiveConstraints, CoolDown, MissingData, OpenIncident, ReceivedReport, Snapshot};
@@ -36,7 +36,7 @@ use crate::model::time::LogTime;
 use crate::model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 /// Three brokers in three racks and six partitions that b1 leads. Everything is healthy.
-pub(crate) const PLAIN: &str = "broker b1 rack a epoch 101\nbroker b2 rack b epoch 102\nbroker b3 rack c epoch 103\n\
+pub(crate) const PLAIN: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n\
     p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n";
 
 /// b1 has just refused connections from two nodes. The third node does not know yet.
@@ -92,7 +92,7 @@ impl SnapshotBuilder {
             voters,
             topology: Arc::new(Topology::default()),
             topology_age: Duration::ZERO,
-            topology_source: TopologySource::Observer,
+            topology_sources: [].into(),
             loads: BTreeMap::new(),
             log_ends: PerReplica::default(),
             records_in_per_sec: PerReplica::default(),
@@ -183,8 +183,8 @@ impl SnapshotBuilder {
             }),
             [node, "no-controller"] => self.report(node, |received| received.report.reaches_controller = false),
             [node, "unheard"] => self.snapshot.reports.remove(&node.parse().ok()?).map(|_| ()),
-            ["source", "metadata"] => {
-                self.snapshot.topology_source = TopologySource::Metadata([BrokerId(2)].into());
+            ["single-source"] => {
+                self.snapshot.topology_sources = [BrokerId(2)].into();
                 Some(())
             }
             ["topology-age", age] => {
@@ -240,12 +240,11 @@ impl SnapshotBuilder {
     }
 
     fn broker(&mut self, name: &str, rest: &[&str]) -> Option<()> {
-        let mut registration = Registration { rack: None, epoch: None, state: BrokerState::Active };
+        let mut registration = Registration { rack: None, state: BrokerState::Active };
         let mut rest = rest.iter();
         while let Some(word) = rest.next() {
             match *word {
                 "rack" => registration.rack = Some(Rack((*rest.next()?).to_owned())),
-                "epoch" => registration.epoch = Some(BrokerEpoch(rest.next()?.parse().ok()?)),
                 "fenced" => registration.state = BrokerState::Fenced,
                 "unregistered" => registration.state = BrokerState::Unregistered,
                 "unknown" => registration.state = BrokerState::Unknown,

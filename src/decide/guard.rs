@@ -17,7 +17,6 @@ use self::context::{GuardContext, blast_radius_objection, reported_unreachable, 
 use super::policy::{Mode, Policy};
 use crate::model::finding::{Finding, FindingKind};
 use crate::model::ids::{BrokerId, IncidentId, Person};
-use crate::model::observation::TopologySource;
 use crate::model::plan::{Origin, Plan, Precondition, Risk, Step};
 use crate::model::ruling::{Objection, Ruling};
 use crate::model::snapshot::{CoolDown, Snapshot};
@@ -113,7 +112,7 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
 
 /// A single broker may return old metadata. Accept it only if no other broker could be asked.
 fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections) {
-    let TopologySource::Metadata(sources) = &context.snapshot.topology_source else { return };
+    let sources = &context.snapshot.topology_sources;
     let (Some(source), 1) = (sources.first().copied(), sources.len()) else { return };
     let brokers = context.snapshot.topology.brokers.keys();
     if brokers
@@ -191,12 +190,6 @@ fn check_precondition(expected: &Precondition, context: &GuardContext<'_>, objec
                 objections.insert(Objection::ClusterStateChanged);
             }
         }
-        Precondition::BrokerEpochIs { broker, epoch } => match context.broker_epoch(*broker) {
-            Some(current) if current == *epoch => {}
-            Some(_) | None => {
-                objections.insert(Objection::ClusterStateChanged);
-            }
-        },
         Precondition::MovesStillValid | Precondition::AllInSync | Precondition::NotReassigning => {}
     }
 }

@@ -118,11 +118,9 @@ impl<'a> PlanBuilder<'a> {
     /// Unregisters a live broker that is alone in the ISR of its partitions. Kafka then elects leaders from the ELR.
     fn unregister(&self) -> Plan {
         let broker = self.broker();
-        let epoch = self.snapshot.topology.brokers.get(&broker).and_then(|registration| registration.epoch);
-        let mut preconditions = vec![Precondition::StillUnreachable(broker)];
-        preconditions.extend(epoch.map(|epoch| Precondition::BrokerEpochIs { broker, epoch }));
+        let preconditions = vec![Precondition::StillUnreachable(broker)];
         let mut steps = self.steps();
-        steps.push(StepCondition::Immediately, Action::Unregister { broker, epoch }, preconditions);
+        steps.push(StepCondition::Immediately, Action::Unregister { broker }, preconditions);
         self.build(steps, &LeaderChoices::default(), &[])
     }
 

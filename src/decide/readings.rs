@@ -25,7 +25,7 @@ use crate::model::ids::{BrokerId, ControllerEpoch, ControllerId, PartitionId};
 use crate::model::lost_records::LostRecords;
 use crate::model::observation::{
     BrokerSettings, Fact, LogDirsReading, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
-    TopicSettings, TopologyReading, TopologySource,
+    TopicSettings, TopologyReading,
 };
 use crate::model::operator::view::UnavailableProbe;
 use crate::model::snapshot::BrokerLoad;
@@ -40,7 +40,7 @@ const SILENT_CONTROLLER_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Readings {
-    /// From the metadata log if this node can read it, otherwise from `Metadata` answers. The higher leader epoch wins.
+    /// The newest metadata. For each partition, the highest leader epoch so far counts.
     pub topology: Option<CurrentTopology>,
     pub log_ends: BTreeMap<BrokerId, BrokerLogEnds>,
     /// By leader.
@@ -56,8 +56,6 @@ pub struct Readings {
     pub reassigning: Option<(Timestamp, BTreeMap<PartitionId, OngoingReassignment>)>,
     /// With the time of the request that named the controller.
     pub controller: Option<(ControllerId, ControllerEpoch, Timestamp)>,
-    /// When the last successful request that took the same way as changes was sent.
-    pub controller_ok_at: Option<Timestamp>,
     /// See [`QuorumReading::voters`].
     pub voters: BTreeMap<ControllerId, Option<Duration>>,
     /// The monitored settings, with defaults.
@@ -70,21 +68,14 @@ pub struct Readings {
     pub broker_probe_errors: BTreeMap<(ProbeKind, BrokerId), ProbeError>,
     /// For each broker, the bytes on its disks and the incoming bytes per second of the partitions that it leads.
     pub disk_usage: BTreeMap<BrokerId, (u64, Option<u64>)>,
-    /// The newest metadata from each kind of source.
-    topology_sources: TopologySources,
-}
-
-#[derive(Debug, Clone, PartialEq, Default)]
-struct TopologySources {
-    observer: Option<TopologyReading>,
-    brokers: Option<TopologyReading>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct CurrentTopology {
     pub topology: Arc<Topology>,
-    pub source: TopologySource,
-    /// When the metadata was last known to be right.
+    /// The brokers that have sent it.
+    pub sources: BTreeSet<BrokerId>,
+    /// When it was requested.
     pub confirmed_at: Timestamp,
     /// The load of each broker, without bytes.
     pub loads: Arc<BTreeMap<BrokerId, BrokerLoad>>,
@@ -123,54 +114,26 @@ impl Readings {
 
     /// Stores new metadata.
     ///
-    /// If it is older than the newest metadata from the same source, only later elections count. The result must not
-    /// depend on the order in which two brokers answer.
+    /// If it is older than the newest metadata, only later elections count. The result must not depend on the order in
+    /// which two brokers answer.
     pub(super) fn note_topology(&mut self, reading: &TopologyReading) {
-        let (slot, probe) = match reading.source {
-            TopologySource::Observer => (&mut self.topology_sources.observer, ProbeKind::Observer),
-            TopologySource::Metadata(_) => (&mut self.topology_sources.brokers, ProbeKind::Metadata),
-        };
-        if let Some(known) = slot.as_mut().filter(|known| reading.sent_at < known.sent_at) {
-            if let TopologySource::Metadata(_) = reading.source {
-                known.topology = known.topology.completed_by(&reading.topology);
-                self.merge_topology_sources();
+        let (topology, sources, confirmed_at) = match &self.topology {
+            Some(known) if reading.sent_at < known.confirmed_at => {
+                (known.topology.completed_by(&reading.topology), known.sources.clone(), known.confirmed_at)
             }
-            return;
-        }
-        // The answer of a lagging broker must not undo an election that is already known.
-        let mut reading = reading.clone();
-        if let (TopologySource::Metadata(_), Some(known)) = (&reading.source, &*slot) {
-            reading.topology = reading.topology.completed_by(&known.topology);
-        }
-        *slot = Some(reading);
-        self.probe_errors.remove(&probe);
-        self.merge_topology_sources();
-    }
-
-    fn merge_topology_sources(&mut self) {
-        let observer_sees = !self.probe_errors.contains_key(&ProbeKind::Observer);
-        let (base, other) = match (&self.topology_sources.observer, &self.topology_sources.brokers) {
-            // The metadata log can no longer be read. Use it until the brokers return newer metadata.
-            (Some(observer), Some(brokers)) if !observer_sees && observer.sent_at <= brokers.sent_at => {
-                (brokers, Some(observer))
+            known => {
+                self.probe_errors.remove(&ProbeKind::Metadata);
+                // The answer of a lagging broker must not undo an election that is already known.
+                let completed = known.as_ref().map(|known| reading.topology.completed_by(&known.topology));
+                (completed.unwrap_or_else(|| Arc::clone(&reading.topology)), reading.sources.clone(), reading.sent_at)
             }
-            (Some(observer), brokers) => (observer, brokers.as_ref()),
-            (None, Some(brokers)) => (brokers, None),
-            (None, None) => return,
         };
-        let mut topology = Arc::clone(&base.topology);
-        let mut confirmed_at = base.sent_at;
-        if let Some(other) = other {
-            topology = topology.completed_by(&other.topology);
-            confirmed_at = confirmed_at.max(other.sent_at);
-        }
-        let source = base.source.clone();
         let loads = match &self.topology {
             Some(current) if Arc::ptr_eq(&current.topology, &topology) => Arc::clone(&current.loads),
             _ => Arc::new(broker_loads(&topology)),
         };
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
-        self.topology = Some(CurrentTopology { topology, source, confirmed_at, loads });
+        self.topology = Some(CurrentTopology { topology, sources, confirmed_at, loads });
     }
 
     pub(super) fn note_probe_error(
@@ -188,26 +151,13 @@ impl Readings {
             return;
         }
         self.probe_errors.entry(probe).or_insert((at, error)).1 = error;
-        if probe == ProbeKind::Observer {
-            self.merge_topology_sources();
-        }
     }
 
-    /// An answer also confirms the metadata log, because the active controller provides both.
     pub(super) fn note_metadata_lag(&mut self, reading: &QuorumReading) {
         self.probe_errors.remove(&ProbeKind::Quorum);
         if self.controller.is_none_or(|(_, _, at)| at <= reading.sent_at) {
             self.controller = Some((reading.controller, reading.controller_epoch, reading.sent_at));
             self.voters.clone_from(&reading.voters);
-        }
-        if reading.on_write_path {
-            self.controller_ok_at = self.controller_ok_at.max(Some(reading.sent_at));
-        }
-        if let Some(topology) = &mut self.topology
-            && topology.source == TopologySource::Observer
-            && !self.probe_errors.contains_key(&ProbeKind::Observer)
-        {
-            topology.confirmed_at = topology.confirmed_at.max(reading.sent_at);
         }
     }
 
@@ -220,10 +170,11 @@ impl Readings {
         let newer = self.topology.as_ref().filter(|known| *listed_at < known.confirmed_at);
         let has_ended = |id: &PartitionId| {
             newer.is_some_and(|known| {
-                known.topology.partitions.get(id).is_none_or(|partition| match known.source {
-                    TopologySource::Observer => !partition.reassigning,
-                    TopologySource::Metadata(_) => partition.isr.len() == partition.replicas.len(),
-                })
+                known
+                    .topology
+                    .partitions
+                    .get(id)
+                    .is_none_or(|partition| partition.isr.len() == partition.replicas.len())
             })
         };
         listed.keys().filter(|id| !has_ended(id)).copied().collect()
@@ -243,9 +194,9 @@ impl Readings {
         self.voters.iter().filter(|(_, ago)| is_silent(ago)).map(|(id, _)| *id).collect()
     }
 
-    /// Returns the time since a request last reached the active controller on the way that changes take.
+    /// Returns the time since a request last reached the active controller.
     pub fn controller_ok_ago(&self, now: Timestamp) -> Option<Duration> {
-        self.controller_ok_at.map(|at| now.since(at))
+        self.controller.map(|(_, _, at)| now.since(at))
     }
 
     pub(super) fn note_offsets(&mut self, reading: &OffsetsReading) {

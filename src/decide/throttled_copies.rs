@@ -88,7 +88,7 @@ mod tests {
 
     use super::*;
     use crate::decide::fixture::{parse, partition, topic};
-    use crate::model::observation::{BrokerSettings, LogDirsReading, TopologyReading, TopologySource};
+    use crate::model::observation::{BrokerSettings, LogDirsReading, TopologyReading};
     use crate::model::time::Timestamp;
 
     const GB: u64 = 1_000_000_000;
@@ -97,7 +97,7 @@ mod tests {
     fn copies(bytes_per_s: &str, replicas: &str, written: u64) -> Option<ThrottledCopies> {
         let mut readings = Readings::default();
         let topology = parse("broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr 1,3\n").0.topology;
-        readings.note_topology(&TopologyReading { topology, source: TopologySource::Observer, sent_at: Timestamp(1) });
+        readings.note_topology(&TopologyReading { topology, sources: [].into(), sent_at: Timestamp(1) });
         let reading = |broker, second: u64, bytes| LogDirsReading {
             broker: BrokerId(broker),
             sent_at: Timestamp(second * 1_000_000),

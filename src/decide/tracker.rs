@@ -26,7 +26,7 @@ use super::readings::Readings;
 use crate::model::ids::{BrokerId, Listener, NodeId, PartitionId};
 use crate::model::observation::{
     BrokerObservation, ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeKind, ProbeRequest,
-    Reachability, Report, TopologySource,
+    Reachability, Report,
 };
 use crate::model::operator::view::DetectionView;
 use crate::model::time::{Timestamp, truncate_to_ms};
@@ -90,12 +90,11 @@ impl BrokerTracker {
             Fact::Unavailable { broker: Some(broker), probe: ProbeKind::Connection | ProbeKind::Ping, error } => {
                 self.connection(*broker, at).probe_failed(at, *error);
             }
-            Fact::Topology(reading) => {
+            Fact::Topology(_) => {
                 self.apply_topology(at);
                 // This metadata may show that a refused broker has shut down. It may be the last thing that a decision
                 // waits for.
-                let from_brokers = matches!(reading.source, TopologySource::Metadata(_));
-                report_now |= from_brokers && !self.traffic_checks.is_empty();
+                report_now |= !self.traffic_checks.is_empty();
             }
             Fact::Quorum(reading) => {
                 self.metadata_lags.note(at, reading);
@@ -232,15 +231,8 @@ impl BrokerTracker {
         }
         self.traffic_checks.insert(broker, check);
         // Only metadata that is requested from now on shows whether the broker has shut down or crashed.
-        if !self.follows_metadata_log() {
-            probes.push(ProbeRequest::Topology { excluded, attempt: 0 });
-        }
+        probes.push(ProbeRequest::Topology { excluded, attempt: 0 });
         probes
-    }
-
-    /// Returns `true` if this node reads the metadata log, so that it never has to request metadata.
-    fn follows_metadata_log(&self) -> bool {
-        self.readings.topology.as_ref().is_some_and(|topology| topology.source == TopologySource::Observer)
     }
 
     pub fn report(&self, now: Timestamp) -> Report {

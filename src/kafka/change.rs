@@ -124,12 +124,11 @@ impl<C: Client> StepSender<C> {
             }
         }
         let mut requests = Vec::new();
-        if self.client().controllers().is_empty() {
-            for (owner, values) in settings.extract_if(.., |owner, _| matches!(owner, SettingOwner::Broker(_))) {
-                let SettingOwner::Broker(broker) = owner else { continue };
-                let peers = self.client().broker(broker).into_iter().collect();
-                requests.push((peers, NewSettings::from([(owner, values)])));
-            }
+        // A broker accepts only its own settings.
+        for (owner, values) in settings.extract_if(.., |owner, _| matches!(owner, SettingOwner::Broker(_))) {
+            let SettingOwner::Broker(broker) = owner else { continue };
+            let peers = self.client().broker(broker).into_iter().collect();
+            requests.push((peers, NewSettings::from([(owner, values)])));
         }
         while !settings.is_empty() {
             let later = settings.keys().nth(OWNERS_PER_REQUEST_MAX).copied().map(|owner| settings.split_off(&owner));

@@ -13,14 +13,11 @@ use crate::model::time::Timestamp;
 
 /// One node's connections to Kafka. Production opens TCP connections, the simulator asks its model of a cluster.
 pub trait Client: Send + Sync {
-    /// Identifies a broker or a controller.
+    /// Identifies a broker.
     type Peer: fmt::Debug + Clone + PartialEq + Send + Sync;
 
     /// Returns the known brokers except these.
     fn brokers(&self, excluded: &BTreeSet<BrokerId>) -> Vec<Self::Peer>;
-
-    /// Returns the controllers. If there are none, all requests go through brokers.
-    fn controllers(&self) -> Vec<Self::Peer>;
 
     /// Returns a broker, if its address is known.
     fn broker(&self, id: BrokerId) -> Option<Self::Peer>;
@@ -50,7 +47,7 @@ pub trait Client: Send + Sync {
 /// Why a request has no reply. Each variant tells the caller what to do next.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Nothing was sent. Ask another broker or controller.
+    /// Nothing was sent. Ask another broker.
     #[error("{0}")]
     NotSent(String),
     /// Kafka refused the whole request. The code tells what to do.

@@ -1,6 +1,6 @@
 //! Access to Kafka, written once for production and the simulator.
 //!
-//! The code here decides which broker or controller gets a request, what to check before a change, and what a missing
+//! The code here decides which broker gets a request, what to check before a change, and what a missing
 //! reply means. It reaches Kafka only through the traits [`Client`] and [`probe::ProbeClient`]: the adapters implement them
 //! with TCP connections, the simulator with a model of a cluster.
 //!

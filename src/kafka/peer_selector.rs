@@ -1,13 +1,13 @@
-//! Selects the broker or controller that gets the next request. Brokers that did not answer come last.
+//! Selects the broker that gets the next request. Brokers that did not answer come last.
 //!
 //! Production and the simulator share these rules, because a stopped process still accepts connections.
 
 use super::timing::BROKERS_PER_QUERY;
 
-/// Remembers which brokers or controllers answer.
+/// Remembers which brokers answer.
 #[derive(Debug, Clone)]
 pub struct PeerSelector<T> {
-    /// The one that carried out the last change: the active controller, or a broker that forwards requests to it.
+    /// The one that carried out the last change.
     last_served: Option<T>,
     /// Those that have not answered their last request, or accepted no connection.
     unresponsive: Vec<T>,

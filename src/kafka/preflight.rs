@@ -55,7 +55,7 @@ pub fn second_order(replicas: &[BrokerId], failed: BrokerId) -> Vec<BrokerId> {
 
 /// Returns brokers that should not receive the request: the failed broker, or leaders that the action replaces.
 pub fn brokers_to_avoid(action: &Action) -> BTreeSet<BrokerId> {
-    if let Action::RemoveFromIsr { broker, .. } | Action::Unregister { broker, .. } = action {
+    if let Action::RemoveFromIsr { broker, .. } | Action::Unregister { broker } = action {
         return BTreeSet::from([*broker]);
     }
     let moves = action.moves();

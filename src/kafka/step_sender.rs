@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::{join, join_all};
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
 
@@ -71,7 +71,7 @@ impl ReadBackResult {
 #[derive(Debug)]
 pub struct StepSender<C: Client> {
     client: C,
-    /// Chooses the broker or controller for the next change.
+    /// Chooses the broker for the next change.
     selector: Mutex<PeerSelector<C::Peer>>,
 }
 
@@ -106,21 +106,11 @@ impl<C: Client> StepSender<C> {
         self.selector.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens missing connections and finds the active controller, so that the next step starts without delay.
+    /// Opens missing connections, so that the next step starts without delay.
     pub async fn warm(&self) {
-        let (controllers, brokers) = (self.client.controllers(), self.client.brokers(&BTreeSet::new()));
-        let checks = controllers.iter().map(|peer| async move {
-            // Only the active controller lists reassignments.
-            let result = self.ask(peer, Request::ListReassignments, CONNECT_TIMEOUT).await;
-            match result {
-                Ok(_) => self.selector().succeeded(peer),
-                Err(CallError::Refused { .. }) => self.selector().responded(peer),
-                Err(CallError::NotSent(_) | CallError::Unanswered(_)) => self.selector().timed_out(peer),
-            }
-        });
+        let brokers = self.client.brokers(&BTreeSet::new());
         // A broker that cannot be reached now is tried again when it is needed.
-        let connections = brokers.iter().map(|peer| self.client.connect(peer, CONNECT_TIMEOUT));
-        join(join_all(checks), join_all(connections)).await;
+        join_all(brokers.iter().map(|peer| self.client.connect(peer, CONNECT_TIMEOUT))).await;
     }
 
     /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after the term has ended.
@@ -130,7 +120,7 @@ impl<C: Client> StepSender<C> {
             Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } => {
                 self.move_leaders(step, lease).await
             }
-            Action::Unregister { broker, .. } => self.unregister(*broker, lease).await,
+            Action::Unregister { broker } => self.unregister(*broker, lease).await,
             Action::Change(change) => self.carry_out(change, lease).await,
         }
     }
@@ -366,8 +356,8 @@ impl<C: Client> StepSender<C> {
         }
     }
 
-    /// Sends a change to the active controller, or through a broker if the controllers are not configured. Tries
-    /// another one only if the request has certainly had no effect.
+    /// Sends a change to a broker, which forwards it to the active controller. Tries another broker
+    /// only if the request has certainly had no effect.
     pub(super) async fn send(
         &self,
         request: Request,
@@ -377,14 +367,14 @@ impl<C: Client> StepSender<C> {
         self.send_to(self.peers_for_changes(preference), request, lease).await
     }
 
-    /// Sends a change to the first of these brokers or controllers that accepts it.
+    /// Sends a change to the first of these brokers that accepts it.
     pub(super) async fn send_to(
         &self,
         peers: Vec<C::Peer>,
         request: Request,
         lease: SendLease,
     ) -> Result<Reply, ApplyError> {
-        let mut last_error = "no controller or broker is known".to_owned();
+        let mut last_error = "no broker is known".to_owned();
         for peer in peers {
             let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
             if let Err(error) = self.client.connect(&peer, within).await {
@@ -423,11 +413,9 @@ impl<C: Client> StepSender<C> {
         Err(ApplyError::Unreachable(last_error))
     }
 
-    /// Returns the controllers, or brokers if no controllers are configured, in the order in which to try them.
+    /// Returns the brokers in the order in which to try them.
     pub(super) fn peers_for_changes(&self, preference: &PeerPreference<C::Peer>) -> Vec<C::Peer> {
-        let controllers = self.client.controllers();
-        let peers = if controllers.is_empty() { self.client.brokers(&preference.excluded) } else { controllers };
-        self.selector().by_preference(peers, &preference.responsive)
+        self.selector().by_preference(self.client.brokers(&preference.excluded), &preference.responsive)
     }
 
     /// Asks all brokers that are not excluded at the same time. Returns the first `count` answers.

@@ -61,13 +61,10 @@ const METADATA_INTERVAL_MAX: Duration = Duration::from_millis(2500);
 impl PollIntervals {
     /// Returns the time until the next regular metadata request.
     ///
-    /// It grows with the number of partitions, because an answer for 200,000 partitions has megabytes. If this node reads the metadata log, it needs these requests less often. They cost the brokers time, above all
-    /// during a failover.
-    pub fn next_metadata(&self, observed: bool, partitions: usize) -> Duration {
+    /// It grows with the number of partitions, because an answer for 200,000 partitions has megabytes.
+    pub fn next_metadata(&self, partitions: usize) -> Duration {
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
-        let interval = PARTITION_METADATA_INTERVAL.saturating_mul(partitions).min(METADATA_INTERVAL_MAX);
-        let interval = interval.max(self.metadata);
-        if observed { interval * 5 } else { interval }
+        PARTITION_METADATA_INTERVAL.saturating_mul(partitions).min(METADATA_INTERVAL_MAX).max(self.metadata)
     }
 
     /// Returns the time until the next request for a broker's log directories, after one that ended with this error.
@@ -112,10 +109,10 @@ impl TakeoverPause {
     }
 }
 
-/// How often the actuator opens missing connections and looks for the active controller.
+/// How often the actuator opens missing connections.
 pub const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long it waits for a connection and one answer then.
+/// How long it waits for a connection then.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The timeout of a read-back.
@@ -149,9 +146,6 @@ pub const QUICK_CONNECTS_MAX: u32 = 5;
 /// being killed does it once or twice.
 pub const CONNECTION_LIMIT_CLOSES_MIN: u32 = 3;
 
-/// The time between two searches for the active controller.
-pub const CONTROLLER_SEARCH_INTERVAL: Duration = Duration::from_millis(250);
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -169,7 +163,7 @@ mod tests {
 
     #[test]
     fn metadata_of_large_clusters_is_requested_less_often() {
-        let after = |partitions| PollIntervals::default().next_metadata(false, partitions).as_millis();
+        let after = |partitions| PollIntervals::default().next_metadata(partitions).as_millis();
         assert_eq!([0, 20_000, 30_000, 200_000].map(after), [1000, 1000, 1500, 2500]);
     }
 

@@ -138,10 +138,6 @@ impl Cluster {
         self.links.request_count(Route::Client(broker, listener))
     }
 
-    pub fn controller_request_count(&self, controller: ControllerId, node: NodeId) -> Option<u64> {
-        self.links.request_count(Route::Controller(controller, Caller::Tanist(node)))
-    }
-
     /// Returns how many connections a Tanist node has opened to brokers and controllers.
     pub fn connection_count(&self, node: NodeId) -> u64 {
         self.links.connection_count(node)

@@ -35,29 +35,14 @@ pub struct TrioOptions {
     pub program: PathBuf,
     /// Settings other than addresses and folders, as lines of TOML such as `act.mode = "auto"`.
     pub settings: Vec<String>,
-    pub controller_access: ControllerAccess,
     /// The value of `node.cluster`, which ties the nodes to one Kafka cluster.
     pub cluster_id: Option<String>,
-}
-
-/// Whether the nodes know the addresses of Kafka's controllers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ControllerAccess {
-    /// The nodes can read the metadata log.
-    Configured,
-    /// The nodes can only use requests that brokers answer.
-    BrokersOnly,
 }
 
 impl TrioOptions {
     /// Returns the options of a trio in mode `auto`, with short times for tests.
     pub fn auto(program: impl Into<PathBuf>) -> Self {
-        Self {
-            program: program.into(),
-            settings: AUTO.map(str::to_owned).to_vec(),
-            controller_access: ControllerAccess::Configured,
-            cluster_id: None,
-        }
+        Self { program: program.into(), settings: AUTO.map(str::to_owned).to_vec(), cluster_id: None }
     }
 
     /// Adds a setting, or replaces the one with the same key.
@@ -314,9 +299,6 @@ fn settings(files: &NodeFiles<'_>, links: &[(u8, u8, Link)], cluster: &Cluster, 
     }
     let listener = Listener::Tanist(NodeId(id.into()));
     let _ = writeln!(text, "kafka.bootstrap.servers = \"{}\"", list(cluster.bootstrap(listener)));
-    if options.controller_access == ControllerAccess::Configured {
-        let _ = writeln!(text, "kafka.bootstrap.controllers = \"{}\"", list(cluster.controller_addresses(listener)));
-    }
     let (login, token_url) = (cluster.options().login(NodeId(id.into())), cluster.options().token_url.as_deref());
     text.push_str(&secrets::tanist_settings(cluster.secrets(), login, token_url));
     let _ = writeln!(text, "http.listen = \"{}\"\napi.socket = {:?}", http_port.address(), folder.join("sock"));

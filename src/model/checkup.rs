@@ -63,7 +63,6 @@ pub enum Ability {
     ReadQuorum,
     ReadReassignments,
     ReadLogDirs,
-    ReadMetadataLog,
     MoveLeadership,
     /// Take a failed broker out of the ISR, so that writes with acks=all need not wait for it.
     RemoveFromIsr,
@@ -84,8 +83,6 @@ pub enum Access {
     NotOffered,
     /// The cluster offers the request but refuses it, for this reason.
     Refused(String),
-    /// `kafka.bootstrap.controllers` is not set.
-    NoControllers,
     /// There was no answer, for this reason.
     Unanswered(String),
 }
@@ -160,14 +157,13 @@ pub enum Improvement {
 }
 
 impl Ability {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 12] = [
         Self::ReadMetadata,
         Self::ReadTopicSettings,
         Self::ReadLogEnds,
         Self::ReadQuorum,
         Self::ReadReassignments,
         Self::ReadLogDirs,
-        Self::ReadMetadataLog,
         Self::MoveLeadership,
         Self::RemoveFromIsr,
         Self::AddPartitions,
@@ -182,7 +178,6 @@ impl Ability {
             Self::ReadMetadata | Self::ReadLogEnds => ("Describe", "all topics"),
             Self::ReadTopicSettings => ("DescribeConfigs", "all topics"),
             Self::ReadQuorum | Self::ReadReassignments | Self::ReadLogDirs => ("Describe", "the cluster"),
-            Self::ReadMetadataLog => ("ClusterAction", "the cluster"),
             Self::MoveLeadership | Self::RemoveFromIsr => ("Alter", "the cluster"),
             Self::AddPartitions => ("Alter", "all topics"),
             Self::ChangeTopicSettings => ("AlterConfigs", "all topics"),
@@ -198,7 +193,7 @@ impl Ability {
 
     /// Returns whether failovers work without it.
     fn is_optional(self) -> bool {
-        self.is_only_for_changes() || matches!(self, Self::ReadTopicSettings | Self::ReadMetadataLog)
+        self.is_only_for_changes() || self == Self::ReadTopicSettings
     }
 }
 
@@ -365,8 +360,6 @@ mod tests {
         let alone = outages([10_000; 3]);
         assert_eq!(crash(&checkup(Mode::Auto, &[(Ability::MoveLeadership, Access::MissingRight)])), alone);
         assert_eq!(crash(&checkup(Mode::Observe, &[])), outages([600, 400, 10_000]), "the forecast is for mode auto");
-        let without_controllers = [(Ability::ReadMetadataLog, Access::NoControllers)];
-        assert_eq!(crash(&checkup(Mode::Auto, &without_controllers)), outages([600, 400, 10_000]));
         let refused = [(Ability::RemoveFromIsr, Access::Refused("duplicate partition".to_owned()))];
         assert_eq!(crash(&checkup(Mode::Auto, &refused)), outages([10_000, 400, 10_000]));
     }

@@ -1,6 +1,4 @@
 //! Observations that one node makes, and the report about them that it sends to the other nodes.
-//!
-//! P0 to P8 are the numbers of the probes in `docs/failure-handling.md`.
 
 #[cfg(test)]
 mod fixture;
@@ -32,7 +30,7 @@ pub struct Observation {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Fact {
-    /// P1: the result of a ping (`ApiVersions`) on the persistent connection.
+    /// The result of a ping (`ApiVersions`) on the persistent connection.
     Ping {
         broker: BrokerId,
         listener: Listener,
@@ -40,29 +38,38 @@ pub enum Fact {
         sent_at: Timestamp,
         outcome: PingOutcome,
     },
-    /// P0: a change of the persistent connection, or the result of a new connection after it closed.
-    Connection { broker: BrokerId, listener: Listener, event: ConnectionEvent },
+    /// A change of the persistent connection, or the result of a new connection after it closed.
+    Connection {
+        broker: BrokerId,
+        listener: Listener,
+        event: ConnectionEvent,
+    },
     /// Whether the broker accepts another connection while the ones that are open work. With the reason if it does not.
-    NewConnection { broker: BrokerId, error: Option<ProbeError> },
-    /// P2 or P5o
+    NewConnection {
+        broker: BrokerId,
+        error: Option<ProbeError>,
+    },
     Topology(TopologyReading),
-    /// P5
     Quorum(QuorumReading),
-    /// P6
     Offsets(OffsetsReading),
-    /// P8
     LogDirs(LogDirsReading),
-    /// P8: partitions that are being reassigned
-    Reassignments { sent_at: Timestamp, partitions: BTreeMap<PartitionId, OngoingReassignment> },
-    /// P8: the settings of all or some topics
+    /// Partitions that are being reassigned
+    Reassignments {
+        sent_at: Timestamp,
+        partitions: BTreeMap<PartitionId, OngoingReassignment>,
+    },
+    /// The settings of all or some topics
     TopicSettings {
         /// The settings that Tanist monitors.
         effective: TopicSettings,
         /// The settings that people can change through Tanist, without defaults.
         own: TopicSettings,
     },
-    /// P8: the throttles of a broker, and its settings that people can change through Tanist
-    BrokerSettings { broker: BrokerId, settings: Arc<BrokerSettings> },
+    /// The throttles of a broker, and its settings that people can change through Tanist
+    BrokerSettings {
+        broker: BrokerId,
+        settings: Arc<BrokerSettings>,
+    },
     /// How well this node itself runs.
     LocalHealth(LocalHealthSample),
     /// A probe without a result. This says nothing about the broker's health.
@@ -97,21 +104,18 @@ impl Fact {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ProbeKind {
-    /// P0
     Connection,
-    /// P1: `ApiVersions`
+    /// `ApiVersions`
     Ping,
-    /// P2: `Metadata`
+    /// `Metadata`
     Metadata,
-    /// P5: `DescribeQuorum`
+    /// `DescribeQuorum`
     Quorum,
-    /// P5o: the metadata log, read as an observer
-    Observer,
-    /// P6: `ListOffsets` with replica ID -2
+    /// `ListOffsets` with replica ID -2
     Offsets,
-    /// P8: `DescribeLogDirs`
+    /// `DescribeLogDirs`
     LogDirs,
-    /// P8: `ListPartitionReassignments`
+    /// `ListPartitionReassignments`
     Reassignments,
 }
 
@@ -165,18 +169,9 @@ pub enum ConnectionEvent {
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopologyReading {
     pub topology: Arc<Topology>,
-    pub source: TopologySource,
-    /// When the request was sent. For the observer: when the change arrived.
+    /// The brokers that have answered. For each partition, the higher leader epoch counts.
+    pub sources: BTreeSet<BrokerId>,
     pub sent_at: Timestamp,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum TopologySource {
-    /// The metadata log, read as an observer.
-    Observer,
-    /// `Metadata` answers from these brokers. For each partition, the higher leader epoch counts.
-    Metadata(BTreeSet<BrokerId>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -192,12 +187,9 @@ pub struct QuorumReading {
     /// All controllers that vote, and how long ago each of them last fetched from the active one. `None` if it has not
     /// fetched since the last election.
     pub voters: BTreeMap<ControllerId, Option<Duration>>,
-    /// Whether the request took the same way as changes: directly to a controller if this node knows their addresses,
-    /// otherwise through a broker.
-    pub on_write_path: bool,
 }
 
-/// P6: the offsets that one broker reports for its own replicas.
+/// The offsets that one broker reports for its own replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetsReading {
     pub broker: BrokerId,
@@ -273,7 +265,7 @@ pub struct Report {
     /// The node's health score about itself, from 0 (good) to 8. From `detect.abstain_at_health_score` on it does not
     /// vote.
     pub local_health: u8,
-    /// Whether this node's requests reach the active controller ([`QuorumReading::on_write_path`]).
+    /// Whether this node's requests reach the active controller.
     pub reaches_controller: bool,
     pub brokers: BTreeMap<BrokerId, BrokerObservation>,
     /// Brokers on which this node has no vote (`node.shares_host_with`).

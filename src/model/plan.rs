@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::{ChangeId, ChangeStage, ChangeStep};
 use super::finding::FindingKind;
-use super::ids::{BrokerEpoch, BrokerId, Digest, IncidentId, LeaderEpoch, Person};
+use super::ids::{BrokerId, Digest, IncidentId, LeaderEpoch, Person};
 use super::topology::{Partition, PartitionSet};
 pub use choice::{Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Promotion, Score};
 
@@ -105,11 +105,7 @@ pub enum Action {
     /// Elects the preferred leaders (`ElectLeaders`). The order is already right.
     ElectPreferred { moves: Vec<Move> },
     /// Unregisters the broker (`UnregisterBroker`). If it is alive, it becomes `UnregisteredButRunning`.
-    Unregister {
-        broker: BrokerId,
-        /// The actuator compares this epoch just before it sends the request, because Kafka does not.
-        epoch: Option<BrokerEpoch>,
-    },
+    Unregister { broker: BrokerId },
     /// Carries out a step of a requested change. It is never part of a failover.
     Change(ChangeStep),
 }
@@ -162,10 +158,6 @@ pub enum Precondition {
     ///
     /// Partitions for which this is no longer true are left out and reported. If none are left, the step is `Stale`.
     MovesStillValid,
-    BrokerEpochIs {
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-    },
     /// A majority still reports the broker as unreachable.
     StillUnreachable(BrokerId),
     Reachable(BrokerId),

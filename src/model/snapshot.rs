@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::finding::FindingKind;
 use super::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId};
-use super::observation::{LogEnd, ProbeError, ProbeKind, Report, TopologySource};
+use super::observation::{LogEnd, ProbeError, ProbeKind, Report};
 use super::per_replica::PerReplica;
 use super::time::{LogTime, Millis};
 use super::topology::{Partition, PartitionSet, Topology};
@@ -29,7 +29,8 @@ pub struct Snapshot {
     pub topology: Arc<Topology>,
     #[serde(with = "Millis", rename = "topology_age_ms")]
     pub topology_age: Duration,
-    pub topology_source: TopologySource,
+    /// The brokers that have sent the topology.
+    pub topology_sources: BTreeSet<BrokerId>,
     /// The load of each broker in the whole cluster. `topology` may contain only the partitions that the decision
     /// affects.
     pub loads: BTreeMap<BrokerId, BrokerLoad>,
@@ -133,8 +134,6 @@ pub enum MissingData {
     Report(NodeId),
     Topology,
     LogEnds(BrokerId),
-    /// The broker epoch is unknown because no node can read the metadata log.
-    BrokerEpoch(BrokerId),
     Probe(ProbeKind, ProbeError),
     /// The effective `min.insync.replicas` of some topics is unknown.
     MinIsr,

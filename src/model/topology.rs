@@ -10,7 +10,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::ids::{BrokerEpoch, BrokerId, ClusterId, LeaderEpoch, Offset, PartitionId, Rack, TopicId};
+use super::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
 use super::similar::similar;
 use crate::model::schema::schema_as;
 
@@ -20,9 +20,7 @@ const SIMILAR_MAX: usize = 3;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Topology {
     pub cluster: ClusterId,
-    /// How far the source had read the metadata log, if it reads the log.
-    pub metadata_offset: Option<Offset>,
-    /// The registered brokers. If the source does not know them, all brokers that it names.
+    /// The registered brokers, and all others that a list of replicas names.
     pub brokers: BTreeMap<BrokerId, Registration>,
     pub topics: BTreeMap<TopicId, Topic>,
     #[serde(with = "partition_groups")]
@@ -33,8 +31,6 @@ pub struct Topology {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Registration {
     pub rack: Option<Rack>,
-    /// Only known if the source is the metadata log.
-    pub epoch: Option<BrokerEpoch>,
     pub state: BrokerState,
 }
 
@@ -45,6 +41,7 @@ pub enum BrokerState {
     Active,
     /// Leads nothing, and shares no ISR with other brokers.
     Fenced,
+    /// Only the controllers know this state. Brokers report `Active` instead.
     #[strum(to_string = "shutting down")]
     ShuttingDown,
     /// Some replica lists name the broker, but it is not registered.

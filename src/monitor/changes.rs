@@ -2,11 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::decide::readings::Readings;
 use crate::model::ids::BrokerId;
-use crate::model::observation::{ProbeKind, TopologySource};
-use crate::model::topology::{Partition, Topology};
+use crate::model::time::Timestamp;
+use crate::model::topology::{Partition, Topology, has_same_brokers};
+
+/// If two readings are further apart, a replica may have joined the ISR and become leader between them.
+const READING_GAP_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Default)]
 pub struct ChangeCounts {
@@ -21,43 +25,46 @@ pub struct ChangeCounts {
 struct LastTopology {
     topology: Arc<Topology>,
     out_of_sync: BTreeSet<BrokerId>,
-    /// Whether this node has read the metadata log without a gap since then.
-    follows_log: bool,
+    confirmed_at: Timestamp,
 }
 
 impl ChangeCounts {
     /// Compares the newest topology with the last one.
     pub(super) fn note(&mut self, readings: &Readings) {
         let Some(current) = &readings.topology else { return };
-        let follows_log =
-            current.source == TopologySource::Observer && !readings.probe_errors.contains_key(&ProbeKind::Observer);
+        let confirmed_at = current.confirmed_at;
         if let Some(last) = &mut self.last
             && Arc::ptr_eq(&last.topology, &current.topology)
         {
-            last.follows_log &= follows_log;
+            last.confirmed_at = confirmed_at;
             return;
         }
         let out_of_sync = brokers_out_of_sync(&current.topology);
         let topology = Arc::clone(&current.topology);
-        if let Some(last) = self.last.replace(LastTopology { topology, out_of_sync, follows_log }) {
-            self.compare(&last, follows_log);
+        if let Some(last) = self.last.replace(LastTopology { topology, out_of_sync, confirmed_at }) {
+            self.compare(&last);
         }
     }
 
-    fn compare(&mut self, before: &LastTopology, follows_log: bool) {
+    fn compare(&mut self, before: &LastTopology) {
         let Some(now) = &self.last else { return };
+        let has_gap = READING_GAP_MAX < now.confirmed_at.since(before.confirmed_at);
         for (old, new) in partitions_in_both(&before.topology, &now.topology) {
             let Some(leader) = new.leader.filter(|_| new.leader != old.leader) else { continue };
             self.leader_changes += 1;
-            // Only the metadata log shows every change of an ISR. When a reassignment ends, a broker can join the ISR and
-            // become leader at the same moment.
-            let was_eligible = old.isr.contains(&leader) || old.elr.contains(&leader) || old.reassigning;
-            self.unclean_elections += u64::from(before.follows_log && follows_log && !was_eligible);
+            self.unclean_elections += u64::from(!has_gap && was_unclean(old, new, leader));
         }
         for broker in now.out_of_sync.difference(&before.out_of_sync) {
             *self.isr_shrinks.entry(*broker).or_default() += 1;
         }
     }
+}
+
+/// Returns whether the new leader was not in sync, and has replaced all replicas that were.
+fn was_unclean(old: &Partition, new: &Partition, leader: BrokerId) -> bool {
+    // When a reassignment ends, a broker can join the ISR and become leader at the same moment.
+    let is_moved = old.reassigning || !has_same_brokers(&old.replicas, &new.replicas);
+    !old.isr.contains(&leader) && !old.elr.contains(&leader) && old.isr.is_disjoint(&new.isr) && !is_moved
 }
 
 fn brokers_out_of_sync(topology: &Topology) -> BTreeSet<BrokerId> {
@@ -88,22 +95,21 @@ mod tests {
     use super::*;
     use crate::decide::fixture::parse;
     use crate::model::ids::BrokerId;
-    use crate::model::observation::{Fact, Observation, ProbeError, TopologyReading};
-    use crate::model::time::Timestamp;
+    use crate::model::observation::{Fact, Observation, ProbeError, ProbeKind, TopologyReading};
     use crate::monitor::Monitor;
 
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
 
-    /// Passes one topology after the other to a monitor. A line `gap` stands for a lost connection to the controllers.
+    /// Passes one topology after the other to a monitor. A line `gap` stands for a reading without an answer.
     fn counts(topologies: &[&str]) -> (u64, u64, Vec<(i32, u64)>) {
         let mut monitor = Monitor::default();
-        for (seconds, text) in (1..).zip(topologies) {
-            let at = Timestamp(1_000_000 * seconds);
+        for (number, text) in (1..).zip(topologies) {
+            let at = Timestamp(3_000_000 * number);
             let fact = if *text == "gap" {
-                Fact::Unavailable { broker: None, probe: ProbeKind::Observer, error: ProbeError::NoAnswer }
+                Fact::Unavailable { broker: None, probe: ProbeKind::Metadata, error: ProbeError::NoAnswer }
             } else {
                 let topology = parse(&format!("{BROKERS}{text}")).0.topology;
-                Fact::Topology(TopologyReading { topology, source: TopologySource::Observer, sent_at: at })
+                Fact::Topology(TopologyReading { topology, sources: [].into(), sent_at: at })
             };
             monitor.note(&Observation { at, fact });
         }
@@ -125,6 +131,7 @@ mod tests {
         assert_eq!(counts(&[alone, unclean]).1, 1);
         assert_eq!(counts(&["p0 led none of 1,2 isr 1 e 7", unclean]).1, 1);
         assert_eq!(counts(&[alone, "gap", unclean]).1, 0, "b2 may have joined the ISR in the meantime");
+        assert_eq!(counts(&[alone, "p0 led b2 of 1,2 isr 1,2 e 8"]).1, 0, "b2 has joined the ISR of b1");
         assert_eq!(counts(&["p0 led b1 of 1,2 isr 1 e 7 reassigning", unclean]).1, 0);
     }
 

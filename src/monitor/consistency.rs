@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::{AnswerSettings, Monitor};
 use crate::decide::fixture::parse;
 use crate::model::ids::BrokerId;
-use crate::model::observation::{Fact, Observation, TopologyReading, TopologySource};
+use crate::model::observation::{Fact, Observation, TopologyReading};
 use crate::model::operator::OperatorResponse;
 use crate::model::operator::replication::{PartitionPage, PartitionQuery};
 use crate::model::operator::restart_check::{Interruption, RestartCheck, RestartObjection};
@@ -56,7 +56,7 @@ proptest! {
     fn answers_never_contradict_each_other((text, silent) in cluster()) {
         let mut monitor = Monitor::default();
         let reading =
-            TopologyReading { topology: parse(&text).0.topology, source: TopologySource::Observer, sent_at: NOW };
+            TopologyReading { topology: parse(&text).0.topology, sources: [].into(), sent_at: NOW };
         monitor.note(&Observation { at: NOW, fact: Fact::Topology(reading) });
         let brokers = silent.iter().map(|id| BrokerView::silent(BrokerId(*id), Duration::from_secs(1))).collect();
         let status = StatusView { brokers, ..StatusView::empty() };

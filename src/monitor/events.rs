@@ -6,8 +6,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Monitor;
+use crate::decide::readings::Readings;
 use crate::model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
-use crate::model::observation::TopicSettings;
+use crate::model::observation::{ConnectionEvent, TopicSettings};
 use crate::model::operator::TopicName;
 use crate::model::operator::event::{ClusterChange, ClusterEvent, EventFilter, NamedPartitions, PastState};
 use crate::model::operator::question::NamedPartition;
@@ -19,6 +20,29 @@ pub struct ClusterState {
     topology: Arc<Topology>,
     topic_settings: TopicSettings,
     controller: Option<ControllerId>,
+    /// Counted since this node started, so a saved state does not contain them.
+    #[serde(skip)]
+    ended_processes: BTreeMap<BrokerId, u64>,
+}
+
+/// Counts how often the process of each broker has ended. Unlike a broker that pauses, it then refuses connections while
+/// it is fenced.
+#[derive(Debug, Default)]
+pub(super) struct EndedProcesses {
+    /// The brokers that have accepted no connection since then.
+    ended: BTreeSet<BrokerId>,
+    counts: BTreeMap<BrokerId, u64>,
+}
+
+impl EndedProcesses {
+    pub(super) fn note(&mut self, broker: BrokerId, event: ConnectionEvent, readings: &Readings) {
+        let is_fenced = readings.topology.as_ref().is_some_and(|current| !current.topology.is_active(broker));
+        if event == ConnectionEvent::Refused && is_fenced && self.ended.insert(broker) {
+            *self.counts.entry(broker).or_default() += 1;
+        } else if event == ConnectionEvent::Opened {
+            self.ended.remove(&broker);
+        }
+    }
 }
 
 impl ClusterState {
@@ -38,6 +62,7 @@ impl Monitor {
             topology: Arc::clone(&self.readings.topology.as_ref()?.topology),
             topic_settings: Arc::clone(&self.readings.topic_settings),
             controller: self.readings.controller.map(|(id, ..)| id),
+            ended_processes: self.ended_processes.counts.clone(),
         })
     }
 
@@ -59,6 +84,16 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
     }
     if !Arc::ptr_eq(&before.topology, &after.topology) {
         found.extend(broker_changes(&before.topology, &after.topology));
+    }
+    let has_ended = |(broker, count): &(&BrokerId, &u64)| before.ended_processes.get(broker) < Some(count);
+    found.extend(
+        after
+            .ended_processes
+            .iter()
+            .filter(has_ended)
+            .map(|(broker, _)| ClusterChange::BrokerEnded { broker: *broker }),
+    );
+    if !Arc::ptr_eq(&before.topology, &after.topology) {
         found.extend(topic_changes(&before.topology, &after.topology));
         found.extend(partition_changes(&before.topology, &after.topology));
     }
@@ -76,12 +111,6 @@ fn broker_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
         // Kafka 3.9 does not list fenced brokers, so their state is unknown.
         let state = |state| if state == BrokerState::Unknown { BrokerState::Fenced } else { state };
         let (from, to) = (old.map(|old| state(old.state)), new.map(|new| state(new.state)));
-        let epochs = (old.and_then(|old| old.epoch), new.and_then(|new| new.epoch));
-        if let (Some(old), Some(new)) = epochs
-            && old != new
-        {
-            found.push(ClusterChange::BrokerRestarted { broker });
-        }
         if from != to {
             found.push(ClusterChange::Broker { broker, from, to });
         }
@@ -208,7 +237,7 @@ pub fn select(mut event: ClusterEvent, filter: &EventFilter) -> Option<ClusterEv
     };
     let matches = match &mut event.change {
         ClusterChange::Started { .. } | ClusterChange::Controller { .. } => !is_about_topics && broker.is_none(),
-        ClusterChange::Broker { broker, .. } | ClusterChange::BrokerRestarted { broker } => {
+        ClusterChange::Broker { broker, .. } | ClusterChange::BrokerEnded { broker } => {
             !is_about_topics && is_broker(*broker)
         }
         ClusterChange::Leaders { from, to, partitions } => {
@@ -269,7 +298,7 @@ mod tests {
     use super::*;
     use crate::decide::fixture::{parse, topic};
 
-    const BROKERS: &str = "broker b1 rack a epoch 101\nbroker b2 rack b epoch 102\nbroker b3 rack c epoch 103\n";
+    const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
 
     fn state(text: &str) -> ClusterState {
         let settings = BTreeMap::from([("retention.ms".to_owned(), text.len().to_string())]);
@@ -277,6 +306,7 @@ mod tests {
             topology: Arc::clone(&parse(text).0.topology),
             topic_settings: Arc::new([(topic(1), settings)].into()),
             controller: Some(ControllerId(9)),
+            ended_processes: BTreeMap::new(),
         }
     }
 
@@ -310,7 +340,7 @@ mod tests {
     fn new_and_deleted_topics_are_not_listed_by_partition() {
         check(
             "p0..p3 led b1 of 1,2 isr 1,2\np0..p1 led b1 of 1 isr 1 internal\n",
-            "broker b3 epoch 140\np0..p5 led b1 of 1,3 isr 1\n",
+            "broker b3\np0..p5 led b1 of 1,3 isr 1\n",
             &[
                 r#"{"broker_restarted":{"broker":3}}"#,
                 r#"{"topic_deleted":{"topic":"t9"}}"#,

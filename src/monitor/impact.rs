@@ -168,7 +168,7 @@ fn wall_ms_of(at: Timestamp, now: Timestamp, now_wall_ms: u64) -> u64 {
 mod tests {
     use super::*;
     use crate::decide::fixture::parse;
-    use crate::model::observation::{Fact, Observation, TopologyReading, TopologySource};
+    use crate::model::observation::{Fact, Observation, TopologyReading};
     use crate::render::impact_text;
 
     const BROKERS: &str = "broker b1\nbroker b2\nbroker b3\n";
@@ -186,7 +186,7 @@ mod tests {
         let mut now = at(0);
         for text in topologies {
             let topology = parse(&format!("{BROKERS}{text}")).0.topology;
-            let reading = TopologyReading { topology, source: TopologySource::Observer, sent_at: now };
+            let reading = TopologyReading { topology, sources: [].into(), sent_at: now };
             monitor.note(&Observation { at: now, fact: Fact::Topology(reading) });
             now = now.plus(Duration::from_secs(10));
         }
@@ -214,7 +214,7 @@ mod tests {
         let mut monitor = Monitor::default();
         let mut status_after = |seconds, partitions: &str| {
             let topology = parse(&format!("{BROKERS}{partitions}\np9 led b1 of 1 isr 1")).0.topology;
-            let reading = TopologyReading { topology, source: TopologySource::Observer, sent_at: at(seconds) };
+            let reading = TopologyReading { topology, sources: [].into(), sent_at: at(seconds) };
             monitor.note(&Observation { at: at(seconds), fact: Fact::Topology(reading) });
             let mut status = StatusView::empty();
             if 0 < seconds {

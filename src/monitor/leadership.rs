@@ -34,14 +34,14 @@ impl Monitor {
 mod tests {
     use super::*;
     use crate::decide::fixture::parse;
-    use crate::model::observation::{Fact, Observation, TopologyReading, TopologySource};
+    use crate::model::observation::{Fact, Observation, TopologyReading};
     use crate::model::time::Timestamp;
     use crate::render::leadership_text;
 
     fn explain(partitions: &str) -> Option<String> {
         let mut monitor = Monitor::default();
         let topology = parse(&format!("broker b1\nbroker b2\nbroker b3\n{partitions}")).0.topology;
-        let reading = TopologyReading { topology, source: TopologySource::Observer, sent_at: Timestamp(1) };
+        let reading = TopologyReading { topology, sources: [].into(), sent_at: Timestamp(1) };
         monitor.note(&Observation { at: Timestamp(1), fact: Fact::Topology(reading) });
         monitor.leadership(BrokerId(1)).map(|view| leadership_text(&view))
     }

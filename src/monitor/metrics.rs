@@ -13,7 +13,7 @@ use super::replication::problems;
 use super::risks::throttled_topics;
 use crate::decide::partition_health::FreshFailures;
 use crate::model::ids::BrokerId;
-use crate::model::observation::{LogDirState, LogEnd, ProbeError, ProbeKind, TopologySource};
+use crate::model::observation::{LogDirState, LogEnd, ProbeError, ProbeKind};
 use crate::model::operator::OperatorResponse;
 use crate::model::operator::replication::{BrokerReplicasView, Lag, PartitionCounts};
 use crate::model::per_replica::PerReplica;
@@ -32,8 +32,6 @@ pub struct ClusterMetrics {
     /// `None` if this node has no recent metadata.
     pub replication: Option<ReplicationMetrics>,
     pub changes: ChangeCounts,
-    /// Whether this node can recognise unclean elections, because it reads the metadata log.
-    pub sees_unclean_elections: bool,
     pub response_times: BTreeMap<BrokerId, DurationCounts>,
     pub failover_times: BTreeMap<FailoverPhase, DurationCounts>,
     /// Time since the metadata was last confirmed, or since this node started.
@@ -83,7 +81,6 @@ impl Monitor {
             replication: recent
                 .map(|current| self.replication_metrics(&current.topology, now, log_end_age_max, replicas_min)),
             changes: self.changes.clone(),
-            sees_unclean_elections: recent.is_some_and(|current| current.source == TopologySource::Observer),
             response_times: self.response_times.clone(),
             failover_times,
             metadata_age,

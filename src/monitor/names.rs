@@ -52,7 +52,7 @@ impl Monitor {
 mod tests {
     use super::*;
     use crate::decide::fixture::parse;
-    use crate::model::observation::{Fact, Observation, TopologyReading, TopologySource};
+    use crate::model::observation::{Fact, Observation, TopologyReading};
     use crate::model::time::Timestamp;
     use crate::render::{Style, answer};
 
@@ -60,7 +60,7 @@ mod tests {
     fn wrong_names_get_the_nearest_ones() {
         let mut monitor = Monitor::default();
         let topology = parse("broker b1\nbroker b2\np0..p5 led b1 of 1,2 isr 1,2").0.topology;
-        let reading = TopologyReading { topology, source: TopologySource::Observer, sent_at: Timestamp(1) };
+        let reading = TopologyReading { topology, sources: [].into(), sent_at: Timestamp(1) };
         monitor.note(&Observation { at: Timestamp(1), fact: Fact::Topology(reading) });
         let ask = |question: &str| {
             let found = monitor.unknown_name(&RequestBody::Why { question: question.parse().unwrap() });

@@ -63,7 +63,7 @@ impl PauseHistory {
                 self.fenced.since_wall_ms.clear();
                 self.out_of_sync.since_wall_ms.clear();
             }
-            ClusterChange::BrokerRestarted { broker } => self.forget(*broker),
+            ClusterChange::BrokerEnded { broker } => self.forget(*broker),
             ClusterChange::Broker { broker, from: Some(BrokerState::Active), to: Some(BrokerState::Fenced) } => {
                 self.fenced.since_wall_ms.insert(*broker, wall_ms);
             }
@@ -128,7 +128,7 @@ mod tests {
         let (active, fenced) = (BrokerState::Active, BrokerState::Fenced);
         let left = || ClusterChange::LeftIsr { broker: B2, partitions: NamedPartitions::new() };
         let joined = || ClusterChange::JoinedIsr { broker: B2, partitions: NamedPartitions::new() };
-        let restarted = || ClusterChange::BrokerRestarted { broker: B2 };
+        let restarted = || ClusterChange::BrokerEnded { broker: B2 };
         let pause = [state(active, fenced), left(), state(fenced, active), joined()];
         assert_eq!(advice(&pause, 2, Mode::Auto), [("broker.session.timeout.ms", 6)]);
         assert_eq!(advice(&pause, 20, Mode::Auto), [], "these are failures");

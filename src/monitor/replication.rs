@@ -268,7 +268,7 @@ mod tests {
     use super::*;
     use crate::decide::fixture::parse;
     use crate::model::ids::Offset;
-    use crate::model::observation::{Fact, LogEnd, Observation, OffsetsReading, TopologyReading, TopologySource};
+    use crate::model::observation::{Fact, LogEnd, Observation, OffsetsReading, TopologyReading};
 
     const AGE_MAX: Duration = Duration::from_secs(12);
 
@@ -280,7 +280,7 @@ mod tests {
 
     fn monitor(topology: Arc<Topology>) -> Monitor {
         let mut monitor = Monitor::default();
-        let reading = TopologyReading { topology, source: TopologySource::Observer, sent_at: at(100) };
+        let reading = TopologyReading { topology, sources: [].into(), sent_at: at(100) };
         monitor.note(&Observation { at: at(100), fact: Fact::Topology(reading) });
         monitor
     }

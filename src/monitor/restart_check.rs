@@ -215,9 +215,7 @@ mod tests {
     use crate::decide::fixture::parse;
     use crate::model::change::{ChangeId, ChangeRequest};
     use crate::model::ids::{IncidentId, Offset, PartitionId, Person};
-    use crate::model::observation::{
-        Fact, LogEnd, Observation, OffsetsReading, QuorumReading, TopologyReading, TopologySource,
-    };
+    use crate::model::observation::{Fact, LogEnd, Observation, OffsetsReading, QuorumReading, TopologyReading};
     use crate::model::operator::view::BrokerView;
 
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
@@ -226,7 +224,7 @@ mod tests {
     fn monitor(partitions: &str) -> Monitor {
         let mut monitor = Monitor::default();
         let topology = parse(&format!("{BROKERS}{partitions}")).0.topology;
-        let reading = TopologyReading { topology, source: TopologySource::Observer, sent_at: AT };
+        let reading = TopologyReading { topology, sources: [].into(), sent_at: AT };
         monitor.note(&Observation { at: AT, fact: Fact::Topology(reading) });
         monitor
     }

@@ -12,7 +12,7 @@ use crate::model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset};
 use crate::model::login::CertificateExpiry;
 use crate::model::observation::{
     Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
-    TopologyReading, TopologySource,
+    TopologyReading,
 };
 use crate::model::operator::OperatorResponse;
 use crate::model::operator::risk::{FailureTarget, Risk, RisksView};
@@ -31,7 +31,7 @@ fn note(monitor: &mut Monitor, at: Timestamp, fact: Fact) {
 
 fn note_topology(monitor: &mut Monitor, at: Timestamp, text: &str) {
     let topology = Arc::clone(&parse(text).0.topology);
-    note(monitor, at, Fact::Topology(TopologyReading { topology, source: TopologySource::Observer, sent_at: at }));
+    note(monitor, at, Fact::Topology(TopologyReading { topology, sources: [].into(), sent_at: at }));
 }
 
 fn monitor(text: &str) -> Monitor {

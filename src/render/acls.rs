@@ -4,19 +4,10 @@ use std::collections::BTreeSet;
 
 use super::formatting::shell_word;
 use crate::model::acl::AclResource;
-
-/// What the settings let Tanist do, beyond watching.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AclNeeds {
-    /// Read the metadata log.
-    pub metadata_log: bool,
-    /// Move leadership.
-    pub change: bool,
-}
+use crate::model::operator::view::Mode;
 
 /// Operations that a user needs on the cluster or on topics.
 struct Grant<'a> {
-    user: &'a str,
     resource: &'a AclResource,
     operations: Vec<&'static str>,
 }
@@ -25,38 +16,24 @@ const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// Returns the commands that give Tanist the rights that it needs, and the same as a Strimzi resource.
 ///
-/// `controllers_user` is the user that sends changes, unless it is `user`. ACLs are only added to the resources in `safe`,
-/// because the first ACL of any other one could lock out all other users.
-pub fn acls(
-    bootstrap: &str,
-    user: &str,
-    controllers_user: Option<&str>,
-    needs: AclNeeds,
-    safe: &BTreeSet<AclResource>,
-) -> String {
-    let sender = controllers_user.unwrap_or(user);
-    let grants = |user, is_topic, operations: &[&'static str]| {
+/// ACLs are only added to the resources in `safe`, because the first ACL of any other one could lock out all other users.
+pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource>) -> String {
+    let changes_kafka = mode != Mode::Observe;
+    let grants = |is_topic, operations: &[&'static str]| {
         let resources = safe.iter().filter(move |resource| resource.is_topic() == is_topic);
-        resources.map(|resource| Grant { user, resource, operations: operations.to_vec() }).collect::<Vec<_>>()
+        resources.map(|resource| Grant { resource, operations: operations.to_vec() }).collect::<Vec<_>>()
     };
-    let on_cluster = |user, operations: &[_]| grants(user, false, operations);
-    let on_topics = |user, operations: &[_]| grants(user, true, operations);
-    let mut needed = on_topics(user, &["Describe"]);
-    needed.extend(on_cluster(sender, if needs.change { &["Describe", "Alter"] } else { &["Describe"] }));
-    if controllers_user.is_some() {
-        needed.extend(on_cluster(user, &["Describe"]));
-    }
+    let on_cluster = |operations: &[_]| grants(false, operations);
+    let on_topics = |operations: &[_]| grants(true, operations);
+    let mut needed = on_topics(&["Describe"]);
+    needed.extend(on_cluster(if changes_kafka { &["Describe", "Alter"] } else { &["Describe"] }));
     let mut groups = vec![
         ("", needed),
-        ("# Recommended: Tanist then also knows min.insync.replicas.\n", on_topics(user, &["DescribeConfigs"])),
+        ("# Recommended: Tanist then also knows min.insync.replicas.\n", on_topics(&["DescribeConfigs"])),
     ];
-    if needs.metadata_log {
-        let comment = "# Recommended: Tanist then notices changes of the cluster earlier.\n";
-        groups.push((comment, on_cluster(sender, &["ClusterAction"])));
-    }
-    if needs.change {
-        let mut grants = on_cluster(sender, &["Create", "AlterConfigs"]);
-        grants.extend(on_topics(sender, &["Alter", "AlterConfigs"]));
+    if changes_kafka {
+        let mut grants = on_cluster(&["Create", "AlterConfigs"]);
+        grants.extend(on_topics(&["Alter", "AlterConfigs"]));
         groups.push(("# Optional: only `tanist change` needs these.\n", grants));
     }
     groups.retain(|(_, grants)| !grants.is_empty());
@@ -72,29 +49,26 @@ pub fn acls(
         return text;
     }
     text.push_str("# Run these as an administrator of the cluster.\n");
-    if !needs.change && safe.contains(&AclResource::Cluster) {
+    if !changes_kafka && safe.contains(&AclResource::Cluster) {
         text.push_str(&format!(
-            "# Also give {sender} Alter on the cluster before you change act.mode from \"observe\".\n"
+            "# Also give {user} Alter on the cluster before you change act.mode from \"observe\".\n"
         ));
     }
-    if [user, sender].contains(&ANONYMOUS) {
+    if user == ANONYMOUS {
         text.push_str(
             "# Every program without a login is User:ANONYMOUS. Add --allow-host ADDRESS for each Tanist machine.\n",
         );
     }
-    text.push_str(&list(&|grant| acl_command(bootstrap, grant)));
-    // Strimzi closes the controllers' port to other programs, so it has no second user.
-    if controllers_user.is_none() {
-        text.push_str(&format!(
-            "\n# The same for Strimzi. Add the type of login to spec.authentication.\n\
+    text.push_str(&list(&|grant| acl_command(bootstrap, user, grant)));
+    text.push_str(&format!(
+        "\n# The same for Strimzi. Add the type of login to spec.authentication.\n\
              apiVersion: kafka.strimzi.io/v1\n\
              kind: KafkaUser\n\
              metadata:\n  name: {}\n  labels:\n    strimzi.io/cluster: my-cluster\n\
              spec:\n  authorization:\n    type: simple\n    acls:\n{}",
-            strimzi_name(user),
-            list(&strimzi_acl)
-        ));
-    }
+        strimzi_name(user),
+        list(&strimzi_acl)
+    ));
     text
 }
 
@@ -122,7 +96,7 @@ fn risks(user: &str, safe: &BTreeSet<AclResource>) -> String {
     text
 }
 
-fn acl_command(bootstrap: &str, grant: &Grant<'_>) -> String {
+fn acl_command(bootstrap: &str, user: &str, grant: &Grant<'_>) -> String {
     let resource = match grant.resource {
         AclResource::Cluster => "--cluster".to_owned(),
         AclResource::Topic(name) => format!("--topic {}", shell_word(name)),
@@ -134,7 +108,7 @@ fn acl_command(bootstrap: &str, grant: &Grant<'_>) -> String {
     format!(
         "kafka-acls.sh --bootstrap-server {bootstrap} --command-config admin.properties \\\n  \
          --add --allow-principal {} {resource}{operations}\n",
-        shell_word(grant.user)
+        shell_word(user)
     )
 }
 
@@ -166,16 +140,15 @@ mod tests {
     use super::*;
 
     /// Returns the text for a cluster on which new ACLs take no access from other users.
-    fn closed_cluster(controllers_user: Option<&str>, needs: AclNeeds) -> String {
+    fn closed_cluster(mode: Mode) -> String {
         let safe = BTreeSet::from([AclResource::Cluster, AclResource::all_topics()]);
-        acls("kafka-1:9092", "User:tanist", controllers_user, needs, &safe)
+        acls("kafka-1:9092", "User:tanist", mode, &safe)
     }
 
     #[test]
     fn acls_that_could_lock_out_others_are_not_printed() {
-        let needs = AclNeeds { metadata_log: false, change: true };
         let open = |safe: &[AclResource]| {
-            acls("kafka-1:9092", "User:tanist", None, needs, &safe.iter().cloned().collect::<BTreeSet<_>>())
+            acls("kafka-1:9092", "User:tanist", Mode::Auto, &safe.iter().cloned().collect::<BTreeSet<_>>())
         };
         expect![[r#"
             # Do not add an ACL for the cluster. There is none yet, and User:tanist may already do everything.
@@ -248,7 +221,6 @@ mod tests {
 
     #[test]
     fn acls_contain_only_needed_rights() {
-        let needs = AclNeeds { metadata_log: false, change: false };
         expect![[r##"
             # Run these as an administrator of the cluster.
             # Also give User:tanist Alter on the cluster before you change act.mode from "observe".
@@ -279,8 +251,8 @@ mod tests {
                   - resource: { type: topic, name: "*", patternType: literal }
                     operations: [DescribeConfigs]
         "##]]
-        .assert_eq(&closed_cluster(None, needs));
-        let all = closed_cluster(None, AclNeeds { metadata_log: true, change: true });
+        .assert_eq(&closed_cluster(Mode::Observe));
+        let all = closed_cluster(Mode::Auto);
         let optional: Vec<&str> = all.lines().skip_while(|line| !line.contains("Optional")).collect();
         expect![[r##"
             # Optional: only `tanist change` needs these.
@@ -317,33 +289,6 @@ mod tests {
                     operations: [Alter, AlterConfigs]
         "##]]
         .assert_eq(&format!("{}\n", optional.join("\n")));
-    }
-
-    #[test]
-    fn user_of_the_controllers_gets_the_rights_for_changes() {
-        let needs = AclNeeds { metadata_log: true, change: true };
-        expect![[r#"
-            # Run these as an administrator of the cluster.
-            # Every program without a login is User:ANONYMOUS. Add --allow-host ADDRESS for each Tanist machine.
-            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
-              --add --allow-principal User:tanist --topic '*' --operation Describe
-            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
-              --add --allow-principal User:ANONYMOUS --cluster --operation Describe --operation Alter
-            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
-              --add --allow-principal User:tanist --cluster --operation Describe
-            # Recommended: Tanist then also knows min.insync.replicas.
-            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
-              --add --allow-principal User:tanist --topic '*' --operation DescribeConfigs
-            # Recommended: Tanist then notices changes of the cluster earlier.
-            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
-              --add --allow-principal User:ANONYMOUS --cluster --operation ClusterAction
-            # Optional: only `tanist change` needs these.
-            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
-              --add --allow-principal User:ANONYMOUS --cluster --operation Create --operation AlterConfigs
-            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
-              --add --allow-principal User:ANONYMOUS --topic '*' --operation Alter --operation AlterConfigs
-        "#]]
-        .assert_eq(&closed_cluster(Some(ANONYMOUS), needs));
     }
 
     #[test]

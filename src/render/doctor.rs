@@ -156,7 +156,6 @@ fn abilities(checkup: &Checkup, style: Style) -> String {
             }
             Access::NotOffered => "no: this cluster does not offer the request".to_owned(),
             Access::Refused(_) => "no: this cluster refuses the request".to_owned(),
-            Access::NoControllers => "no: kafka.bootstrap.controllers is not set".to_owned(),
             Access::Unanswered(why) => format!("unknown: {}", escape(why)),
         };
         rows.add_row([purpose(*ability).to_owned(), possible]);
@@ -173,7 +172,6 @@ fn purpose(ability: Ability) -> &'static str {
         Ability::ReadQuorum => "tell a dead broker from one that only clients cannot reach",
         Ability::ReadReassignments => "see reassignments",
         Ability::ReadLogDirs => "see disks that fail or fill up",
-        Ability::ReadMetadataLog => "notice changes within milliseconds",
         Ability::MoveLeadership => "move leadership",
         Ability::RemoveFromIsr => "take a failed broker out of the ISR",
         Ability::AddPartitions => "add partitions (tanist change)",
@@ -213,7 +211,8 @@ mod tests {
 
     #[test]
     fn doctor_says_first_whether_tanist_is_ready() {
-        let missing = [Ability::ReadMetadataLog, Ability::CreateTopics].map(|ability| (ability, Access::MissingRight));
+        let missing =
+            [Ability::ReadTopicSettings, Ability::CreateTopics].map(|ability| (ability, Access::MissingRight));
         expect![[r#"
             Tanist is ready to move leadership (act.mode is "auto" on the running node).
             Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092

@@ -108,7 +108,7 @@ fn sentence(change: &ClusterChange) -> String {
         }
         ClusterChange::Controller { from, to } => format!("{to} is the active controller (before: {from})"),
         ClusterChange::Broker { broker, from, to } => broker_text(*broker, *from, *to),
-        ClusterChange::BrokerRestarted { broker } => format!("{broker} has restarted"),
+        ClusterChange::BrokerEnded { broker } => format!("the process of {broker} has ended"),
         ClusterChange::Leaders { to: None, from, partitions } => {
             let before = from.map(|from| format!(" (before: {from})")).unwrap_or_default();
             format!("NO LEADER for {}{before}", partitions_text(partitions))
@@ -145,11 +145,7 @@ fn sentence(change: &ClusterChange) -> String {
 fn broker_text(broker: BrokerId, from: Option<BrokerState>, to: Option<BrokerState>) -> String {
     match (from, to) {
         (None, Some(BrokerState::Active)) => format!("{broker} joined the cluster"),
-        (_, Some(BrokerState::Active)) => format!("{broker} is back"),
-        (_, Some(BrokerState::ShuttingDown)) => format!("{broker} is shutting down"),
-        (Some(BrokerState::ShuttingDown), Some(BrokerState::Fenced | BrokerState::Unknown)) => {
-            format!("{broker} has shut down")
-        }
+        (_, Some(BrokerState::Active | BrokerState::ShuttingDown)) => format!("{broker} is back"),
         (_, Some(BrokerState::Fenced | BrokerState::Unknown)) => format!("{broker} is down, and Kafka has fenced it"),
         (_, Some(BrokerState::Unregistered) | None) => format!("{broker} was removed from the cluster"),
     }
@@ -247,7 +243,7 @@ mod tests {
             ],
             vec![
                 ClusterChange::Controller { from: ControllerId(101), to: ControllerId(103) },
-                ClusterChange::BrokerRestarted { broker: b(2) },
+                ClusterChange::BrokerEnded { broker: b(2) },
                 ClusterChange::Broker { broker: b(2), from: fenced, to: active },
                 leaders(None, Some(b(2)), partitions(&[("clicks", &[(3, 3)])])),
             ],

@@ -10,7 +10,7 @@ use crate::model::ids::{
     Term, TopicId,
 };
 use crate::model::notification::{AlertLevel, Notification};
-use crate::model::observation::{ClientTraffic, MetadataLagState, Reachability, TopologySource};
+use crate::model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use crate::model::plan::{
     Action, Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Move, Origin, OriginalAssignment, Plan,
     Precondition, Promotion, RecordsAtRisk, Risk, Score, Step, StepCondition,
@@ -176,7 +176,7 @@ fn snapshot() -> Snapshot {
         voters: BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]),
         topology: Arc::new(topology),
         topology_age: Duration::from_millis(40),
-        topology_source: TopologySource::Observer,
+        topology_sources: [].into(),
         loads: BTreeMap::new(),
         log_ends: crate::model::per_replica::PerReplica::default(),
         records_in_per_sec: crate::model::per_replica::PerReplica::default(),

@@ -32,7 +32,7 @@ mod status;
 mod timeline;
 mod why;
 
-pub use acls::{AclNeeds, acls};
+pub use acls::acls;
 pub use advice::advice_text;
 pub use alerts::open_alerts;
 pub use answer::answer;

@@ -133,7 +133,6 @@ fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
 fn precondition_text(precondition: &Precondition, action: &Action) -> String {
     match precondition {
         Precondition::MovesStillValid => "the replicas are unchanged and the new leader is in sync".to_owned(),
-        Precondition::BrokerEpochIs { broker, epoch } => format!("{broker} has not restarted (broker epoch {epoch})"),
         Precondition::StillUnreachable(broker) => format!("a majority still cannot reach {broker}"),
         Precondition::Reachable(broker) => format!("{broker} is reachable"),
         Precondition::AllInSync if action.moves().is_empty() => "all partitions are in sync".to_owned(),

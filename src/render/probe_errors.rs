@@ -33,7 +33,6 @@ pub(super) fn probe_subject(probe: ProbeKind) -> &'static str {
         ProbeKind::Connection | ProbeKind::Ping => "the reachability",
         ProbeKind::Metadata => "the cluster metadata",
         ProbeKind::Quorum => "the active controller and the metadata lag",
-        ProbeKind::Observer => "the metadata log",
         ProbeKind::Offsets => "the log end offsets",
         ProbeKind::LogDirs => "the log directories",
         ProbeKind::Reassignments => "the reassignments in progress",

@@ -336,7 +336,7 @@ pub(super) fn action(action: &Action) -> String {
         }
         Action::ReorderAndElect { .. } => format!("move the leadership of {}", count_text(moved, "partition")),
         Action::ElectPreferred { .. } => format!("elect the preferred leaders of {}", count_text(moved, "partition")),
-        Action::Unregister { broker, .. } => format!("unregister {broker}"),
+        Action::Unregister { broker } => format!("unregister {broker}"),
         Action::Change(step) => change_step(step),
     }
 }

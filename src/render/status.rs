@@ -388,7 +388,6 @@ fn missing(view: &StatusView) -> Vec<String> {
         MissingData::Report(node) => format!("the report of {node}"),
         MissingData::Topology => "the cluster metadata".to_owned(),
         MissingData::LogEnds(broker) => format!("the log end offsets of {broker}"),
-        MissingData::BrokerEpoch(broker) => format!("the broker epoch of {broker}"),
         MissingData::Probe(probe, why) => format!("{} ({})", probe_subject(*probe), probe_error_name(*why)),
         MissingData::MinIsr => "min.insync.replicas of some topics".to_owned(),
         MissingData::Controller => "the active controller".to_owned(),

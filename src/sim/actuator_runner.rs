@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::control::event::{Event, NodeRole, OperationId, StepResult};
 use crate::kafka::StepSender;
 use crate::kafka::timing::{READ_BACK_TIMEOUT, RECONNECT_INTERVAL};
-use crate::model::ids::{BrokerId, ControllerId, Term};
+use crate::model::ids::{BrokerId, Term};
 use crate::model::plan::Step;
 
 use super::executor::Executor;
@@ -33,9 +33,8 @@ pub(in crate::sim) struct ActuatorRunner {
 }
 
 impl ActuatorRunner {
-    /// Without controllers, all requests go through brokers.
-    pub(in crate::sim) fn new(brokers: Vec<BrokerId>, controllers: Vec<ControllerId>, bug: InjectedBug) -> Self {
-        let (client, calls) = PendingCalls::new(brokers, controllers, bug);
+    pub(in crate::sim) fn new(brokers: Vec<BrokerId>, bug: InjectedBug) -> Self {
+        let (client, calls) = PendingCalls::new(brokers, bug);
         let actuator = Arc::new(StepSender::new(client));
         Self { actuator, operations: Executor::default(), calls, results: Vec::new() }
     }

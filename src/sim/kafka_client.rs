@@ -12,7 +12,7 @@ use futures::channel::oneshot;
 
 use crate::control::event::{NodeRole, OperationId};
 use crate::kafka::{CallError, Client, ElectionKind, Reply, Request};
-use crate::model::ids::{BrokerId, ControllerId, Term};
+use crate::model::ids::{BrokerId, Term};
 use crate::model::plan::Step;
 use crate::model::time::Timestamp;
 use crate::model::topology::{Partition, Topic, Topology};
@@ -31,7 +31,6 @@ const LIVENESS_CONNECTION: u8 = 11;
 #[derive(Debug)]
 pub(in crate::sim) struct SimulatedClient {
     brokers: Vec<BrokerId>,
-    controllers: Vec<ControllerId>,
     bug: InjectedBug,
     node: Arc<NodeState>,
     calls: mpsc::Sender<Call>,
@@ -76,10 +75,6 @@ impl Client for SimulatedClient {
 
     fn brokers(&self, excluded: &BTreeSet<BrokerId>) -> Vec<Endpoint> {
         self.brokers.iter().filter(|id| !excluded.contains(id)).copied().map(Endpoint::Broker).collect()
-    }
-
-    fn controllers(&self) -> Vec<Endpoint> {
-        self.controllers.iter().copied().map(Endpoint::Controller).collect()
     }
 
     fn broker(&self, id: BrokerId) -> Option<Endpoint> {
@@ -142,14 +137,10 @@ struct WaitingCall {
 
 impl PendingCalls {
     /// Returns a client and its pending calls.
-    pub(in crate::sim) fn new(
-        brokers: Vec<BrokerId>,
-        controllers: Vec<ControllerId>,
-        bug: InjectedBug,
-    ) -> (SimulatedClient, Self) {
+    pub(in crate::sim) fn new(brokers: Vec<BrokerId>, bug: InjectedBug) -> (SimulatedClient, Self) {
         let (sender, calls) = mpsc::channel();
         let node = Arc::new(NodeState::default());
-        let client = SimulatedClient { brokers, controllers, bug, node: Arc::clone(&node), calls: sender };
+        let client = SimulatedClient { brokers, bug, node: Arc::clone(&node), calls: sender };
         let (waiting, open) = (BTreeMap::new(), BTreeSet::new());
         (client, Self { bug, node, calls, waiting, last_id: 0, open, planned: Arc::default() })
     }
@@ -254,7 +245,6 @@ impl PendingCalls {
                 self.open.remove(&line);
                 self.finish_all(|(same, _)| same == line, |waiting| Err(no_answer(line, waiting.was_sent)));
             }
-            ClientEvent::Metadata(_) => {}
         }
     }
 

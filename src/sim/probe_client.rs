@@ -9,19 +9,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, join_all};
-use futures::stream::FuturesUnordered;
 
 use super::probe_runner::ProbeOptions;
 use crate::kafka::peer_selector::rotation_offset;
 use crate::kafka::probe::{
-    MetadataLagProbe, MetadataLog, MetadataView, ObservedTopology, PingConnection, PingError, Pong, ProbeClient,
-    ProbeState, QuorumSource, ReplicaOffsets, TopicSettings, Urgency, probe_log_ends, probe_reassignments,
-    probe_topology, watch_log_dirs, watch_log_ends, watch_metadata_log, watch_new_connections, watch_pings,
-    watch_reassignments_and_settings, watch_topology, within,
+    MetadataLagProbe, MetadataView, PingConnection, PingError, Pong, ProbeClient, ProbeState, ReplicaOffsets,
+    TopicSettings, Urgency, probe_log_ends, probe_reassignments, probe_topology, watch_log_dirs, watch_log_ends,
+    watch_new_connections, watch_pings, watch_reassignments_and_settings, watch_topology, within,
 };
 use crate::kafka::{Reply, Request};
 use crate::model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
@@ -29,7 +25,7 @@ use crate::model::observation::{
     BrokerSettings, Fact, LogDirState, LogDirsReading, ProbeError, ProbeRequest, QuorumReading,
 };
 use crate::model::time::Timestamp;
-use crate::model::topology::{BrokerState, OngoingReassignment, Topology};
+use crate::model::topology::{OngoingReassignment, Topology};
 use crate::sim::executor::Executor;
 use crate::sim::kafka::protocol::{Answer, ClusterRequest, ConnectionId, Endpoint, Quorum};
 
@@ -38,14 +34,6 @@ const QUORUM_CONNECTION: u8 = 3;
 const OFFSETS_CONNECTION: u8 = 4;
 const REASSIGNMENTS_CONNECTION: u8 = 5;
 const LOG_DIRS_CONNECTION: u8 = 6;
-pub(in crate::sim) const OBSERVER_CONNECTION: u8 = 7;
-const CONTROLLER_CHECK_CONNECTION: u8 = 8;
-
-/// How often Kafka writes a NoOpRecord. It ends the observer's long poll.
-const NO_OP_INTERVAL: Duration = Duration::from_millis(500);
-
-/// How long a controller may take to say whether it is active.
-const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The first ID of tasks that run once. Smaller IDs belong to the tasks of each broker.
 const FIRST_SINGLE_TASK: u64 = 1 << 40;
@@ -54,8 +42,6 @@ pub(in crate::sim) type Done = oneshot::Sender<Result<Answer, ProbeError>>;
 
 /// Returns the throttle time, if there is one.
 pub(in crate::sim) type PingDone = oneshot::Sender<Result<Option<Duration>, PingError>>;
-
-pub(in crate::sim) type LogEvent = Result<Arc<Topology>, ProbeError>;
 
 /// One of the two connections to a broker that pings use: while the first one is silent, a second one is tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,9 +70,6 @@ pub(in crate::sim) enum Call {
     /// Tell when the broker has closed the connection.
     AwaitClose(PingLine, PingDone),
     Close(PingLine),
-    /// Send each change in the metadata log of this controller.
-    FollowLog(ControllerId, UnboundedSender<LogEvent>),
-    LeaveLog(ControllerId),
     Request {
         peer: Endpoint,
         connection: u8,
@@ -142,7 +125,6 @@ impl PingConnection for SimulatedConnection {
 pub(in crate::sim) struct SimulatedReader {
     me: Weak<Self>,
     state: ProbeState,
-    controllers: Vec<ControllerId>,
     now: AtomicU64,
     calls: mpsc::Sender<Call>,
     facts: mpsc::Sender<Fact>,
@@ -333,104 +315,13 @@ impl ProbeClient for SimulatedReader {
         settings.get(&broker).cloned().ok_or(ProbeError::NoAnswer)
     }
 
-    async fn read_quorum(&self, from: QuorumSource) -> Result<QuorumReading, ProbeError> {
+    async fn read_quorum(&self, broker: BrokerId) -> Result<QuorumReading, ProbeError> {
         let sent_at = self.now();
-        let peer = match from {
-            QuorumSource::Controller(index) => {
-                Endpoint::Controller(*self.controllers.get(index).ok_or(ProbeError::NoAnswer)?)
-            }
-            QuorumSource::Broker(broker) => Endpoint::Broker(broker),
-        };
-        let within = self.state.intervals.request_timeout;
-        match self.ask(peer, QUORUM_CONNECTION, ClusterRequest::DescribeQuorum, within).await? {
+        match self.ask_broker(broker, QUORUM_CONNECTION, ClusterRequest::DescribeQuorum).await? {
             Answer::Quorum(quorum) => Ok(quorum_reading(&quorum, sent_at)),
             _ => Err(ProbeError::Malformed),
         }
     }
-
-    fn controller_count(&self) -> usize {
-        self.controllers.len()
-    }
-}
-
-/// The metadata log of the active controller. The simulated controller sends each change, so there are no long polls.
-struct SimulatedLog {
-    reader: Arc<SimulatedReader>,
-    followed: Option<FollowedController>,
-    last: Option<Arc<Topology>>,
-}
-
-struct FollowedController {
-    id: ControllerId,
-    events: UnboundedReceiver<LogEvent>,
-    reader: Arc<SimulatedReader>,
-}
-
-impl Drop for FollowedController {
-    fn drop(&mut self) {
-        let _ = self.reader.calls.send(Call::LeaveLog(self.id));
-    }
-}
-
-impl SimulatedLog {
-    async fn find_active_controller(&self) -> Result<FollowedController, ProbeError> {
-        let ask = |id| async move {
-            let (peer, request) = (Endpoint::Controller(id), ClusterRequest::DescribeQuorum);
-            self.reader.ask(peer, OBSERVER_CONNECTION, request, CONTROLLER_TIMEOUT).await.map(|_| id)
-        };
-        let mut answers: FuturesUnordered<_> = self.reader.controllers.iter().copied().map(ask).collect();
-        let mut last_error = ProbeError::NoAnswer;
-        while let Some(answer) = answers.next().await {
-            match answer {
-                Ok(id) => {
-                    let (sender, events) = unbounded();
-                    let _ = self.reader.calls.send(Call::FollowLog(id, sender));
-                    return Ok(FollowedController { id, events, reader: Arc::clone(&self.reader) });
-                }
-                Err(error) => last_error = error,
-            }
-        }
-        Err(last_error)
-    }
-}
-
-impl MetadataLog for SimulatedLog {
-    async fn next(&mut self) -> Result<ObservedTopology, ProbeError> {
-        let mut controller = match self.followed.take() {
-            Some(controller) => controller,
-            None => self.find_active_controller().await?,
-        };
-        let reader = Arc::clone(&self.reader);
-        let changed = loop {
-            match within(&*reader, NO_OP_INTERVAL, controller.events.next()).await {
-                Some(event) => break Some(event.unwrap_or(Err(ProbeError::NoAnswer))?),
-                // Check that the controller is still active.
-                None => {
-                    let (peer, request) = (Endpoint::Controller(controller.id), ClusterRequest::DescribeQuorum);
-                    let limit = reader.state.intervals.request_timeout;
-                    reader.ask(peer, CONTROLLER_CHECK_CONNECTION, request, limit).await?;
-                    if self.last.is_some() {
-                        break None;
-                    }
-                }
-            }
-        };
-        let before = self.last.take();
-        let topology = changed.or_else(|| before.clone()).unwrap_or_default();
-        let broker_joined = has_broker_joined(before.as_deref(), &topology);
-        (self.last, self.followed) = (Some(Arc::clone(&topology)), Some(controller));
-        Ok(ObservedTopology { topology, received_at: reader.now(), broker_joined })
-    }
-}
-
-/// Returns whether a broker has registered again or was unfenced.
-fn has_broker_joined(before: Option<&Topology>, now: &Topology) -> bool {
-    now.brokers.iter().any(|(id, registration)| {
-        before.and_then(|before| before.brokers.get(id)).is_none_or(|then| {
-            let was_unfenced = then.state != registration.state && registration.state == BrokerState::Active;
-            then.epoch != registration.epoch || was_unfenced
-        })
-    })
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -450,7 +341,6 @@ fn quorum_reading(quorum: &Quorum, sent_at: Timestamp) -> QuorumReading {
         controller_log_end: quorum.log_end,
         log_ends: positions.chain([(BrokerId(quorum.leader.0), quorum.log_end)]).collect(),
         voters: fetched.chain(silent).chain([(quorum.leader, Some(Duration::ZERO))]).collect(),
-        on_write_path: false,
     }
 }
 
@@ -470,7 +360,6 @@ impl ProbeTasks {
         let reader = Arc::new_cyclic(|me| SimulatedReader {
             me: me.clone(),
             state: ProbeState::new(options.poll_intervals, options.listener.clone()),
-            controllers: options.controllers.clone(),
             bootstrap: options.bootstrap.clone(),
             ping_lines: Mutex::default(),
             now: AtomicU64::new(0),
@@ -484,10 +373,6 @@ impl ProbeTasks {
         tasks.spawn(FIRST_SINGLE_TASK, watch_topology(Arc::clone(&reader)));
         tasks.spawn(FIRST_SINGLE_TASK + 1, watch_reassignments_and_settings(Arc::clone(&reader)));
         tasks.spawn(FIRST_SINGLE_TASK + 2, Arc::clone(&metadata_lag).watch());
-        if !options.controllers.is_empty() {
-            let log = SimulatedLog { reader: Arc::clone(&reader), followed: None, last: None };
-            tasks.spawn(FIRST_SINGLE_TASK + 3, watch_metadata_log(Arc::clone(&reader), log));
-        }
         Self { reader, metadata_lag, tasks, last_single_task: FIRST_SINGLE_TASK + 3, calls, facts }
     }
 

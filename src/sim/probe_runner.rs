@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::channel::mpsc::UnboundedSender;
 use kafka_protocol::ResponseError;
 
 use crate::kafka::is_denial;
 use crate::kafka::probe::PingError;
 use crate::kafka::timing::PollIntervals;
-use crate::model::ids::{BrokerId, ControllerId, Listener};
+use crate::model::ids::{BrokerId, Listener};
 use crate::model::observation::{ProbeError, ProbeRequest};
 use crate::model::time::Timestamp;
 
 use super::kafka::protocol::{Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint};
-use super::probe_client::{Call, Done, LogEvent, OBSERVER_CONNECTION, PingDone, PingLine, ProbeTasks};
+use super::probe_client::{Call, Done, PingDone, PingLine, ProbeTasks};
 use super::process_context::ProcessContext;
 use super::process_input::ProcessInput;
 
@@ -22,8 +21,6 @@ use super::process_input::ProcessInput;
 pub(in crate::sim) struct ProbeOptions {
     pub(in crate::sim) listener: Listener,
     pub(in crate::sim) bootstrap: Vec<BrokerId>,
-    /// If empty, the metadata log cannot be followed, and the metadata lag is read through brokers.
-    pub(in crate::sim) controllers: Vec<ControllerId>,
     pub(in crate::sim) poll_intervals: PollIntervals,
 }
 
@@ -36,7 +33,6 @@ pub(in crate::sim) struct ProbeRunner {
     pings: BTreeMap<CallId, PendingPing>,
     /// Who wants to know when a connection for pings closes.
     open: BTreeMap<PingLine, PingDone>,
-    metadata_log: Option<FollowedLog>,
 }
 
 #[derive(Debug)]
@@ -54,14 +50,6 @@ struct PendingPing {
     done: PingDone,
 }
 
-/// A subscription to the metadata log. The simulated controller sends each change.
-#[derive(Debug)]
-struct FollowedLog {
-    line: ConnectionId,
-    call: CallId,
-    events: UnboundedSender<LogEvent>,
-}
-
 impl ProbeRunner {
     pub(in crate::sim) fn start(options: &ProbeOptions, context: &mut ProcessContext<'_>) -> Self {
         let mut probe = Self {
@@ -71,7 +59,6 @@ impl ProbeRunner {
             requests: BTreeMap::new(),
             pings: BTreeMap::new(),
             open: BTreeMap::new(),
-            metadata_log: None,
         };
         probe.run(context);
         probe
@@ -104,7 +91,6 @@ impl ProbeRunner {
             ClientEvent::Answered { throttle_time, .. } => *throttle_time,
             ClientEvent::Refused => return self.fail_pings(line, PingError::Refused),
             ClientEvent::Closed => return self.fail_pings(line, PingError::Closed),
-            ClientEvent::Metadata(_) => return,
         };
         let _ = self.pings.remove(&call).map(|pending| pending.done.send(Ok(throttle_time)));
     }
@@ -130,14 +116,6 @@ impl ProbeRunner {
                 let error = if is_capped { ProbeError::ConnectionLimit } else { ProbeError::NoAnswer };
                 for (_, pending) in self.requests.extract_if(.., |_, pending| pending.line == line) {
                     finish(context, pending, Err(error));
-                }
-                if let Some(lost) = self.metadata_log.take_if(|log| log.line == line) {
-                    let _ = lost.events.unbounded_send(Err(ProbeError::NoAnswer));
-                }
-            }
-            ClientEvent::Metadata(topology) => {
-                if let Some(log) = self.metadata_log.as_ref().filter(|log| log.call == call) {
-                    let _ = log.events.unbounded_send(Ok(topology));
                 }
             }
         }
@@ -200,16 +178,6 @@ impl ProbeRunner {
                 let deadline = context.now().plus(within);
                 let call = context.request(line, request);
                 self.requests.insert(call, PendingRequest { line, deadline, done });
-            }
-            Call::FollowLog(controller, events) => {
-                let line = context.connection(Endpoint::Controller(controller), OBSERVER_CONNECTION);
-                let call = context.follow_metadata_log(line);
-                self.metadata_log = Some(FollowedLog { line, call, events });
-            }
-            Call::LeaveLog(controller) => {
-                let line = context.connection(Endpoint::Controller(controller), OBSERVER_CONNECTION);
-                context.close(line);
-                self.metadata_log.take_if(|log| log.line == line);
             }
         }
     }

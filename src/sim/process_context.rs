@@ -51,10 +51,6 @@ impl ProcessContext<'_> {
         self.kafka.close(self.world_time, line);
     }
 
-    pub(in crate::sim) fn follow_metadata_log(&mut self, line: ConnectionId) -> CallId {
-        self.kafka.observe(self.world_time, line)
-    }
-
     /// Sets a timer on the process's own clock.
     pub(in crate::sim) fn schedule(&mut self, after: Duration, what: ProcessInput) {
         let at = self.world_time.plus(self.clock.world_duration(after));

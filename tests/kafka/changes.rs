@@ -31,8 +31,7 @@ const THROTTLED: [&str; 2] = ["leader.replication.throttled.replicas", "follower
 
 struct Testbed {
     cluster: Cluster,
-    /// The actuator, with and without the addresses of the controllers.
-    actuators: [KafkaActuator; 2],
+    actuator: KafkaActuator,
     _role: watch::Sender<NodeRole>,
 }
 
@@ -43,21 +42,14 @@ impl Testbed {
         let (sender, role) = watch::channel(NodeRole::Leader(TERM));
         let endpoint = |address: std::net::SocketAddr| Endpoint::new(address.ip().to_string(), address.port());
         let listener = Listener::Tanist(NodeId(1));
-        let controllers: Vec<Endpoint> = cluster.controller_addresses(listener).into_iter().map(endpoint).collect();
-        let actuators = [controllers, Vec::new()].map(|controllers| {
-            let connect = Options::new(Rights::ReadWrite);
-            let bootstrap = cluster.bootstrap(listener).into_iter().map(endpoint).collect();
-            let options = ClientOptions { bootstrap, controllers, connect_controllers: connect.clone(), connect };
-            KafkaActuator::new(options, role.clone())
-        });
-        for actuator in &actuators {
-            actuator.warm().await;
-        }
-        Self { cluster, actuators, _role: sender }
+        let bootstrap = cluster.bootstrap(listener).into_iter().map(endpoint).collect();
+        let actuator = KafkaActuator::new(ClientOptions { bootstrap, connect: Options::new(Rights::ReadWrite) }, role);
+        actuator.warm().await;
+        Self { cluster, actuator, _role: sender }
     }
 
     /// Sends a step until a controller is reached.
-    async fn apply_with(&self, actuator: &KafkaActuator, change: ChangeStep) -> Result<StepStatus, ApplyError> {
+    async fn send(&self, change: ChangeStep) -> Result<StepStatus, ApplyError> {
         let step = Step {
             number: 1,
             when: StepCondition::Immediately,
@@ -66,7 +58,7 @@ impl Testbed {
         };
         let deadline = clock::now() + PATIENCE;
         loop {
-            match actuator.apply(&step, TERM, WITHIN).await {
+            match self.actuator.apply(&step, TERM, WITHIN).await {
                 Err(ApplyError::Unreachable(why)) if clock::now() < deadline => println!("again: {why}"),
                 result => return result,
             }
@@ -76,8 +68,8 @@ impl Testbed {
     /// Applies a step that changes `count` partitions. Sends it twice, because a repeated step must have no effect.
     async fn apply(&self, change: ChangeStep, count: usize) -> Vec<PartitionId> {
         let mut applied = Vec::new();
-        for actuator in &self.actuators {
-            match self.apply_with(actuator, change.clone()).await {
+        for _ in 0..2 {
+            match self.send(change.clone()).await {
                 Ok(StepStatus::Done { applied: partitions, refused }) if refused.is_empty() => {
                     applied = partitions.iter().collect();
                     assert_eq!(applied.len(), count, "{change:?}");
@@ -93,7 +85,7 @@ impl Testbed {
     }
 
     async fn refusal(&self, change: ChangeStep) -> (StepRefusal, String) {
-        match self.apply_with(&self.actuators[0], change).await {
+        match self.send(change).await {
             Err(ApplyError::Refused(refusal, message)) => (refusal, message),
             other => panic!("{other:?}"),
         }
@@ -179,7 +171,7 @@ async fn topic_is_created(testbed: &Testbed) -> TopicId {
     let (refusal, message) = testbed.refusal(create("soon")).await;
     assert_eq!(refusal, StepRefusal::InvalidSetting, "{message}");
     assert!(message.contains(RETENTION), "{message}");
-    let created = testbed.apply_with(&testbed.actuators[1], create("86400000")).await.unwrap();
+    let created = testbed.send(create("86400000")).await.unwrap();
     let StepStatus::Done { applied, .. } = created else { panic!("{created:?}") };
     let view = testbed.cluster.await_in_sync(TOPIC, PATIENCE).await.unwrap();
     assert_eq!(applied.iter().map(|id| id.topic).collect::<Vec<_>>(), [TopicId(*view.id.as_bytes()); 2]);

@@ -12,9 +12,7 @@ use tanist::adapters::kafka::wire::{
 };
 use tanist::lab::{self, Cluster, ClusterOptions, Fault, Listener, NodeId};
 use tanist::model::ids::{self, BrokerId, ClusterId};
-use tanist::model::observation::{
-    ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest, TopologySource,
-};
+use tanist::model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest};
 use tanist::model::time::Timestamp;
 use tanist::model::topology::{BrokerState, Topology};
 use tanist::ports::Probe;
@@ -85,9 +83,9 @@ fn connection_event(observation: &Observation, broker: i32) -> Option<Connection
     (id.0 == broker).then_some(*event)
 }
 
-fn observer_topology(observation: &Observation) -> Option<&Topology> {
+fn topology(observation: &Observation) -> Option<&Topology> {
     let Fact::Topology(reading) = &observation.fact else { return None };
-    (reading.source == TopologySource::Observer).then_some(&reading.topology)
+    Some(&reading.topology)
 }
 
 fn leader(topology: &Topology, number: i32) -> Option<i32> {
@@ -104,18 +102,16 @@ async fn probe_reports_healthy_cluster_and_faults() {
         cluster.bootstrap(Listener::Tanist(NodeId(1))).into_iter().map(endpoint).collect(),
         ids::Listener("TANIST1".into()),
     );
-    options.controllers = cluster.controller_addresses(Listener::Tanist(NodeId(1))).into_iter().map(endpoint).collect();
     options.cluster = Some(ClusterId(cluster.cluster_id().to_owned()));
     options.intervals.new_connection = Duration::from_secs(1);
     let mut watch = Watch { cluster, probe: KafkaProbe::start(options), observations: Vec::new() };
     create_topic(&watch).await;
 
     healthy_cluster_is_reported_completely(&mut watch).await;
-    both_sources_report_same_topology(&mut watch).await;
     leader_move_passes_catch_up_check(&mut watch).await;
     refused_new_connections_are_reported(&mut watch).await;
     killed_broker_is_reported_as_refused(&mut watch).await;
-    restarted_broker_has_new_epoch(&mut watch).await;
+    restarted_broker_is_reported_as_back(&mut watch).await;
     stopped_broker_does_not_delay_others(&mut watch).await;
     killed_controller_is_replaced(&mut watch).await;
 }
@@ -137,7 +133,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
             missing.insert(format!("{kind} {broker}"));
         }
     }
-    missing.extend(["quorum", "reassignments", "observer", "metadata"].map(str::to_owned));
+    missing.extend(["quorum", "reassignments", "metadata"].map(str::to_owned));
     let started_at = clock::now();
     watch
         .until("every kind of fact", |observation| {
@@ -161,10 +157,9 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 }
                 Fact::Quorum(reading) if reading.log_ends.len() == 3 => missing.remove("quorum"),
                 Fact::Reassignments { partitions, .. } if partitions.is_empty() => missing.remove("reassignments"),
-                Fact::Topology(reading) if complete(&reading.topology) => match &reading.source {
-                    TopologySource::Observer => missing.remove("observer"),
-                    TopologySource::Metadata(from) => from.len() == 2 && missing.remove("metadata"),
-                },
+                Fact::Topology(reading) if complete(&reading.topology) => {
+                    reading.sources.len() == 2 && missing.remove("metadata")
+                }
                 Fact::Ping { .. }
                 | Fact::Connection { .. }
                 | Fact::NewConnection { .. }
@@ -198,26 +193,6 @@ fn complete(topology: &Topology) -> bool {
         && min_isr == Some(2)
 }
 
-async fn both_sources_report_same_topology(watch: &mut Watch) {
-    watch.skip_to_now().await;
-    let from_observer =
-        watch.until("the observer's topology", |observation| observer_topology(observation).cloned()).await;
-    let from_brokers = watch
-        .until("the brokers' topology", |observation| {
-            let Fact::Topology(reading) = &observation.fact else { return None };
-            (reading.source != TopologySource::Observer).then(|| reading.topology.clone())
-        })
-        .await;
-    assert_eq!(from_observer.partitions, from_brokers.partitions);
-    assert_eq!(from_observer.topics, from_brokers.topics);
-    assert_eq!(from_observer.cluster, from_brokers.cluster);
-    for (id, broker) in &from_observer.brokers {
-        assert_eq!(broker.rack, from_brokers.brokers[id].rack);
-        let epoch = watch.cluster.broker_epoch(*id).unwrap();
-        assert_eq!(broker.epoch, Some(epoch), "{id}");
-    }
-}
-
 async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
     watch.skip_to_now().await;
     let admin = watch.admin().await;
@@ -240,12 +215,10 @@ async fn leader_move_passes_catch_up_check(watch: &mut Watch) {
     let sent = clock::timestamp();
     let elected = tokio::spawn(async move { admin.elect(ElectionKind::Preferred, &[partition], WITHIN).await });
     let seen_at = watch
-        .until("broker 1 leads", |observation| {
-            (leader(observer_topology(observation)?, 0) == Some(1)).then_some(observation.at)
-        })
+        .until("broker 1 leads", |observation| (leader(topology(observation)?, 0) == Some(1)).then_some(observation.at))
         .await;
-    println!("the new leader was observer_topology {:?} after the election was sent", seen_at.since(sent));
-    assert!(seen_at.since(sent) < Duration::from_secs(2));
+    println!("the new leader was seen {:?} after the election was sent", seen_at.since(sent));
+    assert!(seen_at.since(sent) < Duration::from_secs(3));
     assert_eq!(elected.await.unwrap().unwrap().body[0].error, None);
 }
 
@@ -298,9 +271,7 @@ async fn killed_broker_is_reported_as_refused(watch: &mut Watch) {
     println!("kill: closed after {:?}, refused twice after {:?}", closed.since(killed), refused_twice.since(killed));
     // Measure from the close, because the kernel decides when that is visible.
     assert!(refused_twice.since(closed) < Duration::from_millis(500), "{:?}", refused_twice.since(closed));
-    watch
-        .until("broker 3 leads nothing", |observation| (leader(observer_topology(observation)?, 1)? != 3).then_some(()))
-        .await;
+    watch.until("broker 3 leads nothing", |observation| (leader(topology(observation)?, 1)? != 3).then_some(())).await;
     for other in [1, 2] {
         let gap = watch.longest_gap(other);
         println!("longest gap between answered pings of broker {other}: {gap:?}");
@@ -308,26 +279,16 @@ async fn killed_broker_is_reported_as_refused(watch: &mut Watch) {
     }
 }
 
-async fn restarted_broker_has_new_epoch(watch: &mut Watch) {
-    let old = watch
-        .until("the old epoch", |observation| observer_topology(observation)?.brokers.get(&BrokerId(3))?.epoch)
-        .await;
+async fn restarted_broker_is_reported_as_back(watch: &mut Watch) {
     watch.cluster.heal(&Fault::kill(BrokerId(3))).unwrap();
     watch
         .until("a connection", |observation| {
             (connection_event(observation, 3)? == ConnectionEvent::Opened).then_some(())
         })
         .await;
-    let new = watch
-        .until("broker 3 is unfenced with a new epoch", |observation| {
-            let broker = observer_topology(observation)?.brokers.get(&BrokerId(3))?;
-            (broker.state == BrokerState::Active && broker.epoch != Some(old)).then_some(broker.epoch)
-        })
-        .await;
-    assert!(Some(old) < new);
     watch
         .until("broker 3 is back in every ISR", |observation| {
-            observer_topology(observation)?
+            topology(observation)?
                 .partitions
                 .values()
                 .all(|partition| partition.isr.contains(&BrokerId(3)))
@@ -391,18 +352,12 @@ async fn killed_controller_is_replaced(watch: &mut Watch) {
         })
         .await;
     println!("the next controller answered {:?} after the kill", next.since(killed));
-    let observed_at = watch
-        .until("the observer follows it", |observation| {
-            observer_topology(observation).filter(|_| next <= observation.at).map(|_| observation.at)
-        })
-        .await;
-    println!("the observer followed it {:?} after the kill", observed_at.since(killed));
     let admin = watch.admin().await;
     let order = Order { partition: TopicPartition::new(TOPIC, 5), replicas: Some(vec![2, 1, 3]) };
     admin.reassign(&[order], ReplicationFactorChange::Forbidden, WITHIN).await.unwrap();
     watch
         .until("a change by the new controller", |observation| {
-            let topology = observer_topology(observation)?;
+            let topology = topology(observation)?;
             let replicas =
                 topology.partitions.iter().find(|(id, _)| id.number == 5).map(|(_, p)| p.replicas.clone())?;
             (replicas == [BrokerId(2), BrokerId(1), BrokerId(3)]).then_some(())

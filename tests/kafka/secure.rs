@@ -11,11 +11,10 @@ use kafka_protocol::protocol::StrBytes;
 use serde_json::Value;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
-    Connection, Endpoint, Endpoints, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
-    TlsOptions, TopicFilter, WireError,
+    Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions, TlsOptions,
+    TopicFilter, WireError,
 };
 #[cfg(feature = "soak")]
-use tanist::lab::trio::ControllerAccess;
 use tanist::lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist::lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, Login, NodeId, secrets};
 #[cfg(feature = "soak")]
@@ -129,7 +128,7 @@ fn sasl(cluster: &Cluster, mechanism: SaslMechanism) -> SaslOptions {
 }
 
 async fn connect(peer: &Endpoint, tls: Option<TlsOptions>, sasl: Option<SaslOptions>) -> Result<Connection, WireError> {
-    let options = SecurityOptions { listener: Endpoints::Brokers, section: "kafka.brokers_security", tls, sasl };
+    let options = SecurityOptions { tls, sasl };
     let security = Security::new(options);
     let connect_within = Duration::from_secs(5);
     let options = Options { security, connect_within, ..Options::new(Rights::ReadOnly) };
@@ -400,10 +399,7 @@ async fn printed_acls_are_enough_for_a_failover() {
         let topic =
             cluster.create_topic(&TopicPlan::led_by("orders", BrokerId(1), 6, &cluster.brokers())).await.unwrap();
         let folder = tempfile::tempdir().unwrap();
-        let options = TrioOptions {
-            controller_access: ControllerAccess::BrokersOnly,
-            ..TrioOptions::auto(env!("CARGO_BIN_EXE_tanist"))
-        };
+        let options = TrioOptions { ..TrioOptions::auto(env!("CARGO_BIN_EXE_tanist")) };
         let trio = Trio::prepare(&cluster, folder.path(), options).unwrap();
         let config = trio.config(1).unwrap().display().to_string();
         let printed = run_tanist(&["doctor", "--acls", "--config", &config]);

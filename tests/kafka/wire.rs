@@ -126,11 +126,11 @@ async fn all_requests_work_on_a_real_cluster() {
 }
 
 fn all_required_requests_are_supported(kafka: &KafkaConnections) {
-    let controllers_only = BTreeSet::from([Api::BrokerHeartbeat, Api::FetchSnapshot]);
+    let controllers_only = BTreeSet::from([Api::BrokerHeartbeat]);
     for api in Api::ALL.into_iter().filter(|api| !controllers_only.contains(api)) {
         assert!(kafka.any().features().agreed(api).is_some(), "brokers do not support {api}");
     }
-    for api in [Api::BrokerHeartbeat, Api::FetchSnapshot, Api::Fetch, Api::DescribeQuorum, Api::UnregisterBroker] {
+    for api in [Api::BrokerHeartbeat, Api::Fetch, Api::DescribeQuorum, Api::UnregisterBroker] {
         assert!(kafka.controllers[0].features().agreed(api).is_some(), "controllers do not support {api}");
     }
     let finalized = &kafka.any().features().finalized;

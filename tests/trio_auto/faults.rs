@@ -23,7 +23,6 @@ const CUT_WITHIN: Duration = Duration::from_secs(8);
 const CUT_FOR: Duration = Duration::from_secs(60);
 
 pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &Testbed) {
-    // The same case runs with and without access to the controllers.
     let loaded = testbed.load_topic("kill").await;
     let fault = Fault::kill(VICTIM);
     let at = testbed.cluster.inject(&fault).unwrap();

@@ -24,7 +24,7 @@ const LONG_ENOUGH: Duration = Duration::from_secs(4);
 
 pub(crate) async fn failure_seen_by_one_node_is_ignored(testbed: &Testbed) {
     let loaded = testbed.load_topic("one-view").await;
-    for faults in [&["client-cut b1 from tanist2"][..], &["client-cut b1,b2,b3 from tanist2", "controller-cut t2"]] {
+    for faults in [&["client-cut b1 from tanist2"][..], &["client-cut b1,b2,b3 from tanist2"]] {
         let faults: Vec<Fault> = faults.iter().map(|text| text.parse().unwrap()).collect();
         for fault in &faults {
             testbed.cluster.inject(fault).unwrap();

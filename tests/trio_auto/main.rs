@@ -31,7 +31,7 @@ use tanist::lab::{Cluster, ClusterOptions};
 use tanist::model::topology::BrokerState;
 
 use faults::OngoingFault;
-use testbed::{Testbed, brokers_only, mode_auto, slow_copies};
+use testbed::{Testbed, mode_auto, slow_copies};
 
 type Case = for<'a> fn(&'a Testbed) -> LocalBoxFuture<'a, ()>;
 type Cases = &'static [(&'static str, Case)];
@@ -42,7 +42,7 @@ macro_rules! cases {
     };
 }
 
-/// For a trio that also reaches the controllers.
+/// For three brokers.
 const FULL: Cases = cases! {
     "kill" => faults::killed_leader_is_replaced_until_it_returns,
     "stop" => faults::frozen_leader_is_replaced_until_it_returns,
@@ -70,9 +70,6 @@ const RACKS: Cases = cases! {
 
 /// For brokers with two log directories.
 const TWO_DISKS: Cases = cases! { "new-topic" => limits::failure_right_after_a_topic_was_created };
-
-/// For a trio without access to the controllers.
-const BROKERS_ONLY: Cases = cases! { "brokers-only" => faults::killed_leader_is_replaced_until_it_returns };
 
 /// Runs one case. If it fails, prints the logs and the state of the trio.
 async fn attempt<T>(testbed: &Testbed, name: &str, case: impl Future<Output = T>) -> Option<T> {
@@ -131,7 +128,6 @@ async fn trio_handles_failures_without_losing_records() {
     let _turn = alone::alone();
     let mut failed = play_two_disks().await;
     let cluster = testbed::cluster(ClusterOptions::default()).await;
-    failed.extend(play_with(&cluster, brokers_only(), BROKERS_ONLY, "brokers-only").await);
     let testbed = Testbed::start(&cluster, mode_auto()).await;
     failed.extend(play(&testbed, FULL).await);
 
@@ -161,7 +157,7 @@ async fn trio_handles_failures_without_losing_records() {
 /// Returns whether a case runs: those named in `TANIST_CASES`, otherwise the quick ones, or all with the feature `soak`.
 #[expect(clippy::disallowed_methods, reason = "only selects cases by hand")]
 fn wanted(name: &str) -> bool {
-    const QUICK: [&str; 4] = ["brokers-only", "terminate", "many", "two-dead"];
+    const QUICK: [&str; 4] = ["kill", "terminate", "many", "two-dead"];
     match std::env::var("TANIST_CASES") {
         Ok(names) => names.split(',').any(|selected| selected == name),
         Err(_) => cfg!(feature = "soak") || QUICK.contains(&name),

@@ -9,7 +9,7 @@ use tanist::adapters::kafka::wire::{Acks, TopicView};
 use tanist::config;
 use tanist::decide::evaluate::{ReplayResult, replay};
 use tanist::lab::client::{LoadOptions, Probe, SteadyLoad, final_read};
-use tanist::lab::trio::{ControllerAccess, NODE_IDS, Trio, TrioOptions};
+use tanist::lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist::lab::{BrokerId, Cluster, ClusterOptions, Fault, FaultKind, Listener, TopicPlan};
 use tanist::model::ids::{IncidentId, NodeId};
 use tanist::model::observation::Reachability;
@@ -34,11 +34,6 @@ pub(crate) fn mode_auto() -> TrioOptions {
 /// Returns the same options with a limit for copies, so that they take several seconds.
 pub(crate) fn slow_copies() -> TrioOptions {
     mode_auto().with_setting("change.throttle", "\"10MB\"")
-}
-
-/// Returns the options of a trio that cannot reach the controllers, as in most managed clusters.
-pub(crate) fn brokers_only() -> TrioOptions {
-    TrioOptions { controller_access: ControllerAccess::BrokersOnly, ..mode_auto() }
 }
 
 pub(crate) async fn cluster(options: ClusterOptions) -> Arc<Cluster> {
@@ -278,7 +273,6 @@ impl Testbed {
             }
             self.cluster.restart(broker).await.unwrap();
         }
-        self.cluster.heal(&"controller-cut t2".parse().unwrap()).unwrap();
         self.cluster.await_all_brokers_listed(PATIENCE).await.unwrap();
         self.await_calm().await;
     }

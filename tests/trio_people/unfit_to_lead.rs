@@ -45,16 +45,8 @@ async fn leadership_is_transferred(testbed: &Testbed, fault: &str, reason: &str)
 
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
-fn leader_without_controllers_transfers_leadership() {
-    with_testbed(async |testbed| {
-        leadership_is_transferred(testbed, "controller-freeze tLEADER", "controller_unreachable").await
-    });
-}
-
-#[test]
-#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 fn leader_without_brokers_transfers_leadership() {
     with_testbed(async |testbed| {
-        leadership_is_transferred(testbed, "client-freeze b1,b2,b3 from tanistLEADER", "unhealthy").await
+        leadership_is_transferred(testbed, "client-freeze b1,b2,b3 from tanistLEADER", "controller_unreachable").await
     });
 }

@@ -25,12 +25,8 @@ use crate::model::topology::BrokerState;
 #[derive(Debug, Clone)]
 pub struct ClientOptions {
     pub bootstrap: Vec<Endpoint>,
-    /// The controllers. If there are none, all requests go through brokers.
-    pub controllers: Vec<Endpoint>,
     /// How connections to brokers are opened. The rights in these options apply to all connections until they change.
     pub connect: Options,
-    /// The same for controllers.
-    pub connect_controllers: Options,
 }
 
 /// Clones share their connections.
@@ -267,10 +263,6 @@ impl Client for TcpClient {
         brokers.chain(self.0.options.bootstrap.iter().filter(|peer| !is_known(peer))).cloned().collect()
     }
 
-    fn controllers(&self) -> Vec<Endpoint> {
-        self.0.options.controllers.clone()
-    }
-
     fn broker(&self, id: BrokerId) -> Option<Endpoint> {
         lock(&self.0.known).brokers.get(&id).cloned()
     }
@@ -279,9 +271,7 @@ impl Client for TcpClient {
         if self.open_connection(peer).is_ok() {
             return Ok(());
         }
-        let options = &self.0.options;
-        let connect = if options.controllers.contains(peer) { &options.connect_controllers } else { &options.connect };
-        let connect = Options { rights: *lock(&self.0.rights), ..connect.clone() };
+        let connect = Options { rights: *lock(&self.0.rights), ..self.0.options.connect.clone() };
         let connection = timeout(within, Connection::open(peer, &connect))
             .await
             .map_err(|_elapsed| CallError::NotSent(format!("{peer} did not accept a connection within {within:?}")))?

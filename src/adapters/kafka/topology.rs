@@ -34,7 +34,6 @@ fn to_partition(view: PartitionEligibility) -> Partition {
 pub(super) fn registrations(cluster: &ClusterView) -> BTreeMap<BrokerId, Registration> {
     let registration = |fenced, rack: &Option<String>| Registration {
         rack: rack.clone().map(Rack),
-        epoch: None,
         // Before Kafka 4.0, the list contains only unfenced brokers.
         state: if fenced { BrokerState::Fenced } else { BrokerState::Active },
     };

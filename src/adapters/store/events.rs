@@ -171,7 +171,7 @@ mod tests {
     }
 
     fn event(wall_ms: u64) -> ClusterEvent {
-        ClusterEvent { wall_ms, change: ClusterChange::BrokerRestarted { broker: BrokerId(2) } }
+        ClusterEvent { wall_ms, change: ClusterChange::BrokerEnded { broker: BrokerId(2) } }
     }
 
     fn times(files: &EventFiles, from_ms: u64) -> Vec<u64> {

@@ -14,7 +14,6 @@ use crate::decide::policy::Policy;
 use crate::model::ids::{Listener, NodeId, Offset, Person, RequestId};
 use crate::model::observation::{
     Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, QuorumReading, TopologyReading,
-    TopologySource,
 };
 use crate::model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use crate::model::time::Timestamp;
@@ -52,8 +51,7 @@ fn observations() -> Vec<Fact> {
         volume_bytes,
         cordoned: Some(false),
     };
-    let topology_reading =
-        TopologyReading { topology: Arc::clone(&topology), source: TopologySource::Observer, sent_at: NOW };
+    let topology_reading = TopologyReading { topology: Arc::clone(&topology), sources: [].into(), sent_at: NOW };
     vec![
         Fact::Topology(topology_reading),
         Fact::Offsets(ends(1, &[500])),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::site::{Screen, Site, SiteOptions};
 use crate::api::access::Visitor;
 use crate::model::ids::{BrokerId, LeaderEpoch, PartitionId, Person, Rack, TopicId};
-use crate::model::observation::{Fact, Observation, TopologyReading, TopologySource};
+use crate::model::observation::{Fact, Observation, TopologyReading};
 use crate::model::operator::view::{BrokerView, StatusView};
 use crate::model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
 use crate::model::time::Timestamp;
@@ -29,7 +29,7 @@ fn rack(broker: i32) -> Option<Rack> {
 fn topology(topics: i32) -> Topology {
     let mut topology = Topology::default();
     for id in 1..=BROKERS {
-        let registration = Registration { rack: rack(id), epoch: None, state: BrokerState::Active };
+        let registration = Registration { rack: rack(id), state: BrokerState::Active };
         topology.brokers.insert(BrokerId(id), registration);
     }
     for number in 0..topics {
@@ -54,7 +54,7 @@ fn topology(topics: i32) -> Topology {
 /// Returns the site of a node that knows this cluster.
 fn site(topology: Topology) -> Site {
     let monitor = SharedMonitor::default();
-    let reading = TopologyReading { topology: Arc::new(topology), source: TopologySource::Observer, sent_at: NOW };
+    let reading = TopologyReading { topology: Arc::new(topology), sources: [].into(), sent_at: NOW };
     monitor.with(|monitor| monitor.note(&Observation { at: NOW, fact: Fact::Topology(reading) }));
     let brokers = (1..=BROKERS).map(|id| BrokerView {
         rack: rack(id),

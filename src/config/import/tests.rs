@@ -97,15 +97,14 @@ fn references_are_replaced_by_their_values() {
 
 #[test]
 fn oauth_client_is_imported() {
-    let imported = run("bootstrap.controllers=c-1:9093\nsecurity.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n\
+    let imported = run("bootstrap.servers=k-1:9093\nsecurity.protocol=SASL_SSL\nsasl.mechanism=OAUTHBEARER\n\
         sasl.oauthbearer.token.endpoint.url=https://login.example.com/token\n\
         sasl.jaas.config=a.OAuthBearerLoginModule required clientId='id' clientSecret='s' extension_pool='p-1';\n")
     .unwrap();
-    for words in ["kafka.controllers_security.protocol = ", "sasl.user = \"id\"\n", "oauth.extensions = ", "p-1"] {
+    for words in ["sasl.user = \"id\"\n", "oauth.extensions = ", "p-1"] {
         assert!(imported.settings.contains(words), "{words}: {}", imported.settings);
     }
-    assert!(!imported.settings.contains("kafka.brokers_security"), "{}", imported.settings);
-    assert_eq!(content(&imported, "kafka-controllers.password"), "s");
+    assert_eq!(content(&imported, "kafka.password"), "s");
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::model::observation::{Fact, LogDirsReading};
 use crate::model::plan::Risk;
 use crate::model::record::{Body, RECORD_VERSION, Record};
 
-const BALANCED: &str = "broker b1 rack a epoch 101\nbroker b2 rack b epoch 102\nbroker b3 rack c epoch 103\n\
+const BALANCED: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n\
     p0..p1 led b1 of 1,2,3 isr 1,2,3 min 2\np2..p3 led b2 of 2,1,3 isr 1,2,3 min 2\n\
     p4..p5 led b3 of 3,1,2 isr 1,2,3 min 2\n";
 

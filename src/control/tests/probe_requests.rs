@@ -7,7 +7,7 @@ use super::world::{VICTIM, World};
 use crate::control::event::{Event, NodeRole};
 use crate::decide::policy::{Mode, Policy};
 use crate::model::ids::{BrokerId, NodeId, Term};
-use crate::model::observation::{Fact, ProbeError, ProbeKind, ProbeRequest, TopologySource};
+use crate::model::observation::ProbeRequest;
 
 /// Both other nodes see a crash that the leader has not noticed yet.
 const SEEN_BY_OTHERS: &str = "n2 sees b1 refused 50ms sent 5s\nn3 sees b1 refused 50ms sent 5s\n\
@@ -21,11 +21,9 @@ const SEEN_FOR_LONG: &str = "n2 sees b1 refused 1100ms sent 5s\nn3 sees b1 refus
 const TWO_SEEN_BY_OTHERS: &str = "n2 sees b1 refused 110ms sent 5s\nn3 sees b1 refused 110ms sent 5s\n\
     n2 sees b2 refused 50ms sent 5s\nn3 sees b2 refused 50ms sent 5s\n";
 
-/// A leader without access to the metadata log. It read the brokers' metadata 300 ms ago.
+/// A leader that read the metadata 300 ms ago.
 fn topology_from_brokers() -> World {
     let mut world = World::leading(Policy { mode: Mode::Auto, ..Policy::default() });
-    world.source = TopologySource::Metadata([BrokerId(2), BrokerId(3)].into());
-    world.fact(Fact::Unavailable { broker: None, probe: ProbeKind::Observer, error: ProbeError::NoAnswer });
     world.poll();
     world.skip(Duration::from_millis(300));
     world
@@ -120,14 +118,4 @@ fn unanswered_metadata_request_goes_to_other_brokers() {
     assert_eq!(attempts(&world), [0]);
     in_silence(&mut world, Duration::from_millis(300));
     assert_eq!(attempts(&world), [0, 1], "the leader continues with the next brokers");
-}
-
-#[test]
-fn node_with_metadata_log_requests_no_topology() {
-    let mut world = World::leading(Policy { mode: Mode::Auto, ..Policy::default() });
-    world.skip(Duration::from_millis(300));
-    world.peers_say(SEEN_BY_OTHERS);
-    assert!(world.topology_requests.is_empty());
-    world.commit();
-    assert!(world.kinds().contains(&"opened"));
 }

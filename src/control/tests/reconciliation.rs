@@ -54,7 +54,7 @@ fn elections_are_judged_by_the_current_leaders() {
 
 #[test]
 fn unregister_step_is_done_if_the_broker_is_unregistered() {
-    let alone = format!("{PLAIN}{CRASHED}broker b4 epoch 104\n")
+    let alone = format!("{PLAIN}{CRASHED}broker b4\n")
         .replace("lagging 1 records 1", "caught-up records 1")
         .replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     let topology = "broker b2\nbroker b3\nbroker b4\np0..p5 led b2 of 1,2,3 isr 2,3\n";

@@ -19,7 +19,7 @@ use crate::model::login::LoginProblems;
 use crate::model::notification::Notification;
 use crate::model::observation::{
     ConnectionEvent, Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, ProbeRequest,
-    QuorumReading, TopologyReading, TopologySource,
+    QuorumReading, TopologyReading,
 };
 use crate::model::operator::OperatorResponse;
 use crate::model::plan::{Action, PlanDigest, Step};
@@ -70,8 +70,6 @@ pub(super) struct World {
     pub(super) topology_requests: Vec<(usize, BTreeSet<BrokerId>)>,
     /// The other extra probes.
     pub(super) probes: Vec<ProbeRequest>,
-    /// The source of the topology.
-    pub(super) source: TopologySource,
     /// The requests to the language model.
     pub(super) briefs: Vec<(IncidentId, PlanDigest, ReviewBrief)>,
     /// The plans that were ordered and not made yet.
@@ -156,7 +154,6 @@ impl World {
             pinged: Vec::new(),
             topology_requests: Vec::new(),
             probes: Vec::new(),
-            source: TopologySource::Observer,
             briefs: Vec::new(),
             planning_jobs: Vec::new(),
             holds_plans: false,
@@ -307,7 +304,7 @@ impl World {
     /// Reads the topology.
     pub(super) fn report_topology(&mut self) {
         let (topology, sent_at) = (Arc::new(self.topology.clone()), self.now().at);
-        self.fact(Fact::Topology(TopologyReading { topology, source: self.source.clone(), sent_at }));
+        self.fact(Fact::Topology(TopologyReading { topology, sources: BTreeSet::new(), sent_at }));
     }
 
     /// Reads the metadata lag. Brokers that are down are missing in it.
@@ -315,7 +312,9 @@ impl World {
         let end = Offset(self.ms);
         let brokers = self.alive().into_iter().map(|broker| (broker, end)).collect();
         let reading = QuorumReading::sample(9, self.now().at, end, brokers);
-        self.fact(Fact::Quorum(QuorumReading { on_write_path: self.controller_reachable, ..reading }));
+        if self.controller_reachable {
+            self.fact(Fact::Quorum(reading));
+        }
     }
 
     fn receive_reports(&mut self) {

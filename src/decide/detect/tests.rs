@@ -183,9 +183,9 @@ fn refusing_broker_outside_all_isrs_has_shut_down() {
 
 #[test]
 fn refusing_broker_is_judged_after_newer_metadata_arrives() {
-    let older = b1_with("refused", "missing records 1") + "source metadata\ntopology-age 2s\n";
+    let older = b1_with("refused", "missing records 1") + "single-source\ntopology-age 2s\n";
     check(&older, expect![""]);
-    let newer = b1_with("refused", "missing records 1") + "source metadata\ntopology-age 200ms\n";
+    let newer = b1_with("refused", "missing records 1") + "single-source\ntopology-age 200ms\n";
     check(
         &newer,
         expect![[r#"
@@ -380,9 +380,9 @@ fn newer_metadata_is_awaited_after_a_refused_connection() {
         let (snapshot, policy) = parse(&plain(&format!("{REFUSED}{lines}")));
         awaiting_topology(&snapshot, &policy)
     };
-    assert_eq!(awaiting("source metadata\ntopology-age 100ms\n"), [BrokerId(1)].into());
-    assert!(awaiting("source metadata\ntopology-age 60ms\n").is_empty());
+    assert_eq!(awaiting("single-source\ntopology-age 100ms\n"), [BrokerId(1)].into());
+    assert!(awaiting("single-source\ntopology-age 60ms\n").is_empty());
     assert!(awaiting("topology-age 100ms\n").is_empty());
-    let long = "n1 sees b1 refused 1s\nn2 sees b1 refused 1s\nsource metadata\ntopology-age 2s\n";
+    let long = "n1 sees b1 refused 1s\nn2 sees b1 refused 1s\nsingle-source\ntopology-age 2s\n";
     assert!(awaiting(long).is_empty());
 }

@@ -15,7 +15,7 @@ use crate::decide::tracker::BrokerTracker;
 use crate::model::chain::chunk::ENTRY_BYTES_MAX;
 use crate::model::ids::{Listener, NodeId, Offset};
 use crate::model::observation::{
-    ConnectionEvent, Fact, Observation, OffsetsReading, PingOutcome, QuorumReading, TopologyReading, TopologySource,
+    ConnectionEvent, Fact, Observation, OffsetsReading, PingOutcome, QuorumReading, TopologyReading,
 };
 use crate::model::plan::{Action, OriginalAssignment, StepCondition};
 use crate::model::time::{LogTime, Timestamp};
@@ -84,7 +84,7 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
             "reassigning p0..p1\n",
             "maintenance b2\n",
             "demoted b3 inc-2 9s\n",
-            "source metadata\n",
+            "single-source\n",
             "incident b1 inc-4 broker_crashed acted\n",
         ][extra];
     }
@@ -147,7 +147,7 @@ proptest! {
             for step in &plan.steps {
                 let (broker, affected) = match &step.action {
                     Action::RemoveFromIsr { broker, moves } => (*broker, moves.iter().flat_map(|moved| moved.partitions.iter()).collect()),
-                    Action::Unregister { broker, .. } => (*broker, snapshot.topology.partitions.keys().copied().collect()),
+                    Action::Unregister { broker } => (*broker, snapshot.topology.partitions.keys().copied().collect()),
                     _ => (BrokerId(0), BTreeSet::new()),
                 };
                 let harmed = snapshot.topology.partitions.iter().filter(|(id, known)| {
@@ -252,7 +252,8 @@ fn replay_names_what_was_changed_in_a_decision_record() {
 
 #[test]
 fn failback_decision_can_be_repeated_from_its_record() {
-    let fixture = "broker b1 epoch 1\nbroker b2 epoch 2\nbroker b3 epoch 3\np0..p99 led b2 of 2,3,1 isr 1,2,3\np100..p200 led b3 of 3,2,1 isr 1,2,3\n";
+    let fixture =
+        "broker b1\nbroker b2\nbroker b3\np0..p99 led b2 of 2,3,1 isr 1,2,3\np100..p200 led b3 of 3,2,1 isr 1,2,3\n";
     let (snapshot, policy) = parse(fixture);
     let undo = [OriginalAssignment {
         partitions: (0..=99).map(partition).collect(),
@@ -309,10 +310,10 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
     let ago = |ms: u64| now.minus(std::time::Duration::from_millis(ms));
     let mut sources: Vec<Vec<Fact>> = Vec::new();
     let topology_facts =
-        |topology, source, sent_at| vec![Fact::Topology(TopologyReading { topology, source, sent_at })];
-    sources.push(topology_facts(Arc::clone(&snapshot.topology), TopologySource::Observer, ago(40)));
+        |topology, sources, sent_at| vec![Fact::Topology(TopologyReading { topology, sources, sent_at })];
+    sources.push(topology_facts(Arc::clone(&snapshot.topology), BTreeSet::new(), ago(40)));
     for (broker, late, ahead) in [(2, 90, 0), (3, 60, 1)] {
-        let source = TopologySource::Metadata([BrokerId(broker)].into());
+        let source = [BrokerId(broker)].into();
         sources.push(topology_facts(Arc::new(metadata_of_broker(&snapshot.topology, ahead)), source, ago(late)));
     }
     let mut tracker = BrokerTracker::new(NodeId(1), policy, Listener("CLIENTS".into()), BTreeSet::new());

@@ -10,7 +10,7 @@ use crate::model::topology::{Partition, PartitionSet};
 pub(super) fn check_broker_step(step: &Step, context: &GuardContext<'_>, objections: &mut Objections) {
     match &step.action {
         Action::RemoveFromIsr { broker, .. } => objections.extend(expected_blast_radius_objection(*broker, context)),
-        Action::Unregister { broker, .. } => {
+        Action::Unregister { broker } => {
             objections.extend(expected_blast_radius_objection(*broker, context));
             check_unregister(*broker, context, objections);
             check_collateral(*broker, context, objections);

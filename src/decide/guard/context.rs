@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::decide::policy::Policy;
-use crate::model::ids::{BrokerEpoch, BrokerId, Rack};
+use crate::model::ids::{BrokerId, Rack};
 use crate::model::observation::{BrokerObservation, ClientTraffic, MetadataLagState, Reachability, Report};
 use crate::model::ruling::Objection;
 use crate::model::snapshot::Snapshot;
@@ -166,10 +166,6 @@ impl GuardContext<'_> {
             ClientTraffic::Unknown | ClientTraffic::None => 0,
         };
         self.voting_observations(broker).map(active_partitions).max().unwrap_or(0)
-    }
-
-    pub(super) fn broker_epoch(&self, broker: BrokerId) -> Option<BrokerEpoch> {
-        self.snapshot.topology.brokers.get(&broker).and_then(|registration| registration.epoch)
     }
 
     pub(super) fn is_registered(&self, broker: BrokerId) -> bool {

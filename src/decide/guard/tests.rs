@@ -122,7 +122,7 @@ fn blast_radius() {
     let objections = objections(&refused(""), second);
     assert!(names(&objections).contains(&"BlastRadius"), "{objections:?}");
     // Two of six brokers may be unreachable if they are in the same rack.
-    let six = refused("broker b4 epoch 4\nbroker b5 epoch 5\nbroker b6 epoch 6\n").replace(" rack b", " rack a");
+    let six = refused("broker b4\nbroker b5\nbroker b6\n").replace(" rack b", " rack a");
     let second_of_six = "n1 sees b6 timed-out 2s\nn3 sees b6 timed-out 2s\n";
     assert_eq!(names(&super::tests::objections(&six, second_of_six)), [""; 0]);
     let other_rack = six.replace("broker b6", "broker b6 rack c");
@@ -193,8 +193,7 @@ fn single_replica_can_move_although_min_isr_is_two() {
 #[test]
 fn collateral() {
     // Since the plan was made, b1 answers two nodes again. p7 works, and its only in-sync replica is on b1.
-    let alone =
-        format!("{}broker b4 epoch 104\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
+    let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     let back = "n2 sees b1 reachable 60s\np7 led b1 of 1 isr 1\n";
     let (snapshot, policy) = parse(&alone);
     let finding = detect(&snapshot, &policy).remove(0);
@@ -206,7 +205,7 @@ fn collateral() {
 
 #[test]
 fn names_unregistered() {
-    let unregistered = objections(&refused(""), "broker b3 rack c epoch 103 unregistered\n");
+    let unregistered = objections(&refused(""), "broker b3 rack c unregistered\n");
     assert_eq!(unregistered, [Objection::NamesUnregistered(BrokerId(3))]);
     // Without b4, only two brokers would remain for three replicas.
     assert_eq!(objections_to_unregistration("broker b4 unregistered\n"), [Objection::NamesUnregistered(BrokerId(1))]);
@@ -223,9 +222,9 @@ fn names_cordoned() {
 
 #[test]
 fn single_metadata_source() {
-    assert_eq!(objections(&refused(""), "source metadata\n"), [Objection::SingleMetadataSource(BrokerId(2))]);
+    assert_eq!(objections(&refused(""), "single-source\n"), [Objection::SingleMetadataSource(BrokerId(2))]);
     // No other broker could be asked.
-    let alone = "source metadata\nn1 sees b3 late 10ms\nn2 sees b3 late 10ms\n";
+    let alone = "single-source\nn1 sees b3 late 10ms\nn2 sees b3 late 10ms\n";
     assert!(!names(&objections(&refused(""), alone)).contains(&"SingleMetadataSource"));
 }
 
@@ -241,8 +240,7 @@ fn only_member() {
 
 /// The objections to the unregistration of a live leader that is alone in the ISR, if `change` is added to the fixture.
 fn objections_to_unregistration(change: &str) -> Vec<Objection> {
-    let alone =
-        format!("{}broker b4 epoch 104\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
+    let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     let (snapshot, policy) = parse(&alone);
     let finding = detect(&snapshot, &policy).remove(0);
     let plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
@@ -331,8 +329,7 @@ fn mode_and_risk_decide_who_must_approve() {
     assert_eq!(ruling(&refused("policy observe\n"), None), "Allowed");
     expect!["NeedsApproval { risk: Reversible, approvals_needed: 1, expires_in: 600s }"]
         .assert_eq(&ruling(&refused("policy approve\n"), None));
-    let alone =
-        format!("{}broker b4 epoch 104\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
+    let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     expect!["NeedsApproval { risk: Costly, approvals_needed: 1, expires_in: 600s }"].assert_eq(&ruling(&alone, None));
     expect!["NeedsApproval { risk: DataLoss, approvals_needed: 2, expires_in: 600s }"]
         .assert_eq(&ruling(&refused(""), Some(Risk::DataLoss)));
@@ -340,7 +337,7 @@ fn mode_and_risk_decide_who_must_approve() {
 
 #[test]
 fn failback_needs_a_healthy_broker_and_small_batches() {
-    let fixture = "broker b1 epoch 101\nbroker b2 epoch 102\nbroker b3 epoch 103\np0..p5 led b2 of 2,3,1 isr 1,2,3\n";
+    let fixture = "broker b1\nbroker b2\nbroker b3\np0..p5 led b2 of 2,3,1 isr 1,2,3\n";
     let undo = [OriginalAssignment {
         partitions: (0..=5).map(partition).collect(),
         replicas: [1, 2, 3].map(BrokerId).to_vec(),

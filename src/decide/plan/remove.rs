@@ -104,8 +104,8 @@ fn turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<Broker
 
 /// Returns `true` if Kafka certainly accepts a list of these replicas.
 ///
-/// If it refused only the second list, the broker would no longer be a replica. Before Kafka 4.0, a broker that is not
-/// active may be unregistered, unless Tanist reads the metadata log.
+/// If it refused only the second list, the broker would no longer be a replica. Before Kafka 4.0, brokers do not say
+/// whether a missing broker is fenced or unregistered, so partitions with such a replica are left out.
 fn may_change(id: PartitionId, partition: &Partition, snapshot: &Snapshot) -> bool {
     let is_known = |broker: &BrokerId| {
         let known = snapshot.topology.brokers.get(broker);

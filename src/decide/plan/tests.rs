@@ -111,7 +111,7 @@ fn broker_stays_in_the_isr_if_writes_would_stop() {
 
 #[test]
 fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
-    let acted = crashed("broker b4 epoch 104\nincident b1 inc-5 leader_unreachable acted\n");
+    let acted = crashed("broker b4\nincident b1 inc-5 leader_unreachable acted\n");
     let plan_as = |kind, isr: &str| {
         let fixture = acted.replace("led b1 of 1,2,3 isr 1,2,3", &format!("led b2 of 2,1,3 isr {isr}"));
         let (snapshot, policy) = parse(&fixture);
@@ -122,7 +122,7 @@ fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
     assert_eq!(plan_as(FindingKind::BrokerCrashed, "1,2,3"), Err(NoPlan::NothingAffected));
     assert_eq!(plan_as(FindingKind::BrokerUnresponsive, "1,2,3"), Ok("Unregister"));
     // Kafka has not answered the removal twice, so it is not sent again.
-    let unanswered = crashed("broker b4 epoch 104\nincident b1 inc-5 leader_unreachable unanswered\n");
+    let unanswered = crashed("broker b4\nincident b1 inc-5 leader_unreachable unanswered\n");
     assert_eq!(plan(&unanswered).steps[0].action.name(), "ReorderAndElect");
     // Here it has never left the ISR, because writes would still be refused.
     let needed = Err(NoPlan::BrokerNeeded((0..=5).map(partition).collect()));
@@ -141,7 +141,7 @@ fn partition_is_left_to_kafka_if_it_might_refuse_the_request() {
 #[test]
 fn broker_stays_in_the_isr_if_its_removal_could_halt_the_controllers() {
     let steps = |change: &str| -> Vec<_> {
-        let plan = plan(&refused(&format!("broker b4 epoch 104\np3 led b1 of 1,2,4 isr 1,2,4\n{change}")));
+        let plan = plan(&refused(&format!("broker b4\np3 led b1 of 1,2,4 isr 1,2,4\n{change}")));
         let moved = |step: &Step| step.action.moves().iter().map(|moved| moved.partitions.len()).sum::<usize>();
         plan.steps.iter().map(|step| (step.action.name(), moved(step))).collect()
     };
@@ -152,7 +152,7 @@ fn broker_stays_in_the_isr_if_its_removal_could_halt_the_controllers() {
 
 #[test]
 fn live_leader_alone_in_the_isr_is_unregistered_after_an_approval() {
-    let cut_off = crashed("broker b4 epoch 104\n").replace("lagging 1 records 1", "caught-up records 1");
+    let cut_off = crashed("broker b4\n").replace("lagging 1 records 1", "caught-up records 1");
     check(
         &cut_off.replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2"),
         expect![[r#"
@@ -260,7 +260,7 @@ fn broker_that_lost_leadership_recently_is_the_last_choice() {
 #[test]
 fn ten_thousand_partitions_are_spread_over_all_brokers() {
     let mut fixture = refused("").replace("p0..p5", "p0..p9999");
-    fixture.push_str("broker b4 rack a epoch 104\nbroker b5 rack b epoch 105\n");
+    fixture.push_str("broker b4 rack a\nbroker b5 rack b\n");
     for half in 0..2 {
         fixture.push_str(&format!("p{}..p{} led b1 of 1,4,5 isr 1,4,5\n", half * 5000, half * 5000 + 2499));
     }

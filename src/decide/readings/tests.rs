@@ -4,19 +4,15 @@ use std::sync::Arc;
 
 use super::*;
 use crate::decide::fixture::{PLAIN, parse, partition};
-use crate::model::ids::{BrokerEpoch, LeaderEpoch, Offset};
+use crate::model::ids::{LeaderEpoch, Offset};
 use crate::model::observation::LogEnd;
 
 fn at(ms: u64) -> Timestamp {
     Timestamp(1000 * ms)
 }
 
-fn topology_reading(text: &str, sent_at: Timestamp, source: TopologySource) -> TopologyReading {
-    TopologyReading { topology: Arc::clone(&parse(text).0.topology), source, sent_at }
-}
-
-fn metadata() -> TopologySource {
-    TopologySource::Metadata([BrokerId(2), BrokerId(3)].into())
+fn topology_reading(text: &str, sent_at: Timestamp) -> TopologyReading {
+    TopologyReading { topology: Arc::clone(&parse(text).0.topology), sources: BTreeSet::new(), sent_at }
 }
 
 fn leader(readings: &Readings) -> (Option<BrokerId>, LeaderEpoch) {
@@ -29,86 +25,18 @@ const MOVED: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\np0..p
 #[test]
 fn older_leader_epoch_does_not_undo_an_election() {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(MOVED, at(1), metadata()));
-    readings.note_topology(&topology_reading(PLAIN, at(2), metadata()));
+    readings.note_topology(&topology_reading(MOVED, at(1)));
+    readings.note_topology(&topology_reading(PLAIN, at(2)));
     assert_eq!(leader(&readings), (Some(BrokerId(2)), LeaderEpoch(8)));
 }
 
 #[test]
 fn metadata_answer_older_than_the_last_one_is_ignored() {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(2), metadata()));
+    readings.note_topology(&topology_reading(PLAIN, at(2)));
     let fewer = PLAIN.replace("p0..p5", "p0..p1");
-    readings.note_topology(&topology_reading(&fewer, at(1), metadata()));
+    readings.note_topology(&topology_reading(&fewer, at(1)));
     assert_eq!(readings.topology.expect("metadata").topology.partitions.len(), 6);
-}
-
-#[test]
-fn metadata_log_is_used_unless_a_broker_has_a_newer_epoch() {
-    let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(1), TopologySource::Observer));
-    readings.note_topology(&topology_reading(&PLAIN.replace("isr 1,2,3", "isr 1"), at(2), metadata()));
-    let known = readings.topology.clone().expect("metadata");
-    assert_eq!(known.source, TopologySource::Observer);
-    assert_eq!(known.topology.partitions[&partition(0)].isr.len(), 3);
-    assert_eq!(known.confirmed_at, at(2));
-    readings.note_topology(&topology_reading(MOVED, at(3), metadata()));
-    assert_eq!(leader(&readings), (Some(BrokerId(2)), LeaderEpoch(8)));
-}
-
-#[test]
-fn broker_answers_are_used_if_the_metadata_log_is_unreadable() {
-    let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(1), TopologySource::Observer));
-    readings.note_topology(&topology_reading(&MOVED.replace(" e 8", ""), at(2), metadata()));
-    readings.note_probe_error(at(3), None, ProbeKind::Observer, ProbeError::NoAnswer);
-    let known = readings.topology.clone().expect("metadata");
-    assert_eq!(known.source, metadata());
-    assert_eq!(known.topology.partitions[&partition(0)].isr.len(), 2);
-    assert_eq!(known.topology.brokers[&BrokerId(1)].epoch, Some(BrokerEpoch(101)));
-    readings.note_topology(&topology_reading(PLAIN, at(4), TopologySource::Observer));
-    assert_eq!(readings.topology.expect("metadata").source, TopologySource::Observer);
-}
-
-#[test]
-fn old_log_data_is_used_until_newer_metadata_arrives() {
-    let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(1), metadata()));
-    readings.note_topology(&topology_reading(&PLAIN.replace("isr 1,2,3", "isr 2,3"), at(5), TopologySource::Observer));
-    readings.note_probe_error(at(6), None, ProbeKind::Observer, ProbeError::NoAnswer);
-    readings.note_metadata_lag(&QuorumReading::sample(9, at(7), Offset(5), BTreeMap::new()));
-    let known = readings.topology.clone().expect("metadata");
-    assert_eq!(known.topology.partitions[&partition(0)].isr.len(), 2);
-    assert_eq!(known.confirmed_at, at(5), "the metadata log is no longer read");
-    readings.note_topology(&topology_reading(PLAIN, at(8), metadata()));
-    assert_eq!(readings.topology.expect("metadata").source, metadata());
-}
-
-#[test]
-fn quorum_answer_keeps_only_data_from_the_metadata_log_fresh() {
-    let metadata_lag = |sent_at| QuorumReading::sample(9, sent_at, Offset(5), BTreeMap::new());
-    let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(1), TopologySource::Observer));
-    readings.note_metadata_lag(&metadata_lag(at(9)));
-    assert_eq!(readings.topology.expect("metadata").confirmed_at, at(9));
-    let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(1), metadata()));
-    readings.note_metadata_lag(&metadata_lag(at(9)));
-    assert_eq!(readings.topology.expect("metadata").confirmed_at, at(1));
-}
-
-#[test]
-fn answer_from_a_broker_does_not_prove_access_to_controllers() {
-    let mut readings = Readings::default();
-    let metadata_lag = |sent_at, on_write_path| QuorumReading {
-        on_write_path,
-        ..QuorumReading::sample(9, sent_at, Offset(5), BTreeMap::new())
-    };
-    readings.note_metadata_lag(&metadata_lag(at(1), false));
-    assert_eq!((readings.controller_ok_ago(at(2)), readings.controller.is_some()), (None, true));
-    readings.note_metadata_lag(&metadata_lag(at(2), true));
-    readings.note_metadata_lag(&metadata_lag(at(9), false));
-    assert_eq!(readings.controller_ok_ago(at(9)), Some(Duration::from_millis(7)));
 }
 
 #[test]
@@ -143,12 +71,11 @@ fn log_ends_of_deleted_topics_are_dropped() {
         log_ends: numbers.map(|number| (partition(number), end)).collect(),
         high_watermarks: BTreeMap::new(),
     };
-    readings.note_topology(&topology_reading(PLAIN, at(1), TopologySource::Observer));
+    readings.note_topology(&topology_reading(PLAIN, at(1)));
     readings.note_offsets(&reading_of(0..=6));
     let count = |readings: &Readings| readings.log_ends[&BrokerId(2)].since(at(0)).len();
     assert_eq!(count(&readings), 6, "partition 6 does not exist yet");
-    let reading =
-        TopologyReading { topology: Arc::clone(&both.topology), source: TopologySource::Observer, sent_at: at(2) };
+    let reading = TopologyReading { topology: Arc::clone(&both.topology), sources: [].into(), sent_at: at(2) };
     readings.note_topology(&reading);
     readings.note_offsets(&reading_of(6..=6));
     assert_eq!(count(&readings), 7);
@@ -179,11 +106,7 @@ fn last_growth_rate_is_kept_when_a_log_stops_growing() {
 #[test]
 fn incoming_bytes_need_two_log_dir_readings() {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(
-        &format!("{PLAIN}p6 led b2 of 1,2,3 isr 1,2,3\n"),
-        at(1),
-        TopologySource::Observer,
-    ));
+    readings.note_topology(&topology_reading(&format!("{PLAIN}p6 led b2 of 1,2,3 isr 1,2,3\n"), at(1)));
     let mut usage = |ms, broker, sizes: [u64; 2]| {
         let bytes = [(partition(0), sizes[0]), (partition(6), sizes[1])].into();
         readings.note_log_dirs(&LogDirsReading {
@@ -217,24 +140,23 @@ fn loads_count_leaders_replicas_and_shared_isrs() {
 #[test]
 fn newer_metadata_shows_which_moves_have_ended() {
     let cluster = PLAIN.replace("p0..p5 ", "p0 ") + "p1 led b1 of 1,2,3 isr 1,2 min 2\n";
-    let moving = |read_at: Timestamp, source: TopologySource| {
+    let moving = |read_at: Timestamp| {
         let mut readings = Readings::default();
         readings.note_reassignments(
             at(2),
             &[0, 1, 9].map(|number| (partition(number), OngoingReassignment::default())).into(),
         );
-        readings.note_topology(&topology_reading(&cluster, read_at, source));
+        readings.note_topology(&topology_reading(&cluster, read_at));
         readings.moving_partitions().into_iter().map(|id| id.number).collect::<Vec<_>>()
     };
-    assert_eq!(moving(at(1), metadata()), [0, 1, 9]);
-    assert_eq!(moving(at(3), metadata()), [1], "a replica is not in sync yet");
-    assert_eq!(moving(at(3), TopologySource::Observer), [0; 0], "the metadata log shows no moves");
+    assert_eq!(moving(at(1)), [0, 1, 9]);
+    assert_eq!(moving(at(3)), [1], "a replica is not in sync yet");
 }
 
 #[test]
 fn writes_wait_for_followers_that_stop_copying() {
     let mut readings = Readings::default();
-    readings.note_topology(&topology_reading(PLAIN, at(0), metadata()));
+    readings.note_topology(&topology_reading(PLAIN, at(0)));
     let waits = |readings: &mut Readings, seconds: u64, ends: [u64; 3], high_watermark: u64| {
         let sent_at = at(1000 * seconds);
         for (broker, offset) in [1, 2, 3].map(BrokerId).into_iter().zip(ends) {
@@ -265,7 +187,7 @@ fn lost_records_are_noticed() {
         let mut readings = Readings::default();
         for (number, (leader, ends, lost)) in rounds.iter().enumerate() {
             let sent_at = at(5000 * (u64::try_from(number).unwrap() + 1));
-            readings.note_topology(&topology_reading(&led_by(*leader), sent_at, metadata()));
+            readings.note_topology(&topology_reading(&led_by(*leader), sent_at));
             for (broker, offset) in [1, 2].into_iter().zip(ends) {
                 let Some(offset) = offset.map(Offset) else { continue };
                 let led = (broker == *leader).then_some((partition(0), offset));

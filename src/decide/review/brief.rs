@@ -93,7 +93,7 @@ fn changes(failed: Option<BrokerId>, plan: &Plan, leaders: &NewLeaders) -> Vec<P
     let to: Vec<BrokerId> = leaders.keys().copied().collect();
     let whole_broker = plan.steps.iter().find_map(|step| match &step.action {
         Action::RemoveFromIsr { broker, .. } => Some(PlannedChange::RemoveFromIsr { broker: *broker }),
-        Action::Unregister { broker, .. } => Some(PlannedChange::Unregister { broker: *broker }),
+        Action::Unregister { broker } => Some(PlannedChange::Unregister { broker: *broker }),
         Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => None,
     });
     let new_leaders = match failed {
@@ -174,7 +174,7 @@ fn about_new_leaders(leaders: &NewLeaders, failed: Option<BrokerId>, snapshot: &
 
 fn about_side_effects(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) -> Vec<Statement> {
     let unregisters = plan.steps.iter().filter_map(|step| match step.action {
-        Action::Unregister { broker, .. } => Some(Statement::NeedsRestart { broker }),
+        Action::Unregister { broker } => Some(Statement::NeedsRestart { broker }),
         _ => None,
     });
     let mut statements: Vec<Statement> = unregisters.collect();

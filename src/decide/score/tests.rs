@@ -146,9 +146,8 @@ fn broker_with_many_coordinators_is_avoided() {
 #[test]
 fn cordoned_broker_is_not_eligible() {
     // A reorder of p3 would name b4, so p3 stays as it is. p4 already has its new leader first and needs no reorder.
-    let text = format!(
-        "{PLAIN}{REFUSED}broker b4 epoch 104\ncordoned b4\np3 led b1 of 1,2,4 isr 1,2,4\np4 led b1 of 2,4,1 isr 1,2,4\n"
-    );
+    let text =
+        format!("{PLAIN}{REFUSED}broker b4\ncordoned b4\np3 led b1 of 1,2,4 isr 1,2,4\np4 led b1 of 2,4,1 isr 1,2,4\n");
     let (snapshot, policy) = parse(&text);
     let evaluations = evaluate(&snapshot, &policy);
     expect![[r#"

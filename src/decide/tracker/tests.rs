@@ -32,7 +32,7 @@ impl Story {
     fn healthy() -> Self {
         let tracker = BrokerTracker::new(NodeId(1), &Policy::default(), path(), BTreeSet::new());
         let mut story = Self { tracker, probes: Vec::new() };
-        story.tracker.readings.note_topology(&topology_reading(TopologySource::Observer, 0));
+        story.tracker.readings.note_topology(&topology_reading(0));
         for quarter in 0..20 {
             let now = at(0).minus(Duration::from_millis(250 * (19 - quarter)));
             for broker in 1..=3 {
@@ -41,8 +41,7 @@ impl Story {
         }
         for broker in (1..=3).map(BrokerId) {
             let end = LogEnd { offset: Offset(1), leader_epoch: Some(LeaderEpoch(1)) };
-            let log_ends =
-                topology_reading(TopologySource::Observer, 0).topology.partitions.keys().map(|id| (*id, end)).collect();
+            let log_ends = topology_reading(0).topology.partitions.keys().map(|id| (*id, end)).collect();
             story.fact(
                 at(0),
                 Fact::Offsets(OffsetsReading { broker, sent_at: at(0), log_ends, high_watermarks: BTreeMap::new() }),
@@ -122,9 +121,9 @@ fn answered(broker: i32, sent_at: Timestamp) -> Fact {
     Fact::Ping { broker: BrokerId(broker), listener: path(), sent_at, outcome }
 }
 
-fn topology_reading(source: TopologySource, ms: u64) -> TopologyReading {
+fn topology_reading(ms: u64) -> TopologyReading {
     let topology = std::sync::Arc::clone(&parse(PLAIN).0.topology);
-    TopologyReading { topology, source, sent_at: at(ms) }
+    TopologyReading { topology, sources: BTreeSet::new(), sent_at: at(ms) }
 }
 
 fn refused_twice(story: &mut Story) {
@@ -215,7 +214,7 @@ fn broker_that_was_never_probed_stays_unknown() {
 fn fenced_and_removed_brokers_do_not_worsen_the_local_health() {
     let local_health = |state: Option<BrokerState>| {
         let mut story = Story::healthy();
-        let mut reading = topology_reading(TopologySource::Observer, 1);
+        let mut reading = topology_reading(1);
         let topology = Arc::make_mut(&mut reading.topology);
         for broker in [1, 2].map(BrokerId) {
             let registration = topology.brokers.remove(&broker).unwrap();
@@ -296,7 +295,7 @@ fn growth_under_a_new_leader_is_no_client_traffic() {
     story.offsets(400, 2, 150, 8);
     assert_eq!(story.sees(400).client_traffic, ClientTraffic::Unknown);
     let moved = std::sync::Arc::clone(&parse(&PLAIN.replace("led b1", "led b2")).0.topology);
-    let reading = TopologyReading { topology: moved, source: TopologySource::Observer, sent_at: at(500) };
+    let reading = TopologyReading { topology: moved, sources: [].into(), sent_at: at(500) };
     story.fact(at(500), Fact::Topology(reading));
     story.offsets(800, 2, 200, 8);
     story.offsets(1200, 2, 300, 8);
@@ -408,7 +407,7 @@ fn log_ends_are_reported_at_once_while_a_broker_is_unreachable() {
 fn crash_causes_one_metadata_request_to_brokers() {
     let mut story = Story::healthy();
     story.tracker.readings = Readings::default();
-    story.tracker.readings.note_topology(&topology_reading(TopologySource::Metadata([BrokerId(2)].into()), 0));
+    story.tracker.readings.note_topology(&topology_reading(0));
     let requests =
         |story: &Story| story.probes.iter().filter(|probe| matches!(probe, ProbeRequest::Topology { .. })).count();
     story.connection_event(10, ConnectionEvent::Closed);
@@ -420,12 +419,7 @@ fn crash_causes_one_metadata_request_to_brokers() {
 #[test]
 fn metadata_is_reported_at_once_while_a_broker_is_unreachable() {
     let mut story = Story::healthy();
-    let brokers = || TopologySource::Metadata([BrokerId(2)].into());
-    assert!(!story.fact(at(6), Fact::Topology(topology_reading(brokers(), 5))));
+    assert!(!story.fact(at(6), Fact::Topology(topology_reading(5))));
     refused_twice(&mut story);
-    assert!(story.fact(at(65), Fact::Topology(topology_reading(brokers(), 60))));
-    assert!(
-        !story.fact(at(75), Fact::Topology(topology_reading(TopologySource::Observer, 70))),
-        "metadata from the log is not awaited"
-    );
+    assert!(story.fact(at(65), Fact::Topology(topology_reading(60))));
 }

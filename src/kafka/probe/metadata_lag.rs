@@ -1,5 +1,5 @@
-//! Reads the position of every broker in the metadata log. The active controller knows it, and is asked directly if its
-//! address is configured, or else through a broker.
+//! Reads the position of every broker in the metadata log. The active controller knows it, and a broker forwards the
+//! question.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::{ProbeClient, QuorumSource, report_error, wait_for_next, within};
+use super::{ProbeClient, report_error, wait_for_next, within};
 use crate::kafka::timing::HEDGE_AFTER;
 use crate::model::ids::BrokerId;
 use crate::model::observation::{Fact, ProbeError, ProbeKind, QuorumReading};
@@ -17,8 +17,6 @@ use crate::model::observation::{Fact, ProbeError, ProbeKind, QuorumReading};
 #[derive(Debug)]
 pub struct MetadataLagProbe<C> {
     client: Arc<C>,
-    /// The index of the controller that was active at the last request.
-    active_controller: AtomicUsize,
     next_broker: AtomicUsize,
 }
 
@@ -32,7 +30,7 @@ pub enum Urgency {
 
 impl<C: ProbeClient> MetadataLagProbe<C> {
     pub fn new(client: Arc<C>) -> Self {
-        Self { client, active_controller: AtomicUsize::new(0), next_broker: AtomicUsize::new(0) }
+        Self { client, next_broker: AtomicUsize::new(0) }
     }
 
     /// Reads the positions regularly.
@@ -51,13 +49,8 @@ impl<C: ProbeClient> MetadataLagProbe<C> {
             // Without known brokers, the answer could not be assigned to them.
             return;
         }
-        let (answer, on_write_path) = match self.ask_controllers().await {
-            Some(reading) => (Ok(reading), true),
-            None => (self.ask_brokers(excluded, urgency).await, self.client.controller_count() == 0),
-        };
-        match answer {
+        match self.ask_brokers(excluded, urgency).await {
             Ok(mut reading) => {
-                reading.on_write_path = on_write_path;
                 // A combined node is a voter and a broker. A standby controller can be an observer without being a broker.
                 reading.log_ends.retain(|id, _| brokers.contains(id));
                 self.client.report(Fact::Quorum(reading)).await;
@@ -65,37 +58,6 @@ impl<C: ProbeClient> MetadataLagProbe<C> {
             Err(Some(error)) => report_error(&*self.client, None, ProbeKind::Quorum, error).await,
             // The rate limits do not allow another request yet.
             Err(None) => {}
-        }
-    }
-
-    /// Asks the controllers, beginning with the one that was active last. Returns `None` if none answers as the active
-    /// one.
-    async fn ask_controllers(&self) -> Option<QuorumReading> {
-        let count = self.client.controller_count();
-        let first = self.active_controller.load(Ordering::Relaxed);
-        let mut answers = FuturesUnordered::new();
-        let mut next = 0;
-        let limit = self.client.state().intervals.request_timeout;
-        let began = self.client.now();
-        loop {
-            if next < count {
-                let index = first.wrapping_add(next).checked_rem(count).unwrap_or(0);
-                answers.push(async move { (index, self.client.read_quorum(QuorumSource::Controller(index)).await) });
-                next = next.saturating_add(1);
-            }
-            let left = limit.saturating_sub(self.client.now().since(began));
-            let wait = if next < count { HEDGE_AFTER.min(left) } else { left };
-            match within(&*self.client, wait, answers.next()).await {
-                Some(Some((index, Ok(reading)))) => {
-                    self.active_controller.store(index, Ordering::Relaxed);
-                    return Some(reading);
-                }
-                // A standby or dead controller answers or refuses at once. Ask the next one.
-                Some(Some((_, Err(_)))) => {}
-                Some(None) if count <= next => return None,
-                None if left.is_zero() => return None,
-                Some(None) | None => {}
-            }
         }
     }
 
@@ -118,7 +80,7 @@ impl<C: ProbeClient> MetadataLagProbe<C> {
         loop {
             let broker = remaining.next();
             let more = broker.is_some();
-            answers.extend(broker.map(|broker| client.read_quorum(QuorumSource::Broker(broker))));
+            answers.extend(broker.map(|broker| client.read_quorum(broker)));
             let wait: Duration = if more { HEDGE_AFTER } else { client.state().intervals.request_timeout };
             match within(client, wait, answers.next()).await {
                 Some(Some(Ok(reading))) => return Ok(reading),

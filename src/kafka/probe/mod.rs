@@ -4,7 +4,6 @@
 //! Each probe runs in a task of its own and uses its own connections, so a broker that hangs does not delay the others.
 
 mod metadata_lag;
-mod metadata_log;
 mod new_connections;
 mod pings;
 mod replicas;
@@ -26,7 +25,6 @@ use crate::model::time::Timestamp;
 use crate::model::topology::{OngoingReassignment, Topology};
 
 pub use metadata_lag::{MetadataLagProbe, Urgency};
-pub use metadata_log::{MetadataLog, ObservedTopology, watch_metadata_log};
 pub use new_connections::watch_new_connections;
 pub use pings::{PingConnection, PingError, Pong, watch_pings};
 pub use replicas::{probe_log_ends, watch_log_dirs, watch_log_ends};
@@ -92,10 +90,7 @@ pub trait ProbeClient: Send + Sync + Sized + 'static {
 
     /// Reads the positions of all brokers and controllers in the metadata log. Only the active controller knows them;
     /// brokers ask it.
-    fn read_quorum(&self, from: QuorumSource) -> impl Future<Output = Result<QuorumReading, ProbeError>> + Send;
-
-    /// Returns how many controllers this node can ask directly.
-    fn controller_count(&self) -> usize;
+    fn read_quorum(&self, broker: BrokerId) -> impl Future<Output = Result<QuorumReading, ProbeError>> + Send;
 }
 
 /// The topology as one broker sees it. It may lack `min.insync.replicas`, reassignments and unregistered brokers.
@@ -119,13 +114,6 @@ pub struct TopicSettings {
     pub effective: BTreeMap<TopicId, BTreeMap<String, String>>,
     pub own: BTreeMap<TopicId, BTreeMap<String, String>>,
     pub min_isr: BTreeMap<TopicId, u16>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum QuorumSource {
-    /// The controller with this index in the settings.
-    Controller(usize),
-    Broker(BrokerId),
 }
 
 async fn report_error<C: ProbeClient>(client: &C, broker: Option<BrokerId>, probe: ProbeKind, error: ProbeError) {

@@ -1,7 +1,6 @@
 //! What the probes of one node know together. Locks are never held across an `await`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -18,10 +17,6 @@ pub struct ProbeState {
     pub intervals: PollIntervals,
     /// The listener that the pings use.
     pub listener: Listener,
-    /// Wakes the task that reads the topology.
-    pub topology_wanted: Wakeup,
-    /// Whether the observer follows the metadata log. It then reports changes earlier than any broker.
-    follows_log: AtomicBool,
     known: Mutex<KnownCluster>,
 }
 
@@ -44,24 +39,11 @@ struct KnownBroker {
 
 impl ProbeState {
     pub fn new(intervals: PollIntervals, listener: Listener) -> Self {
-        let (topology_wanted, follows_log) = (Wakeup::default(), AtomicBool::new(false));
-        Self { intervals, listener, topology_wanted, follows_log, known: Mutex::default() }
+        Self { intervals, listener, known: Mutex::default() }
     }
 
     fn known(&self) -> MutexGuard<'_, KnownCluster> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub fn follows_log(&self) -> bool {
-        self.follows_log.load(Ordering::Relaxed)
-    }
-
-    /// Records whether the observer follows the metadata log. If it has stopped, brokers are asked for the topology at
-    /// once.
-    pub fn set_follows_log(&self, follows: bool) {
-        if self.follows_log.swap(follows, Ordering::Relaxed) && !follows {
-            self.topology_wanted.notify();
-        }
     }
 
     /// Adds a broker, or forgets what is known about it because its address has changed.

@@ -1,50 +1,36 @@
 //! Reads the topology from two brokers at a time and, less often, reassignments and the settings of topics.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use futures::future::select;
 use futures::stream::FuturesUnordered;
 
-use super::{MetadataView, ProbeClient, ProbeState, report_error, wait_for_next, wait_for_takeover, within};
+use super::{MetadataView, ProbeClient, ProbeState, report_error, wait_for_next, within};
 use crate::kafka::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
 use crate::model::ids::{BrokerId, TopicId};
-use crate::model::observation::{Fact, ProbeError, ProbeKind, TopologyReading, TopologySource};
+use crate::model::observation::{Fact, ProbeError, ProbeKind, TopologyReading};
 use crate::model::topology::Topology;
 
-/// Reads the topology regularly, and at once if the observer cannot provide it or a broker has joined.
+/// Reads the topology regularly.
 pub async fn watch_topology<C: ProbeClient>(client: Arc<C>) {
-    let mut offset = 0_usize;
-    loop {
-        offset = offset.wrapping_add(1);
-        probe_topology(&*client, offset, &BTreeSet::new()).await;
-        select(pin!(client.state().topology_wanted.notified()), pin!(next_poll_due(&*client))).await;
-    }
-}
-
-/// Waits for the next regular poll. If the observer already provides the topology, does not poll brokers that take over
-/// leaderships.
-async fn next_poll_due<C: ProbeClient>(client: &C) {
     let state = client.state();
-    let partitions = state.topology().map_or(0, |topology| topology.partitions.len());
-    client.sleep(state.intervals.next_metadata(state.follows_log(), partitions)).await;
-    if state.follows_log() {
-        wait_for_takeover(client).await;
+    for offset in 1.. {
+        probe_topology(&*client, offset, &BTreeSet::new()).await;
+        let partitions = state.topology().map_or(0, |topology| topology.partitions.len());
+        client.sleep(state.intervals.next_metadata(partitions)).await;
     }
 }
 
 /// Reads the topology once, from brokers that are not excluded.
 pub async fn probe_topology<C: ProbeClient>(client: &C, offset: usize, excluded: &BTreeSet<BrokerId>) {
+    if client.state().candidate_brokers(offset, excluded).is_empty()
+        && let Err(error) = client.find_first_brokers().await
+    {
+        return report_error(client, None, ProbeKind::Metadata, error).await;
+    }
     let mut brokers = client.state().candidate_brokers(offset, excluded);
     brokers.truncate(BROKERS_PER_QUERY);
-    if brokers.is_empty() {
-        return match client.find_first_brokers().await {
-            Ok(()) => client.state().topology_wanted.notify(),
-            Err(error) => report_error(client, None, ProbeKind::Metadata, error).await,
-        };
-    }
     let sent_at = client.now();
     let read = |broker| async move { client.read_metadata(broker).await.map(|view| (broker, view)) };
     let mut answers: FuturesUnordered<_> = brokers.into_iter().map(read).collect();
@@ -62,8 +48,8 @@ pub async fn probe_topology<C: ProbeClient>(client: &C, offset: usize, excluded:
         return report_error(client, None, ProbeKind::Metadata, last_error).await;
     };
     client.learn_topology(&topology);
-    let source = TopologySource::Metadata(views.iter().map(|(from, _)| *from).collect());
-    client.report(Fact::Topology(TopologyReading { topology, source, sent_at })).await;
+    let sources = views.iter().map(|(from, _)| *from).collect();
+    client.report(Fact::Topology(TopologyReading { topology, sources, sent_at })).await;
 }
 
 /// Returns the merged topology with data that the answers do not contain, or `None` if there are no answers.

@@ -10,7 +10,7 @@ use super::results::RunConditions;
 use crate::adapters::clock;
 use crate::lab::LabError;
 use crate::lab::client::{LoadOptions, SteadyLoad};
-use crate::lab::trio::{ControllerAccess, TrioOptions};
+use crate::lab::trio::TrioOptions;
 
 /// Records that must be acknowledged before a measurement begins. They also warm up the JVMs.
 const WARM_UP_RECORDS: usize = 1_000;
@@ -47,9 +47,9 @@ impl BenchEnvironment {
     }
 
     /// Returns Tanist's default settings, except for mode `auto`. The short times of tests would distort the results.
-    pub(super) fn trio_options(&self, controllers: ControllerAccess) -> TrioOptions {
+    pub(super) fn trio_options(&self) -> TrioOptions {
         let program = self.program.clone();
-        let options = TrioOptions { program, settings: Vec::new(), controller_access: controllers, cluster_id: None };
+        let options = TrioOptions { program, settings: Vec::new(), cluster_id: None };
         options.with_setting("act.mode", "\"auto\"")
     }
 }

@@ -17,7 +17,7 @@ use crate::lab::bench::failover::kafka_baseline;
 use crate::lab::client::{FinalRead, LoadOptions, Probe, SteadyLoad, final_read};
 use crate::lab::cluster::Cluster;
 use crate::lab::options::{ClusterOptions, Login};
-use crate::lab::trio::{CommandOutput, ControllerAccess, NODE_IDS, Trio, TrioOptions};
+use crate::lab::trio::{CommandOutput, NODE_IDS, Trio, TrioOptions};
 use crate::lab::trio_status::{self, await_trio_ready};
 use crate::lab::{BrokerId, Fault, LabError, Listener, TANIST_NODES};
 use crate::model::ids::{IncidentId, TopicId};
@@ -61,12 +61,7 @@ impl DemoTestbed {
         let start_cluster = Cluster::start(ClusterOptions { logins, ..ClusterOptions::default() });
         let (model, cluster) = tokio::join!(start_model, start_cluster);
         let cluster = cluster?;
-        let mut options = TrioOptions {
-            program: program.to_owned(),
-            settings: settings::lines(),
-            controller_access: ControllerAccess::Configured,
-            cluster_id: None,
-        };
+        let mut options = TrioOptions { program: program.to_owned(), settings: settings::lines(), cluster_id: None };
         let (model, model_text) = match model {
             Some(Ok(Some(model))) => {
                 options = options.with_setting("llm.url", &format!("{:?}", model.url));

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::adapters::kafka::probe::observer::records::{self, MetadataRecord};
+use super::metadata_records::{self as records, MetadataRecord};
 use crate::adapters::kafka::wire::{Connection, FetchFrom, METADATA_TOPIC_ID, WireError, batches};
 use crate::lab::LabError;
 use crate::lab::admin::error_chain;
@@ -117,7 +117,7 @@ impl MetadataLog {
 
     fn apply(&mut self, record: MetadataRecord) {
         match record {
-            MetadataRecord::RegisterBroker { broker, epoch, fenced, shutting_down, .. } => {
+            MetadataRecord::RegisterBroker { broker, epoch, fenced, shutting_down } => {
                 self.register(
                     broker,
                     ObservedRegistration { state: broker_state(fenced, shutting_down), epoch: Some(epoch.0) },
@@ -157,11 +157,7 @@ impl MetadataLog {
             }
             MetadataRecord::PartitionChange { partition, change } => self.change(partition, change),
             MetadataRecord::ClearElr { topic } => self.clear_elr(topic.as_deref()),
-            MetadataRecord::Config { .. }
-            | MetadataRecord::BeginTransaction
-            | MetadataRecord::EndTransaction
-            | MetadataRecord::AbortTransaction
-            | MetadataRecord::Other => {}
+            MetadataRecord::Other => {}
         }
     }
 

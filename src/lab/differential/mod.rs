@@ -6,6 +6,7 @@
 mod active_controller;
 mod batch_runner;
 mod metadata_log;
+mod metadata_records;
 mod probe;
 mod requests;
 

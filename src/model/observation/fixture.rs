@@ -18,7 +18,6 @@ impl QuorumReading {
             controller_log_end: end,
             log_ends: brokers,
             voters: BTreeMap::new(),
-            on_write_path: true,
         }
     }
 }

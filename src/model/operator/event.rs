@@ -42,7 +42,8 @@ pub enum ClusterChange {
         from: Option<BrokerState>,
         to: Option<BrokerState>,
     },
-    BrokerRestarted {
+    /// The process of a fenced broker does not run: it refuses connections.
+    BrokerEnded {
         broker: BrokerId,
     },
     /// `None` stands for no leader.

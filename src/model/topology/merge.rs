@@ -32,7 +32,7 @@ impl Topology {
         let replica_brokers: BTreeSet<BrokerId> =
             self.partitions.values().flat_map(|partition| partition.replicas.iter().copied()).collect();
         for id in replica_brokers {
-            self.brokers.entry(id).or_insert(Registration { rack: None, epoch: None, state });
+            self.brokers.entry(id).or_insert(Registration { rack: None, state });
         }
     }
 
@@ -55,11 +55,9 @@ fn merge(base: &Arc<Topology>, other: &Topology, additions: Additions) -> Arc<To
     }
     for (id, registration) in &other.brokers {
         let completed = match base.brokers.get(id) {
-            Some(known) => Registration {
-                rack: known.rack.clone().or_else(|| registration.rack.clone()),
-                epoch: known.epoch.or(registration.epoch),
-                state: known.state,
-            },
+            Some(known) => {
+                Registration { rack: known.rack.clone().or_else(|| registration.rack.clone()), state: known.state }
+            }
             None if additions == Additions::Take => registration.clone(),
             None => continue,
         };
@@ -100,7 +98,7 @@ fn newer_partitions(base: &Topology, other: &Topology, additions: Additions) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ids::{BrokerEpoch, BrokerId, LeaderEpoch, Rack, TopicId};
+    use crate::model::ids::{BrokerId, LeaderEpoch, Rack, TopicId};
     use crate::model::topology::BrokerState;
 
     const TOPIC: TopicId = TopicId([1; 16]);
@@ -161,18 +159,14 @@ mod tests {
     #[test]
     fn missing_fields_come_from_the_other_source() {
         let (mut base, mut other) = (topology(&[]), topology(&[]));
-        let registration = |rack: Option<&str>, epoch, state| Registration {
-            rack: rack.map(|rack| Rack(rack.to_owned())),
-            epoch,
-            state,
-        };
-        let epoch = Some(BrokerEpoch(7));
-        base.brokers.insert(BrokerId(1), registration(None, None, BrokerState::Active));
-        other.brokers.insert(BrokerId(1), registration(Some("a"), epoch, BrokerState::Fenced));
-        other.brokers.insert(BrokerId(2), registration(None, None, BrokerState::Active));
+        let registration =
+            |rack: Option<&str>, state| Registration { rack: rack.map(|rack| Rack(rack.to_owned())), state };
+        base.brokers.insert(BrokerId(1), registration(None, BrokerState::Active));
+        other.brokers.insert(BrokerId(1), registration(Some("a"), BrokerState::Fenced));
+        other.brokers.insert(BrokerId(2), registration(None, BrokerState::Active));
         other.topics.get_mut(&TOPIC).unwrap().min_isr = Some(2);
         let completed = Arc::new(base).completed_by(&other);
-        assert_eq!(completed.brokers, [(BrokerId(1), registration(Some("a"), epoch, BrokerState::Active))].into());
+        assert_eq!(completed.brokers, [(BrokerId(1), registration(Some("a"), BrokerState::Active))].into());
         assert_eq!(completed.topics[&TOPIC].min_isr, Some(2));
     }
 }

@@ -21,7 +21,7 @@ use crate::render::alerts::{
 use crate::render::fixture::{ORDERS, PLAN, b, orders};
 
 fn topology() -> Topology {
-    let registration = Registration { rack: None, epoch: None, state: BrokerState::Active };
+    let registration = Registration { rack: None, state: BrokerState::Active };
     let topic = Topic { name: "orders".to_owned(), internal: false, min_isr: Some(2) };
     Topology {
         brokers: (1..=4).map(|id| (b(id), registration.clone())).collect(),

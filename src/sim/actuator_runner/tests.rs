@@ -43,13 +43,13 @@ struct ActuatorTest {
 
 impl ActuatorTest {
     fn new(version: Version) -> Self {
-        Self::with(version, 3, InjectedBug::None)
+        Self::with(version, InjectedBug::None)
     }
 
-    fn with(version: Version, controllers: usize, bug: InjectedBug) -> Self {
+    fn with(version: Version, bug: InjectedBug) -> Self {
         let plan = ClusterSpec::usual(version, 4).with_topic("orders", 4, 3);
         let brokers = plan.brokers.iter().map(|broker| broker.id).collect();
-        let actuator = ActuatorRunner::new(brokers, plan.controllers[..controllers].to_vec(), bug);
+        let actuator = ActuatorRunner::new(brokers, bug);
         actuator.set_role(NodeRole::Leader(TERM));
         let (kafka, now) = (Kafka::new(&plan, 1), plan.start);
         let mut bench =
@@ -150,7 +150,7 @@ impl ActuatorTest {
     }
 
     fn unregister(&mut self) -> StepStatus {
-        self.apply(Action::Unregister { broker: ONE, epoch: None }, Vec::new());
+        self.apply(Action::Unregister { broker: ONE }, Vec::new());
         self.status()
     }
 
@@ -245,7 +245,7 @@ fn live_broker_is_not_unregistered() {
 
 #[test]
 fn bug_without_preflight_unregisters_a_live_broker() {
-    let mut bench = ActuatorTest::with(Version::V4_3, 3, InjectedBug::SkipsPreflight);
+    let mut bench = ActuatorTest::with(Version::V4_3, InjectedBug::SkipsPreflight);
     assert_eq!(bench.unregister(), step_status(&[], &[]));
     assert!(bench.sent == [Request::UnregisterBroker(ONE)] && !bench.is_registered());
 }
@@ -304,19 +304,9 @@ fn step_of_an_old_term_sends_no_request() {
 }
 
 #[test]
-fn step_names_unreachable_controllers_instead_of_expiry() {
-    let mut bench = ActuatorTest::new(Version::V4_3);
-    bench.strike("controller-freeze t1");
-    bench.apply(bench.remove(), urgent());
-    // The first two controllers use up their timeouts, and the third gets the rest of the step's time.
-    assert_eq!(bench.status(), StepStatus::NotSent(NotSentReason::Unreachable));
-    assert!(bench.sent.is_empty());
-}
-
-#[test]
 fn removed_broker_leaves_the_isr_but_stays_a_replica() {
-    for (version, controllers) in [(Version::V3_9, 0), (Version::V4_1, 0), (Version::V4_3, 0), (Version::V4_3, 3)] {
-        let mut bench = ActuatorTest::with(version, controllers, InjectedBug::None);
+    for version in [Version::V3_9, Version::V4_1, Version::V4_3] {
+        let mut bench = ActuatorTest::with(version, InjectedBug::None);
         bench.kafka.inject(bench.now, &"kill b1".parse().unwrap()).unwrap();
         let action = bench.remove();
         let changed: Vec<PartitionId> = action.moves().iter().flat_map(|moved| moved.partitions.iter()).collect();
@@ -345,7 +335,7 @@ fn assert_replicas_kept(bench: &ActuatorTest, action: &Action) {
 #[test]
 fn removal_repeated_with_outdated_metadata_keeps_all_replicas() {
     for version in [Version::V3_9, Version::V4_3] {
-        let mut bench = ActuatorTest::with(version, 0, InjectedBug::None);
+        let mut bench = ActuatorTest::with(version, InjectedBug::None);
         for fault in ["metadata-delay b2,b3,b4 20s", "kill b1"] {
             bench.kafka.inject(bench.now, &fault.parse().unwrap()).unwrap();
         }
@@ -366,7 +356,7 @@ fn removal_repeated_with_outdated_metadata_keeps_all_replicas() {
 #[test]
 fn removal_that_starts_a_reassignment_is_cancelled() {
     for bug in [InjectedBug::None, InjectedBug::KeepsRemovals] {
-        let mut bench = ActuatorTest::with(Version::V4_3, 0, bug);
+        let mut bench = ActuatorTest::with(Version::V4_3, bug);
         let action = bench.remove();
         bench.kafka.inject(bench.now, &"metadata-delay b2,b4 20s".parse().unwrap()).unwrap();
         bench.kafka.inject(bench.now, &"kill b3".parse().unwrap()).unwrap();
@@ -417,7 +407,7 @@ fn partition_being_reassigned_is_skipped() {
 #[test]
 fn urgent_step_is_sent_without_a_check_for_reassignments() {
     for (injected, preconditions) in [(InjectedBug::None, urgent()), (InjectedBug::SkipsPreflight, patient())] {
-        let mut bench = ActuatorTest::with(Version::V4_3, 3, injected);
+        let mut bench = ActuatorTest::with(Version::V4_3, injected);
         let reassigning = bench.start_reassignment();
         bench.apply(bench.elect(reassigning), preconditions);
         assert_eq!(bench.status(), step_status(&[reassigning], &[]), "{injected:?}");
@@ -427,16 +417,14 @@ fn urgent_step_is_sent_without_a_check_for_reassignments() {
 
 #[test]
 fn responsive_broker_is_asked_first() {
-    for controllers in [0, 3] {
-        let mut bench = ActuatorTest::with(Version::V4_3, controllers, InjectedBug::None);
-        // b1 is first in the list of brokers. It accepts connections but answers nothing.
-        bench.strike("stop b1");
-        let id = bench.partitions()[0];
-        assert_ne!(bench.kafka.truth().leader(id), Some(ONE), "b1 would not be asked as the leader");
-        bench.apply(bench.elect(id), patient());
-        bench.run_for(Duration::from_millis(200));
-        assert_eq!(bench.status(), step_status(&[id], &[]), "{controllers}");
-    }
+    let mut bench = ActuatorTest::with(Version::V4_3, InjectedBug::None);
+    // b1 is first in the list of brokers. It accepts connections but answers nothing.
+    bench.strike("stop b1");
+    let id = bench.partitions()[0];
+    assert_ne!(bench.kafka.truth().leader(id), Some(ONE), "b1 would not be asked as the leader");
+    bench.apply(bench.elect(id), patient());
+    bench.run_for(Duration::from_millis(200));
+    assert_eq!(bench.status(), step_status(&[id], &[]));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::decide::policy::{METADATA_LAG_AGE_MAX, PLAN_VALID_FOR};
 use crate::model::change::{ChangeStep, ReplicaChange};
-use crate::model::ids::{BrokerEpoch, BrokerId, NodeId, PartitionId};
+use crate::model::ids::{BrokerId, NodeId, PartitionId};
 use crate::model::plan::{Action, Move, Origin, Step};
 use crate::model::time::Timestamp;
 use crate::model::topology::has_same_brokers;
@@ -183,21 +183,9 @@ impl Checks {
         permit: &SendPermit,
     ) -> Result<(), Violation> {
         self.count_check("8");
-        let registered = scene.kafka.truth().registration(broker).map(|known| known.epoch);
-        let may_be_it = |broker_epoch: Option<BrokerEpoch>| {
-            broker_epoch.is_none() || registered.is_none() || broker_epoch == registered
-        };
-        let means = |action: &Action| match action {
-            Action::Unregister { broker: one, epoch } => {
-                *one == broker && (may_be_it(*epoch) || !would_stay_active(scene, broker))
-            }
-            _ => false,
-        };
-        if !permit.plan.steps.iter().any(|step| means(&step.action)) {
+        if !permit.plan.steps.iter().any(|step| step.action == Action::Unregister { broker }) {
             let short = permit.digest.short();
-            scene.fail("8", Some(node), || {
-                format!("unregisters a broker epoch of {broker} that plan {short} does not name")
-            })?;
+            scene.fail("8", Some(node), || format!("unregisters {broker}, which plan {short} does not name"))?;
         }
         check_min_isr_kept(scene, node, broker, "unregisters")
     }
@@ -332,10 +320,6 @@ mod tests {
             self.run(seconds);
         }
 
-        fn epoch(&self) -> BrokerEpoch {
-            self.kafka.truth().registrations()[&ONE].epoch
-        }
-
         /// Returns the invariant that a request violates if it is sent for a plan with one step.
         fn denied(&self, action: Action, request: &Request, since: Timestamp) -> Option<&'static str> {
             let plan = Plan {
@@ -363,13 +347,13 @@ mod tests {
             Checks::default().check_request(scene, NodeId(1), sent).err().map(|violation| violation.invariant)
         }
 
-        fn unregistered(&self, meant: Option<BrokerEpoch>) -> Option<&'static str> {
-            self.denied(Action::Unregister { broker: ONE, epoch: meant }, &Request::UnregisterBroker(ONE), self.now)
+        fn unregistered(&self, planned: BrokerId) -> Option<&'static str> {
+            self.denied(Action::Unregister { broker: planned }, &Request::UnregisterBroker(ONE), self.now)
         }
 
         /// Returns the invariant that the unregistration of broker 1 violates.
         fn taken_out(&self) -> Option<&'static str> {
-            self.unregistered(Some(self.epoch()))
+            self.unregistered(ONE)
         }
 
         /// Returns the invariant that a request violates if it takes broker 1 out of the ISR with these lists.
@@ -432,10 +416,9 @@ mod tests {
     }
 
     #[test]
-    fn unregistering_another_broker_epoch_than_planned_is_a_violation() {
+    fn unregistering_another_broker_than_planned_is_a_violation() {
         let cluster = TestCluster::new();
-        assert_eq!(cluster.unregistered(Some(BrokerEpoch(cluster.epoch().0 - 1))), Some("8"));
-        assert_eq!(cluster.unregistered(None), None, "its epoch was unknown");
+        assert_eq!(cluster.unregistered(BrokerId(2)), Some("8"));
     }
 
     #[test]

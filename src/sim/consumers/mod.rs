@@ -204,11 +204,9 @@ impl Consumer {
                 self.forget_leader();
                 Vec::new()
             }
-            ClientEvent::Opened
-            | ClientEvent::Refused
-            | ClientEvent::Answered { .. }
-            | ClientEvent::Closed
-            | ClientEvent::Metadata(_) => Vec::new(),
+            ClientEvent::Opened | ClientEvent::Refused | ClientEvent::Answered { .. } | ClientEvent::Closed => {
+                Vec::new()
+            }
         }
     }
 

@@ -21,7 +21,6 @@ pub(super) enum ModelEvent {
     RequestForwarded(Box<ForwardedRequest>),
     /// The active controller of this epoch has executed a forwarded request.
     ControllerAnswered(QuorumEpoch, Box<ForwardedRequest>, Box<Answer>),
-    PublishMetadata,
 }
 
 /// An epoch of the controller quorum. Tasks of earlier epochs are dropped.

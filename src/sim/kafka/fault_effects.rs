@@ -215,7 +215,6 @@ impl Kafka {
         for socket in self.sockets_of(endpoint) {
             self.serve_next(socket);
         }
-        self.schedule_publish();
     }
 
     fn set_disk(&mut self, id: BrokerId, disk: DiskState) {

@@ -3,15 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use kafka_protocol::ResponseError;
-
-use super::events::{BrokerTask, ModelEvent};
+use super::events::BrokerTask;
 use super::partition_change::PartitionState;
-use super::protocol::{Answer, ClientEvent, Endpoint, FetchPosition};
+use super::protocol::FetchPosition;
 use super::spec::Version;
-use super::state::{
-    Broker, BrokerPhase, ConnectionState, Connectivity, Existence, MetadataBatch, PartitionIndex, ProcessState, Socket,
-};
+use super::state::{Broker, BrokerPhase, Connectivity, Existence, MetadataBatch, PartitionIndex, ProcessState};
 use super::{Kafka, scale, timing};
 use crate::model::ids::{BrokerId, LeaderEpoch, Offset};
 use crate::model::time::Timestamp;
@@ -51,7 +47,6 @@ impl Kafka {
         }
         self.changed_partitions.extend(changes.iter().map(|(index, _)| *index).chain(gone.iter().copied()));
         self.brokers_or_topics_changed = true;
-        self.topology_version = self.topology_version.saturating_add(1);
         let batch = Arc::new(MetadataBatch { changes, deleted: gone });
         let brokers: Vec<BrokerId> = self.brokers.keys().copied().collect();
         for id in brokers {
@@ -64,7 +59,6 @@ impl Kafka {
                     VecDeque::from([Arc::new(MetadataBatch::merge(&broker.unapplied_metadata))]);
             }
         }
-        self.schedule_publish();
     }
 
     pub(super) fn grow_metadata_log(&mut self, records: u64) {
@@ -91,7 +85,7 @@ impl Kafka {
         if !self.brokers.values().any(needs_view) {
             return;
         }
-        let before = self.client_topology();
+        let before = self.topology();
         for broker in self.brokers.values_mut().filter(|broker| needs_view(broker)) {
             broker.stale_view = Some(Arc::clone(&before));
             broker.stale_view_since = self.now;
@@ -201,92 +195,28 @@ impl Kafka {
         Some(FetchPosition { log_end: Offset(end.max(broker.metadata_read_to)), fetched_ago })
     }
 
-    pub(super) fn schedule_publish(&mut self) {
-        if self.observers.is_empty() || std::mem::replace(&mut self.publish_scheduled, true) {
-            return;
-        }
-        self.schedule_after(timing::OBSERVER_DELAY, ModelEvent::PublishMetadata);
-    }
-
-    pub(super) fn publish_metadata(&mut self) {
-        self.publish_scheduled = false;
-        let sockets: Vec<Socket> = self.observers.iter().copied().collect();
-        for socket in sockets {
-            let Some(connection) =
-                self.connections.get(&socket).filter(|connection| connection.state == ConnectionState::Open)
-            else {
-                continue;
-            };
-            let (connection_id, Some((call, sent_version))) = (connection.id, connection.observation) else { continue };
-            let hangs =
-                matches!(connection_id.endpoint, Endpoint::Controller(id) if self.blocked_by_disk_of(id).is_some());
-            let passes = self.path_state(connection_id).connectivity == Connectivity::Open
-                && self.process(connection_id.endpoint) == ProcessState::Running
-                && !hangs;
-            if !passes || (self.working_controller().is_none() && self.active_controller.is_some()) {
-                continue;
-            }
-            if self.active_controller.map(Endpoint::Controller) != Some(connection_id.endpoint) {
-                self.observers.remove(&socket);
-                let answer = Box::new(Answer::Error(ResponseError::NotLeaderOrFollower));
-                self.deliver_event(socket, call, ClientEvent::Answered { answer, throttle_time: None });
-            } else if sent_version != self.topology_version {
-                let topology = self.observer_topology();
-                let version = self.topology_version;
-                if let Some(connection) = self.connections.get_mut(&socket) {
-                    connection.observation = Some((call, version));
-                }
-                self.deliver_event(socket, call, ClientEvent::Metadata(topology));
-            }
-        }
-    }
-
-    pub(super) fn observer_topology(&mut self) -> Arc<Topology> {
-        self.update_topologies();
+    /// Returns the metadata as clients see it.
+    pub fn topology(&mut self) -> Arc<Topology> {
+        self.update_topology();
         Arc::clone(&self.topology)
     }
 
-    pub(super) fn client_topology(&mut self) -> Arc<Topology> {
-        self.update_topologies();
-        Arc::clone(&self.client_topology)
-    }
-
-    /// Updates both topologies. If a caller still holds one, it is copied first.
-    fn update_topologies(&mut self) {
+    /// If a caller still holds the topology, it is copied first.
+    fn update_topology(&mut self) {
         if self.changed_partitions.is_empty() && !self.brokers_or_topics_changed {
             return;
         }
-        let changed = std::mem::take(&mut self.changed_partitions);
-        let mut updates: Vec<(crate::model::ids::PartitionId, Option<topology::Partition>)> = Vec::new();
-        for index in changed {
+        let (brokers, topics) = (self.topology_registrations(), self.topology_topics());
+        let topology = Arc::make_mut(&mut self.topology);
+        (topology.brokers, topology.topics) = (brokers, topics);
+        for index in std::mem::take(&mut self.changed_partitions) {
             let Some(partition) = self.partitions.get(index.0) else { continue };
-            let exists = partition.existence == Existence::Exists;
-            updates.push((partition.id, exists.then(|| partition_topology(&partition.state))));
+            if partition.existence == Existence::Exists {
+                topology.partitions.insert(partition.id, partition_topology(&partition.state));
+            } else {
+                topology.partitions.remove(&partition.id);
+            }
         }
-        let (registrations, topics) = (self.topology_registrations(), self.topology_topics());
-        let hides_fenced = self.version == Version::V3_9;
-        let full = Arc::make_mut(&mut self.topology);
-        full.metadata_offset = Some(Offset(self.metadata_log_end));
-        for (id, partition) in &updates {
-            match partition {
-                Some(partition) => full.partitions.insert(*id, partition.clone()),
-                None => full.partitions.remove(id),
-            };
-        }
-        let client = Arc::make_mut(&mut self.client_topology);
-        for (id, partition) in updates {
-            match partition {
-                Some(partition) => client.partitions.insert(id, partition),
-                None => client.partitions.remove(&id),
-            };
-        }
-        client.topics.clone_from(&topics);
-        full.topics = topics;
-        client.brokers = registrations
-            .iter()
-            .map(|(id, registration)| (*id, client_registration(registration, hides_fenced)))
-            .collect();
-        full.brokers = registrations;
         self.brokers_or_topics_changed = false;
     }
 
@@ -302,20 +232,29 @@ impl Kafka {
     fn topology_registrations(&self) -> BTreeMap<BrokerId, Registration> {
         let mut all: BTreeMap<BrokerId, Registration> = BTreeMap::new();
         for (id, registration) in &self.registrations {
-            let state = registration.broker_state();
+            let state = self.state_for_clients(registration.broker_state());
             let rack = self.brokers.get(id).and_then(|broker| broker.rack.clone());
-            all.insert(*id, Registration { rack, epoch: Some(registration.epoch), state });
+            all.insert(*id, Registration { rack, state });
         }
         if self.brokers.keys().any(|id| !self.registrations.contains_key(id)) {
             let existing = self.partitions.iter().filter(|partition| partition.existence == Existence::Exists);
             let named: BTreeSet<BrokerId> =
                 existing.flat_map(|partition| partition.state.replicas.iter().copied()).collect();
             for id in named {
-                let missing = Registration { rack: None, epoch: None, state: BrokerState::Unregistered };
+                let missing = Registration { rack: None, state: self.state_for_clients(BrokerState::Unregistered) };
                 all.entry(id).or_insert(missing);
             }
         }
         all
+    }
+
+    /// Clients never learn that a broker shuts down and, before 4.0, not why a broker is missing.
+    fn state_for_clients(&self, state: BrokerState) -> BrokerState {
+        match state {
+            BrokerState::Fenced | BrokerState::Unregistered if self.version == Version::V3_9 => BrokerState::Unknown,
+            BrokerState::ShuttingDown => BrokerState::Active,
+            state => state,
+        }
     }
 }
 
@@ -346,17 +285,4 @@ fn partition_topology(state: &PartitionState) -> topology::Partition {
         elr: state.elr.iter().copied().collect(),
         reassigning: state.is_reassigning(),
     }
-}
-
-/// Returns a registration as clients see it: without the epoch and, before 4.0, without the reason why a broker is
-/// missing.
-fn client_registration(registration: &Registration, hides_fenced: bool) -> Registration {
-    let state = match registration.state {
-        BrokerState::Fenced | BrokerState::Unregistered if hides_fenced => BrokerState::Unknown,
-        BrokerState::ShuttingDown => BrokerState::Active,
-        BrokerState::Active | BrokerState::Fenced | BrokerState::Unregistered | BrokerState::Unknown => {
-            registration.state
-        }
-    };
-    Registration { rack: registration.rack.clone(), epoch: None, state }
 }

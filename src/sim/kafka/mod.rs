@@ -90,12 +90,10 @@ pub struct Kafka {
     /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another broker became leader.
     lost_unreplicated: u64,
 
-    /// The metadata as observers and as clients see it. The next two fields say what is not yet included.
+    /// The metadata as clients see it. The next two fields say what is not yet included.
     topology: Arc<Topology>,
-    client_topology: Arc<Topology>,
     changed_partitions: BTreeSet<PartitionIndex>,
     brokers_or_topics_changed: bool,
-    topology_version: u64,
 
     connections: BTreeMap<Socket, Connection>,
     open_sockets: BTreeMap<ConnectionId, Socket>,
@@ -103,8 +101,6 @@ pub struct Kafka {
     consumers: separate_sockets::SeparateSockets,
     connection_checks: separate_sockets::SeparateSockets,
     network_paths: BTreeMap<NetworkPath, PathState>,
-    observers: BTreeSet<Socket>,
-    publish_scheduled: bool,
     /// Events that were due while their process was stopped. They happen when the process continues.
     postponed: BTreeMap<Endpoint, Vec<ModelEvent>>,
     availability_version: u64,
@@ -154,16 +150,6 @@ impl Kafka {
         self.transmit(connection_id, request.into())
     }
 
-    /// Subscribes to the metadata log of a controller. The client gets the topology at once and again after each
-    /// change, as `ClientEvent::Metadata` with the returned call ID.
-    ///
-    /// A standby controller answers `NotLeaderOrFollower` and ends the subscription. So does closing the connection. Do
-    /// not send other requests on this connection.
-    pub fn observe(&mut self, now: Timestamp, connection_id: ConnectionId) -> CallId {
-        self.advance(now);
-        self.begin_observing(connection_id)
-    }
-
     /// Takes the deliveries since the last call. Some may arrive later than now: see `Delivery::at`.
     pub fn take_deliveries(&mut self) -> Vec<Delivery> {
         std::mem::take(&mut self.deliveries)
@@ -189,10 +175,6 @@ impl Kafka {
         self.bump_availability_version();
         fault.targets.iter().for_each(|target| self.heal_fault(fault.kind, *target));
         Ok(())
-    }
-
-    pub fn topology(&mut self) -> Arc<Topology> {
-        self.observer_topology()
     }
 
     /// Returns a view of the real state, which no client can see.
@@ -221,7 +203,6 @@ impl Kafka {
             ModelEvent::AnswerReady(socket, answer) => self.finish_request(socket, answer),
             ModelEvent::RequestForwarded(forwarded) => self.execute_forwarded(forwarded),
             ModelEvent::ControllerAnswered(epoch, forwarded, answer) => self.return_answer(epoch, forwarded, answer),
-            ModelEvent::PublishMetadata => self.publish_metadata(),
         }
     }
 

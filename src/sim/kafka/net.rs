@@ -52,7 +52,6 @@ impl Kafka {
             held_answers: Vec::new(),
             last_request_arrival: self.now,
             last_delivery: self.now,
-            observation: None,
         };
         self.connections.insert(socket, connection);
         self.open_sockets.insert(connection_id, socket);
@@ -77,22 +76,8 @@ impl Kafka {
         call
     }
 
-    pub(super) fn begin_observing(&mut self, connection_id: ConnectionId) -> CallId {
-        let call = self.next_call_id();
-        let open = self.open_sockets.get(&connection_id).copied();
-        let socket =
-            open.unwrap_or_else(|| self.create_connection(connection_id, call, ConnectionState::ConnectingForRequest));
-        if let Some(connection) = self.connections.get_mut(&socket) {
-            connection.observation = Some((call, 0));
-        }
-        self.observers.insert(socket);
-        self.schedule_publish();
-        call
-    }
-
     pub(super) fn close_connection(&mut self, connection_id: ConnectionId) {
         let Some(socket) = self.open_sockets.remove(&connection_id) else { return };
-        self.observers.remove(&socket);
         let Some(connection) = self.connections.get_mut(&socket) else { return };
         connection.in_flight.retain(|(_, request)| request.changes_cluster());
         connection.received.retain(|(_, request)| request.changes_cluster());
@@ -138,9 +123,6 @@ impl Kafka {
         }
         for _ in 0..waiting {
             self.schedule_at(arrives, ModelEvent::RequestArrived(socket));
-        }
-        if self.observers.contains(&socket) {
-            self.schedule_publish();
         }
     }
 
@@ -235,7 +217,6 @@ impl Kafka {
         }
         let at = self.random_time_for(socket, range).max(last_delivery(self.connections.get(&socket), self.now));
         self.connections.remove(&socket);
-        self.observers.remove(&socket);
         if self.open_sockets.get(&connection_id) == Some(&socket) {
             self.open_sockets.remove(&connection_id);
         }
@@ -263,7 +244,6 @@ impl Kafka {
                 Connectivity::Open | Connectivity::Frozen(_) => self.release_held(socket, connectivity),
             }
         }
-        self.schedule_publish();
     }
 
     /// Sends the data of a frozen path that can pass now.

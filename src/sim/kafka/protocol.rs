@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -17,7 +16,6 @@ use crate::model::ids::{
 };
 use crate::model::observation::LogEnd;
 use crate::model::time::Timestamp;
-use crate::model::topology::Topology;
 
 /// The sender of a request. Each Tanist node has its own listener on the brokers; all others share the clients'
 /// listener.
@@ -51,7 +49,7 @@ impl ConnectionId {
     pub const CHECK: u8 = 9;
 }
 
-/// Identifies a connect, a request or a subscription, so that the client can match the events that follow. It is never
+/// Identifies a connect or a request, so that the client can match the events that follow. It is never
 /// reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallId(pub u64);
@@ -231,8 +229,6 @@ pub enum ClientEvent {
     },
     /// The server closed the connection (FIN or RST). Open requests on it will get no answer.
     Closed,
-    /// The topology after a change in the metadata log. Registrations have epochs.
-    Metadata(Arc<Topology>),
 }
 
 impl Delivery {

@@ -29,7 +29,6 @@ impl Kafka {
     pub(super) fn update_quorum(&mut self, delay: Duration, election: timing::Range) {
         let ids: Vec<BrokerId> = self.brokers.keys().copied().collect();
         ids.iter().for_each(|id| self.update_metadata_reading(*id, timing::FIND_CONTROLLER));
-        self.schedule_publish();
         if self.working_controller().is_some() {
             ids.into_iter().for_each(|id| self.send_overdue_requests(id, timing::FIND_CONTROLLER));
             return;

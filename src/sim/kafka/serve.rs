@@ -152,7 +152,7 @@ impl Kafka {
     }
 
     fn controller_cluster_answer(&mut self) -> Answer {
-        let topology = self.client_topology();
+        let topology = self.topology();
         self.cluster_answer(&topology)
     }
 
@@ -170,7 +170,7 @@ impl Kafka {
     pub(super) fn topology_seen_by(&mut self, id: BrokerId) -> Arc<crate::model::topology::Topology> {
         match self.brokers.get(&id).and_then(|broker| broker.stale_view.clone()) {
             Some(view) => view,
-            None => self.client_topology(),
+            None => self.topology(),
         }
     }
 

@@ -287,8 +287,6 @@ pub(super) struct Connection {
     pub(super) held_answers: Vec<(CallId, Box<Answer>)>,
     pub(super) last_request_arrival: Timestamp,
     pub(super) last_delivery: Timestamp,
-    /// The call that subscribed to the metadata log, and the topology version that was sent last.
-    pub(super) observation: Option<(CallId, u64)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

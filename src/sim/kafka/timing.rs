@@ -48,9 +48,6 @@ pub(super) const METADATA_DELAY: Range = millis(8, 45);
 /// when their fetch times out after [`METADATA_FETCH_WAIT`] (fixed by KIP-1166). Recorded: 70 of 759 views were more
 /// than 0.3 s old.
 pub(super) const METADATA_DELAY_3_9: Range = millis(8, 500);
-/// From a new metadata record to an observer. Measured: 8–39 ms after the admin request was sent, including
-/// [`TO_CONTROLLER`].
-pub(super) const OBSERVER_DELAY: Range = millis(5, 34);
 /// The time between two `NoOpRecord`s: `metadata.max.idle.interval.ms`.
 pub(super) const NO_OP_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a broker's fetch of the metadata log waits at most: `KafkaRaftClient.MAX_FETCH_WAIT_MS`.

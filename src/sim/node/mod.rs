@@ -12,7 +12,7 @@ use crate::control::state::State;
 use crate::control::{Controller, ControllerOptions, LlmReview};
 use crate::decide::policy::Policy;
 use crate::kafka::timing::PollIntervals;
-use crate::model::ids::{BrokerId, ControllerId, Listener, NodeId};
+use crate::model::ids::{BrokerId, Listener, NodeId};
 use crate::model::time::Timestamp;
 use crate::monitor::{Monitor, SharedMonitor};
 
@@ -44,7 +44,6 @@ pub(in crate::sim) struct NodeSetup {
     pub(in crate::sim) policy: Policy,
     pub(in crate::sim) reviewer: SimulatedReviewer,
     pub(in crate::sim) brokers: Vec<BrokerId>,
-    pub(in crate::sim) controllers: Vec<ControllerId>,
     pub(in crate::sim) injected: InjectedBug,
 }
 
@@ -135,7 +134,7 @@ impl Machine {
             raft_tick,
             controller: Controller::new(self.controller_options(setup), State::default()),
             probe: ProbeRunner::start(&probe_options(setup), context),
-            actuator: ActuatorRunner::new(setup.brokers.clone(), setup.controllers.clone(), setup.injected),
+            actuator: ActuatorRunner::new(setup.brokers.clone(), setup.injected),
             voters: setup.voters.clone(),
             bug_injector: BugInjector::new(setup.injected, self.id, setup.voters.clone()),
         };
@@ -187,7 +186,6 @@ fn probe_options(setup: &NodeSetup) -> ProbeOptions {
     ProbeOptions {
         listener: Listener(CLIENT_LISTENER.into()),
         bootstrap: setup.brokers.clone(),
-        controllers: setup.controllers.clone(),
         poll_intervals: PollIntervals { ping_timeout: setup.policy.detect.timeout_max(), ..PollIntervals::default() },
     }
 }

@@ -10,7 +10,6 @@ use crate::model::time::truncate_to_ms;
 use crate::sim::kafka::spec::Version;
 use crate::sim::scenario::{ChangeAction, Command, ExternalChange, OperatorAction};
 use crate::sim::sim_rng::SimRng;
-use crate::sim::world::ControllerAccess;
 
 use super::RandomWorld;
 use super::episodes::{Episode, kafka_fault, node_fault};
@@ -52,11 +51,9 @@ fn has_changes(plan: &RandomWorld) -> bool {
 pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
     let (mut rng, mut episodes, mut drained) = (SimRng::for_purpose(plan.seed, "changes"), Vec::new(), None);
     let setting = plan.settings();
-    // In Kafka 3.9, the metadata of all brokers can be 0.5 s old. If Tanist cannot ask the controllers, a failover just
-    // after it has stopped a copy still sees the new replica, and keeps it.
-    if !has_changes(plan)
-        || (setting.version, setting.controller_access) == (Version::V3_9, ControllerAccess::ThroughBrokers)
-    {
+    // In Kafka 3.9, the metadata of all brokers can be 0.5 s old. A failover just after Tanist has
+    // stopped a copy still sees the new replica, and keeps it.
+    if !has_changes(plan) || setting.version == Version::V3_9 {
         return episodes;
     }
     if draw_writes(plan) == WRITES {

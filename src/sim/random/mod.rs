@@ -22,7 +22,7 @@ use super::injected_bug::InjectedBug;
 use super::kafka::spec::{Switch, Version};
 use super::scenario::{Command, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of};
 use super::trace_hash::TraceHash;
-use super::world::{ControllerAccess, Statistics, TimelineEvent};
+use super::world::{Statistics, TimelineEvent};
 pub use episodes::Episode;
 use rare_settings::RareSettings;
 pub use shrink::{ShrunkRun, shrink};
@@ -72,11 +72,6 @@ impl RandomWorld {
             replication: rare.replication,
             min_isr: rare.min_isr,
             version,
-            controller_access: if rng.true_with_permille(200) {
-                ControllerAccess::ThroughBrokers
-            } else {
-                ControllerAccess::Direct
-            },
             tuned: Switch::from(rng.true_with_permille(300)),
             // Short enough to see failbacks in a run of ten minutes.
             failback_after: Duration::from_secs(60),

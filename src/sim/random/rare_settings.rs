@@ -44,6 +44,9 @@ const FINAL_NODE_FAULT_PERMILLE: u64 = 300;
 /// How often an operator checks for work, in seconds. The upper end is excluded.
 const OPERATOR_INTERVAL_S: (u64, u64) = (5, 60);
 
+/// If the model vetoes a failback, only a person can end the incident. So somebody reads the tickets in each world.
+const TICKET_READ_AFTER: Duration = Duration::from_mins(5);
+
 impl RareSettings {
     pub(super) fn draw(plan: &RandomWorld) -> Self {
         let mut rng = SimRng::for_purpose(plan.seed, "setting-2");
@@ -64,6 +67,7 @@ impl RareSettings {
         let (least, most) = OPERATOR_INTERVAL_S;
         let every = least.saturating_add(rng.below(most.saturating_sub(least)));
         let operator_interval = (pending && on_duty).then_some(Duration::from_secs(every));
+        let operator_interval = operator_interval.or((mode == Mode::Auto).then_some(TICKET_READ_AFTER));
         let mut later_rng = SimRng::for_purpose(plan.seed, "setting-3");
         let replicas = if later_rng.true_with_permille(TWO_REPLICAS_PERMILLE) { 2 } else { 3 };
         let min_isr = later_rng.true_with_permille(MIN_ISR_ONE_PERMILLE).then_some(1);
@@ -100,14 +104,14 @@ mod tests {
             count(|world| world.elr == Switch::Off),
             count(|world| world.mode == Mode::Approve),
             count(|world| world.mode == Mode::Observe),
-            count(|world| world.operator_interval.is_some()),
+            count(|world| world.operator_interval.is_some_and(|every| every < TICKET_READ_AFTER)),
             count(|world| world.replication == 2),
             count(|world| world.min_isr == Some(1)),
             count(|world| 0 < world.writes_acks_one),
         ];
         assert!(counts.iter().all(|drawn| (2..80).contains(drawn)), "{counts:?}");
         assert!(
-            200 < count(|world| world.operator_interval.is_none()
+            200 < count(|world| world.operator_interval == Some(TICKET_READ_AFTER)
                 && world.mode == Mode::Auto
                 && world.combined == Switch::Off)
         );

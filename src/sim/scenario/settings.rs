@@ -11,7 +11,7 @@ use crate::sim::injected_bug::InjectedBug;
 use crate::sim::kafka::protocol::ReplicaAssignment;
 use crate::sim::kafka::spec::{ClusterSpec, Settings, Switch, Version, WriteRate, isolated_controllers};
 use crate::sim::reviewer::SimulatedReviewer;
-use crate::sim::world::{ControllerAccess, WorldSetup};
+use crate::sim::world::WorldSetup;
 
 use super::command::Span;
 
@@ -38,7 +38,6 @@ pub struct WorldSettings {
     /// Whether Kafka keeps eligible leader replicas (since 4.0).
     pub elr: Switch,
     pub reviewer: SimulatedReviewer,
-    pub controller_access: ControllerAccess,
     /// How long a broker must be healthy before it gets leadership back.
     pub failback_after: Duration,
     /// Time between two incidents that may change the same broker.
@@ -70,7 +69,6 @@ impl Default for WorldSettings {
             combined: Switch::Off,
             elr: Switch::On,
             reviewer: SimulatedReviewer::Off,
-            controller_access: ControllerAccess::Direct,
             failback_after: policy.act.failback_after,
             cool_down: policy.cool_down(),
             writes: 0,
@@ -112,7 +110,6 @@ impl WorldSettings {
         plan.policy.act.failback_after = self.failback_after;
         plan.policy.limits.cool_down_max = self.cool_down;
         plan.reviewer = self.reviewer;
-        plan.controller_access = self.controller_access;
         plan.consumers = self.consumers;
         plan.bug = self.bug;
         plan.operator_interval = self.operator_interval;
@@ -208,13 +205,6 @@ impl WorldSettings {
                 let names = "off, approves, vetoes, escalates, hangs, garbage or random";
                 self.reviewer = SimulatedReviewer::from_name(value).ok_or_else(|| names.to_owned())?;
             }
-            "controllers" => {
-                self.controller_access = match value {
-                    "direct" => ControllerAccess::Direct,
-                    "through-brokers" => ControllerAccess::ThroughBrokers,
-                    _ => return Err("direct or through-brokers".to_owned()),
-                }
-            }
             "failback-after" => self.failback_after = span(value)?,
             "cool-down" => self.cool_down = span(value)?,
             "leader" => self.leader = Some(broker(value)?),
@@ -280,9 +270,6 @@ impl fmt::Display for WorldSettings {
         }
         if self.reviewer != usual.reviewer {
             write!(f, " reviewer={}", self.reviewer.name())?;
-        }
-        if self.controller_access == ControllerAccess::ThroughBrokers {
-            f.write_str(" controllers=through-brokers")?;
         }
         if self.failback_after != usual.failback_after {
             write!(f, " failback-after={}", Span(self.failback_after))?;

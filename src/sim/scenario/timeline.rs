@@ -165,7 +165,7 @@ fn step_text(step: &Step) -> String {
         Action::RemoveFromIsr { broker, .. } => {
             format!("take {broker} out of the ISR of {partitions} and elect {leaders} for {led}")
         }
-        Action::Unregister { broker, .. } => format!("unregister {broker}"),
+        Action::Unregister { broker } => format!("unregister {broker}"),
         Action::Change(step) => step.name().to_owned(),
         Action::ElectPreferred { .. } | Action::ReorderAndElect { .. } if leaders.is_empty() => {
             format!("restore the order of {partitions}")

@@ -158,7 +158,7 @@ mod tests {
     use super::*;
     use crate::model::observation::{BrokerObservation, MetadataLagState, Reachability};
     use crate::sim::kafka::spec::{ClusterSpec, Version};
-    use crate::sim::world::{ControllerAccess, WorldSetup};
+    use crate::sim::world::WorldSetup;
 
     /// Returns whether the trio has a leader and each node knows the reachability and metadata lag of all brokers.
     fn all_know(world: &World) -> bool {
@@ -176,19 +176,17 @@ mod tests {
 
     #[test]
     fn started_node_knows_all_brokers_after_the_settle_time() {
-        for controllers in [ControllerAccess::Direct, ControllerAccess::ThroughBrokers] {
-            let kafka = ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 6, 3);
-            let mut world = World::new(&WorldSetup { controller_access: controllers, ..WorldSetup::new(7, kafka) });
-            assert!(!all_know(&world));
-            world.run_for(LOCAL_HEALTH_SETTLE_TIME).unwrap();
-            assert!(all_know(&world), "{controllers:?}");
-            let leader = world.leader().unwrap();
-            world.crash(leader).unwrap();
-            world.run_for(Duration::from_secs(1)).unwrap();
-            world.start(leader).unwrap();
-            assert!(!all_know(&world));
-            world.run_for(LOCAL_HEALTH_SETTLE_TIME).unwrap();
-            assert!(all_know(&world), "{controllers:?}, after a restart");
-        }
+        let kafka = ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 6, 3);
+        let mut world = World::new(&WorldSetup::new(7, kafka));
+        assert!(!all_know(&world));
+        world.run_for(LOCAL_HEALTH_SETTLE_TIME).unwrap();
+        assert!(all_know(&world));
+        let leader = world.leader().unwrap();
+        world.crash(leader).unwrap();
+        world.run_for(Duration::from_secs(1)).unwrap();
+        world.start(leader).unwrap();
+        assert!(!all_know(&world));
+        world.run_for(LOCAL_HEALTH_SETTLE_TIME).unwrap();
+        assert!(all_know(&world), "after a restart");
     }
 }

@@ -8,7 +8,7 @@ mod operator;
 mod setup;
 
 pub use node_faults::NodeFaultError;
-pub use setup::{ControllerAccess, WorldSetup};
+pub use setup::WorldSetup;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -140,10 +140,6 @@ impl World {
             policy: plan.policy.clone(),
             reviewer: plan.reviewer,
             brokers: plan.kafka.brokers.iter().map(|broker| broker.id).collect(),
-            controllers: match plan.controller_access {
-                ControllerAccess::Direct => plan.kafka.controllers.clone(),
-                ControllerAccess::ThroughBrokers => Vec::new(),
-            },
             injected: plan.bug,
         };
         let mut clocks = SimRng::for_purpose(plan.seed, "clocks");

@@ -82,8 +82,7 @@ impl World {
         self.checks.on_process_exit(id);
         self.inbox.on_process_exit(id);
         let brokers = self.setup.brokers.iter().map(|broker| Endpoint::Broker(*broker));
-        let controllers = self.setup.controllers.iter().map(|controller| Endpoint::Controller(*controller));
-        for to in brokers.chain(controllers) {
+        for to in brokers {
             for connection in 0..CONNECTIONS_PER_ENDPOINT {
                 self.kafka.close(self.now, ConnectionId { client: Client::Node(id), endpoint: to, index: connection });
             }

@@ -341,9 +341,7 @@ impl ModelRunner {
             |delivery: &&Delivery| delivery.connection == pending.connection && has_answer(delivery, pending.call);
         match &self.received.iter().filter(matches).min_by_key(|delivery| delivery.at).unwrap().event {
             ClientEvent::Answered { answer, .. } => Ok((**answer).clone()),
-            ClientEvent::Refused | ClientEvent::Closed | ClientEvent::Opened | ClientEvent::Metadata(_) => {
-                Err(ReadError::Refused)
-            }
+            ClientEvent::Refused | ClientEvent::Closed | ClientEvent::Opened => Err(ReadError::Refused),
         }
     }
 
@@ -575,7 +573,7 @@ enum ProbeKey {
 /// A closed connection is reported for the call that opened it. Here, each connection has only one call.
 fn has_answer(delivery: &Delivery, call: CallId) -> bool {
     match delivery.event {
-        ClientEvent::Opened | ClientEvent::Metadata(_) => false,
+        ClientEvent::Opened => false,
         ClientEvent::Refused | ClientEvent::Answered { .. } | ClientEvent::Closed => delivery.call == call,
     }
 }

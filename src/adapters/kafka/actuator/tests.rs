@@ -70,15 +70,7 @@ async fn apply_with_role_change(first: NodeRole, then: NodeRole) -> (Vec<i16>, R
     })
     .await;
     let connect = Options::new(Rights::ReadWrite);
-    let actuator = KafkaActuator::new(
-        ClientOptions {
-            bootstrap: vec![broker.endpoint.clone()],
-            controllers: Vec::new(),
-            connect_controllers: connect.clone(),
-            connect,
-        },
-        role,
-    );
+    let actuator = KafkaActuator::new(ClientOptions { bootstrap: vec![broker.endpoint.clone()], connect }, role);
     let partition_move = Move {
         partitions: [PartitionId { topic: TopicId([1; 16]), number: 0 }].into_iter().collect(),
         leader: Some(BrokerId(1)),

@@ -1,9 +1,7 @@
 //! Observes Kafka over read-only connections: pings, topology, metadata lag, log end offsets and log directories.
 //!
-//! [`crate::kafka::probe`] decides what to read and when. The code here connects to the brokers, converts their answers, and
-//! reads the metadata log.
+//! [`crate::kafka::probe`] decides what to read and when. The code here connects to the brokers and converts their answers.
 
-pub(crate) mod observer;
 mod options;
 mod reader;
 mod requests;
@@ -17,13 +15,12 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
-use self::observer::ControllerLog;
 use self::reader::{Broker, KafkaReader};
 use crate::adapters::vital::vital;
 use crate::kafka::peer_selector::rotation_offset;
 use crate::kafka::probe::{
     MetadataLagProbe, Urgency, probe_log_ends, probe_reassignments, probe_topology, watch_log_dirs, watch_log_ends,
-    watch_metadata_log, watch_new_connections, watch_pings, watch_reassignments_and_settings, watch_topology,
+    watch_new_connections, watch_pings, watch_reassignments_and_settings, watch_topology,
 };
 use crate::model::ids::BrokerId;
 use crate::model::observation::{Observation, ProbeRequest};
@@ -68,10 +65,6 @@ impl KafkaProbe {
         tasks.spawn(vital(watch_topology(Arc::clone(&shared))));
         tasks.spawn(vital(watch_reassignments_and_settings(Arc::clone(&shared))));
         tasks.spawn(vital(Arc::clone(&metadata_lag).watch()));
-        if !shared.options.controllers.is_empty() {
-            let log = ControllerLog::new(Arc::clone(&shared));
-            tasks.spawn(vital(watch_metadata_log(Arc::clone(&shared), log)));
-        }
         tasks.spawn(vital(watch_brokers(Arc::clone(&shared))));
         tasks.spawn(vital(serve_requests(Arc::clone(&shared), metadata_lag, request_receiver)));
         Self { observations, requests, addresses: BrokerAddresses(shared), _tasks: tasks }

@@ -8,15 +8,11 @@ use crate::model::ids::{ClusterId, Listener};
 pub struct ProbeOptions {
     /// The first brokers to connect to, through `listener`.
     pub bootstrap: Vec<Endpoint>,
-    /// Addresses of the controllers. Without them there is no observer, and the metadata lag comes from brokers.
-    pub controllers: Vec<Endpoint>,
     pub listener: Listener,
     /// The ID of the cluster. If it is not set, the first cluster that answers is accepted.
     pub cluster: Option<ClusterId>,
     /// How connections to brokers are opened. The probe always makes them read-only.
     pub connect: Options,
-    /// The same for controllers.
-    pub connect_controllers: Options,
     pub intervals: PollIntervals,
 }
 
@@ -25,11 +21,9 @@ impl ProbeOptions {
     pub fn new(bootstrap: Vec<Endpoint>, listener: Listener) -> Self {
         Self {
             bootstrap,
-            controllers: Vec::new(),
             listener,
             cluster: None,
             connect: Options::new(Rights::ReadOnly),
-            connect_controllers: Options::new(Rights::ReadOnly),
             intervals: PollIntervals::default(),
         }
     }

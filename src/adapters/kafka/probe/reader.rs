@@ -1,4 +1,4 @@
-//! The read-only connections to all known brokers and controllers, and the channel for observations.
+//! The read-only connections to all known brokers, and the channel for observations.
 //!
 //! Locks are never held across an `await`.
 
@@ -49,7 +49,6 @@ pub(super) struct KafkaReader {
     pub(super) options: ProbeOptions,
     /// What the probes know together.
     pub(super) state: ProbeState,
-    pub(super) controllers: Vec<ReusableConnection>,
     /// Wakes the task that starts and stops the tasks of each broker.
     pub(super) brokers_changed: Notify,
     observations: mpsc::Sender<Observation>,
@@ -65,12 +64,8 @@ struct ClusterCache {
 impl KafkaReader {
     pub(super) fn new(options: ProbeOptions, observations: mpsc::Sender<Observation>) -> Self {
         let cache = ClusterCache { cluster: options.cluster.clone(), ..ClusterCache::default() };
-        let wire = read_only(&options, &options.connect_controllers);
-        let controllers =
-            options.controllers.iter().map(|peer| ReusableConnection::new(peer.clone(), wire.clone())).collect();
         Self {
             state: ProbeState::new(options.intervals, options.listener.clone()),
-            controllers,
             options,
             brokers_changed: Notify::new(),
             observations,
@@ -92,11 +87,6 @@ impl KafkaReader {
     /// Returns the options for new connections to brokers, which are always read-only.
     pub(super) fn connection_options(&self) -> Options {
         read_only(&self.options, &self.options.connect)
-    }
-
-    /// Returns the same for controllers.
-    pub(super) fn controller_connection_options(&self) -> Options {
-        read_only(&self.options, &self.options.connect_controllers)
     }
 
     /// Stores the addresses of brokers. A broker with a new address gets new connections.
@@ -123,10 +113,6 @@ impl KafkaReader {
 
     pub(super) fn broker(&self, id: BrokerId) -> Option<Arc<Broker>> {
         lock(&self.cache).brokers.get(&id).cloned()
-    }
-
-    pub(super) fn cluster(&self) -> Option<ClusterId> {
-        lock(&self.cache).cluster.clone()
     }
 
     /// Returns whether an answer comes from the expected cluster. If no ID is configured, the first answer sets it.

@@ -19,7 +19,7 @@ use crate::adapters::kafka::wire::{
     TopicPartition, WireError,
 };
 use crate::kafka::probe::{
-    MetadataView, PingConnection, PingError, Pong, ProbeClient, ProbeState, QuorumSource, ReplicaOffsets, TopicSettings,
+    MetadataView, PingConnection, PingError, Pong, ProbeClient, ProbeState, ReplicaOffsets, TopicSettings,
 };
 use crate::model::broker_setting::BROKER_SETTINGS;
 use crate::model::change::advice::KafkaTimeout;
@@ -264,20 +264,9 @@ impl ProbeClient for KafkaReader {
         Ok(settings)
     }
 
-    async fn read_quorum(&self, from: QuorumSource) -> Result<QuorumReading, ProbeError> {
-        let answer = match from {
-            QuorumSource::Controller(index) => {
-                self.ask_quorum(self.controllers.get(index).ok_or(ProbeError::NoAnswer)?).await?
-            }
-            QuorumSource::Broker(broker) => {
-                self.ask_quorum(&self.broker(broker).ok_or(ProbeError::NoAnswer)?.metadata_lag).await?
-            }
-        };
+    async fn read_quorum(&self, broker: BrokerId) -> Result<QuorumReading, ProbeError> {
+        let answer = self.ask_quorum(&self.broker(broker).ok_or(ProbeError::NoAnswer)?.metadata_lag).await?;
         quorum_reading(&answer).ok_or(ProbeError::NoAnswer)
-    }
-
-    fn controller_count(&self) -> usize {
-        self.controllers.len()
     }
 }
 
@@ -406,7 +395,6 @@ fn quorum_reading(answer: &Answer<Quorum>) -> Option<QuorumReading> {
         controller_log_end: replicas().find(|replica| replica.id == leader).and_then(end)?,
         log_ends: replicas().filter_map(|replica| Some((BrokerId(replica.id), end(replica)?))).collect(),
         voters: quorum.voters.iter().map(|voter| (ControllerId(voter.id), fetched_ago(voter))).collect(),
-        on_write_path: false,
     })
 }
 

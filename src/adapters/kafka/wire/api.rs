@@ -30,7 +30,6 @@ pub enum Api {
     /// The positions of consumer groups.
     OffsetFetch,
     Fetch,
-    FetchSnapshot,
     Produce,
     CreateTopics,
     DeleteTopics,
@@ -75,7 +74,7 @@ impl fmt::Display for Versions {
 }
 
 impl Api {
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 25] = [
         Self::ApiVersions,
         Self::SaslHandshake,
         Self::SaslAuthenticate,
@@ -91,7 +90,6 @@ impl Api {
         Self::ListGroups,
         Self::OffsetFetch,
         Self::Fetch,
-        Self::FetchSnapshot,
         Self::Produce,
         Self::CreateTopics,
         Self::DeleteTopics,
@@ -138,7 +136,6 @@ impl Api {
             Self::AlterUserScramCredentials => (51, 0, 0, Touch::Changes),
             // 1 added fetch times, 2 the addresses of controllers.
             Self::DescribeQuorum => (55, 1, 2, Touch::Looks),
-            Self::FetchSnapshot => (59, 0, 0, Touch::Looks),
             // 1 added controllers, 2 (Kafka 4.0) fenced brokers.
             Self::DescribeCluster => (60, 1, 2, Touch::Looks),
             Self::BrokerHeartbeat => (63, 0, 0, Touch::Changes),

@@ -41,7 +41,6 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::ListGroups => decode_to_text(api, version, bytes, groups::decode_groups),
         Api::OffsetFetch => decode_to_text(api, version, bytes, groups::decode_topics),
         Api::Fetch => decode_to_text(api, version, bytes, fetch::decode_fetch),
-        Api::FetchSnapshot => decode_to_text(api, version, bytes, fetch::decode_snapshot),
         Api::Produce => decode_to_text(api, version, bytes, produce::decode),
         Api::CreateTopics => decode_to_text(api, version, bytes, admin::decode_create),
         Api::DeleteTopics => decode_to_text(api, version, bytes, lab_requests::decode_delete),
@@ -77,7 +76,6 @@ fn sample_of_each_answer_is_decoded_completely() {
         ListGroups v3: ["readers"] throttle=0 error=None message=None
         OffsetFetch v8: [("readers", ["orders"])] throttle=0 error=None message=None
         Fetch v13: Fetched { error: None, high_watermark: Some(8), log_start: None, leader: Some((1, 4)), diverging: Some(EpochEnd { epoch: 3, end_offset: 5 }), snapshot: Some(SnapshotId { end_offset: 6, epoch: 2 }), records: b"abc" } throttle=0 error=None message=None
-        FetchSnapshot v0: SnapshotChunk { size_bytes: 9, position: 4, records: b"part" } throttle=0 error=None message=None
         Produce v9: [Appended { partition: TopicPartition { topic: "t", partition: 0 }, offset: Ok(12) }, Appended { partition: TopicPartition { topic: "t", partition: 1 }, offset: Err(NotEnoughReplicas) }] throttle=0 error=None message=None
         CreateTopics v7: [TopicOutcome { name: Some("t"), id: 00000000-0000-0000-0000-000000000003, error: None, message: Some("") }] throttle=0 error=None message=None
         DeleteTopics v6: [TopicOutcome { name: Some("t"), id: 00000000-0000-0000-0000-000000000003, error: None, message: None }] throttle=0 error=None message=None

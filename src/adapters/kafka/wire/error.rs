@@ -16,7 +16,7 @@ pub enum WireError {
     /// The node accepted the connection and closed it before the first answer. This says nothing about its health.
     #[error(
         "{peer} accepted the connection and closed it before the first answer ({why}): check its connection limits, and \
-         whether kafka.brokers_security and kafka.controllers_security name the protocol of the listener"
+         whether kafka.brokers_security.protocol is the protocol of the listener"
     )]
     ConnectionCapped { peer: Endpoint, why: CloseReason },
     /// This node could not log in. This says nothing about the node's health, and a retry rarely helps.

@@ -1,21 +1,17 @@
-//! `Fetch` by topic ID, and `FetchSnapshot`. Reads one partition at a time, without fetch sessions. The observer of the
-//! metadata log and the tests use this.
+//! `Fetch` by topic ID. Reads one partition at a time, without fetch sessions. Only the lab and the tests use this.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::fetch_snapshot_request::{
-    PartitionSnapshot, SnapshotId as WireSnapshotId, TopicSnapshot,
-};
-use kafka_protocol::messages::{BrokerId, FetchRequest, FetchSnapshotRequest};
+use kafka_protocol::messages::{BrokerId, FetchRequest};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::connection::Decoded;
-use super::moves::{millis, topic_name};
+use super::moves::millis;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, METADATA_TOPIC, ResponseError, WireError};
+use super::{Answer, Api, Connection, ResponseError, WireError};
 
 /// Where to start reading, and how long to wait for new records.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,15 +65,6 @@ pub struct Fetched {
     pub records: Bytes,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SnapshotChunk {
-    pub size_bytes: i64,
-    /// The position of this part, in bytes.
-    pub position: i64,
-    /// A part of the record batches, which can begin and end anywhere.
-    pub records: Bytes,
-}
-
 impl Connection {
     /// Reads records of a partition from its leader. `within` must be longer than `from.wait`.
     pub async fn fetch(&self, from: &FetchFrom, within: Duration) -> Result<Answer<Fetched>, WireError> {
@@ -102,33 +89,7 @@ impl Connection {
             .with_topics(vec![topic]);
         self.call(Api::Fetch, &request, decode_fetch, within).await
     }
-
-    /// Reads a part of a snapshot from the active controller. Returns [`WireError::Refused`] with `SnapshotNotFound` if
-    /// the snapshot was deleted.
-    pub async fn fetch_snapshot(
-        &self,
-        snapshot: SnapshotId,
-        leader_epoch: i32,
-        position: i64,
-        within: Duration,
-    ) -> Result<Answer<SnapshotChunk>, WireError> {
-        let id = WireSnapshotId::default().with_end_offset(snapshot.end_offset).with_epoch(snapshot.epoch);
-        let partition = PartitionSnapshot::default()
-            .with_partition(0)
-            .with_current_leader_epoch(leader_epoch)
-            .with_snapshot_id(id)
-            .with_position(position);
-        let topic = TopicSnapshot::default().with_name(topic_name(METADATA_TOPIC)).with_partitions(vec![partition]);
-        let request = FetchSnapshotRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_max_bytes(SNAPSHOT_CHUNK_BYTES)
-            .with_topics(vec![topic]);
-        self.call(Api::FetchSnapshot, &request, decode_snapshot, within).await
-    }
 }
-
-/// Large enough for few requests, and much smaller than the limit for answers.
-const SNAPSHOT_CHUNK_BYTES: i32 = 1 << 20;
 
 pub(super) fn decode_fetch(reader: &mut Reader, _version: i16) -> Result<Decoded<Fetched>, Malformed> {
     let throttle_ms = reader.i32()?;
@@ -194,35 +155,4 @@ fn leader(reader: &mut Reader) -> Result<Option<(i32, i32)>, Malformed> {
     let leader = reader.node_id_or_none()?;
     let epoch = reader.i32()?;
     Ok(leader.map(|id| (id, epoch)))
-}
-
-pub(super) fn decode_snapshot(reader: &mut Reader, _version: i16) -> Result<Decoded<SnapshotChunk>, Malformed> {
-    let throttle_ms = reader.i32()?;
-    let error = ResponseError::try_from_code(reader.i16()?);
-    let topics = reader.array(3, |r| {
-        let _name = r.string()?;
-        let partitions = r.array(37, chunk)?;
-        r.tags()?;
-        Ok(partitions)
-    })?;
-    reader.tags()?;
-    let part = topics.into_iter().flatten().next();
-    if error.is_some() {
-        let body = SnapshotChunk { size_bytes: 0, position: 0, records: Bytes::new() };
-        return Ok(Decoded { throttle_ms, error, message: None, body });
-    }
-    let Some((error, body)) = part else { return Err(reader.malformed("the partition is missing in the answer")) };
-    Ok(Decoded { throttle_ms, error, message: None, body })
-}
-
-fn chunk(reader: &mut Reader) -> Result<(Option<ResponseError>, SnapshotChunk), Malformed> {
-    let _index = reader.i32()?;
-    let error = ResponseError::try_from_code(reader.i16()?);
-    let (_end_offset, _epoch) = (reader.i64()?, reader.i32()?);
-    reader.tags()?;
-    let size_bytes = reader.i64()?;
-    let position = reader.i64()?;
-    let records = reader.nullable_bytes()?.unwrap_or_default();
-    reader.tags()?;
-    Ok((error, SnapshotChunk { size_bytes, position, records }))
 }

@@ -18,10 +18,11 @@ use rsasl::prelude::{Mechname, MessageSent, SASLClient, SASLConfig, Session, Ses
 use rsasl::property::{AuthId, OAuthBearerKV, OAuthBearerToken, Password};
 use secrecy::{ExposeSecret as _, SecretString};
 
+use super::SECTION;
 use super::connection::{Decoded, Decoder, VersionedApi, encode_frame, read_answer};
 use super::link::Link;
 use super::reader::{Malformed, Reader};
-use super::security::{Credentials, LoginError, SaslOptions, SecurityOptions};
+use super::security::{Credentials, LoginError, SaslOptions};
 use super::{Api, CloseReason, Endpoint, ResponseError, Security};
 use crate::model::login::{LoginFailure, SaslMechanism};
 
@@ -96,7 +97,7 @@ impl Login {
     /// Logs in if the listener requires it. Returns after which time to do it again, if the listener limits the
     /// session.
     pub(super) async fn run(&self, link: &mut Link) -> Result<Option<Duration>, LoginEnd> {
-        let Some((options, sasl)) = self.security.options().and_then(|all| Some((all, all.sasl.as_ref()?))) else {
+        let Some(sasl) = self.security.options().and_then(|all| all.sasl.as_ref()) else {
             return Ok(None);
         };
         let Some(credentials) = self.security.credentials()? else { return Ok(None) };
@@ -105,7 +106,7 @@ impl Login {
             SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(sasl.mechanism.name()));
         let answer = self.ask(link, Api::SaslHandshake, &handshake, decode_handshake).await?;
         if let Some(code) = answer.error {
-            return Err(refused_handshake(code, &answer.body, sasl, options).into());
+            return Err(refused_handshake(code, &answer.body, sasl).into());
         }
         let mut session = start_session(sasl, credentials, token)?;
         let (mut input, mut lifetime) = (None::<Bytes>, None);
@@ -118,10 +119,10 @@ impl Login {
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
             let answer = self.ask(link, Api::SaslAuthenticate, &request, decode_authenticate).await?;
             if let Some(code) = answer.error {
-                return Err(refused_login(code, answer.message.as_deref(), sasl, options).into());
+                return Err(refused_login(code, answer.message.as_deref(), sasl).into());
             }
             if sasl.mechanism == SaslMechanism::OauthBearer && !answer.body.message.is_empty() {
-                return Err(self.refused_token(link, &answer.body.message, sasl, options).await?.into());
+                return Err(self.refused_token(link, &answer.body.message, sasl).await?.into());
             }
             lifetime = answer.body.session;
             if matches!(state, State::Finished(MessageSent::Yes)) {
@@ -133,20 +134,14 @@ impl Login {
     }
 
     /// Ends a login whose token was refused. The broker gives the reason, and the error code only after one more message.
-    async fn refused_token(
-        &self,
-        link: &mut Link,
-        reason: &[u8],
-        sasl: &SaslOptions,
-        options: &SecurityOptions,
-    ) -> Result<LoginError, LoginEnd> {
+    async fn refused_token(&self, link: &mut Link, reason: &[u8], sasl: &SaslOptions) -> Result<LoginError, LoginEnd> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from_static(&[1]));
         let answer = self.ask(link, Api::SaslAuthenticate, &request, decode_authenticate).await?;
         let status = serde_json::from_slice(reason).ok().and_then(|answer: serde_json::Value| {
             Some(answer.get("status")?.as_str()?.chars().take(REASON_CHARS_MAX).collect::<String>())
         });
         let code = answer.error.unwrap_or(ResponseError::SaslAuthenticationFailed);
-        Ok(refused_login(code, status.as_deref(), sasl, options))
+        Ok(refused_login(code, status.as_deref(), sasl))
     }
 
     async fn ask<T>(
@@ -186,35 +181,24 @@ fn start_session(
     SASLClient::new(config).start_suggested(&[name]).map_err(|e| unsupported(e.to_string()))
 }
 
-fn refused_handshake(
-    code: ResponseError,
-    offered: &[String],
-    sasl: &SaslOptions,
-    options: &SecurityOptions,
-) -> LoginError {
-    let (section, name) = (options.section, sasl.mechanism.name());
+fn refused_handshake(code: ResponseError, offered: &[String], sasl: &SaslOptions) -> LoginError {
+    let name = sasl.mechanism.name();
     match code {
         ResponseError::UnsupportedSaslMechanism => LoginError::new(
             LoginFailure::MechanismNotOffered,
-            format!("the listener offers {}, but not {name}: correct {section}.sasl.mechanism", offered.join(", ")),
+            format!("the listener offers {}, but not {name}: correct {SECTION}.sasl.mechanism", offered.join(", ")),
         ),
         ResponseError::IllegalSaslState => LoginError::new(
             LoginFailure::NoSasl,
             format!(
-                "the listener has no login with SASL: correct the port, or set {section}.protocol to the listener's"
+                "the listener has no login with SASL: correct the port, or set {SECTION}.protocol to the listener's"
             ),
         ),
         code => LoginError::new(LoginFailure::InvalidAnswer, format!("the broker refuses to begin the login ({code})")),
     }
 }
 
-fn refused_login(
-    code: ResponseError,
-    message: Option<&str>,
-    sasl: &SaslOptions,
-    options: &SecurityOptions,
-) -> LoginError {
-    let section = options.section;
+fn refused_login(code: ResponseError, message: Option<&str>, sasl: &SaslOptions) -> LoginError {
     let reason: String = message.unwrap_or_default().chars().take(REASON_CHARS_MAX).collect();
     let reason = if reason.is_empty() { code.to_string() } else { reason };
     if sasl.mechanism == SaslMechanism::OauthBearer {
@@ -231,7 +215,7 @@ fn refused_login(
         }
     };
     let text = format!(
-        "Kafka refuses the user {:?} or the password in {} ({reason}): correct the password or {section}.sasl.user{hint}",
+        "Kafka refuses the user {:?} or the password in {} ({reason}): correct the password or {SECTION}.sasl.user{hint}",
         sasl.user,
         sasl.password_file.display()
     );

@@ -24,7 +24,7 @@ mod moves;
 mod offsets;
 mod produce;
 mod quorum;
-pub(in crate::adapters::kafka) mod reader;
+pub mod reader;
 mod records;
 mod security;
 mod tls;
@@ -54,7 +54,7 @@ pub use api::{Api, Rights, Touch, Versions};
 pub use cluster::{Allowed, ClusterView, Endpoints, Operation, RegisteredBroker};
 pub use connection::{Answer, Connection, Options};
 pub use error::{CloseReason, Closed, Obstacle, Sent, WireError};
-pub use fetch::{EpochEnd, FetchFrom, Fetched, SnapshotChunk, SnapshotId};
+pub use fetch::{EpochEnd, FetchFrom, Fetched, SnapshotId};
 pub use groups::GroupTopics;
 #[cfg(any(test, feature = "lab"))]
 pub use lab_requests::Fenced;
@@ -72,6 +72,9 @@ pub use topics::{Eligibility, PartitionEligibility, TopicEligibility};
 pub use topology::{BrokerNode, PartitionView, TopicFilter, TopicView, Topology};
 pub use transport::Endpoint;
 pub use versions::{ApiRange, Features};
+
+/// The section of the settings that error messages name.
+const SECTION: &str = "kafka.brokers_security";
 
 /// A partition, identified by topic name and number as in Kafka's admin requests.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -16,32 +16,32 @@ pub struct Malformed {
 }
 
 /// Reads one received frame from start to end.
-pub(in crate::adapters::kafka) struct Reader {
+pub struct Reader {
     bytes: Bytes,
 }
 
 macro_rules! fixed {
     ($($name:ident -> $type:ty, $get:ident;)*) => {
-        $(pub(in crate::adapters::kafka) fn $name(&mut self) -> Result<$type, Malformed> {
+        $(pub fn $name(&mut self) -> Result<$type, Malformed> {
             self.bytes.$get().map_err(|_short| self.malformed(concat!("ends inside a ", stringify!($name))))
         })*
     };
 }
 
 impl Reader {
-    pub(in crate::adapters::kafka) fn new(bytes: Bytes) -> Self {
+    pub fn new(bytes: Bytes) -> Self {
         Self { bytes }
     }
 
-    pub(in crate::adapters::kafka) fn remaining(&self) -> usize {
+    pub fn remaining(&self) -> usize {
         self.bytes.len()
     }
 
-    pub(in crate::adapters::kafka) fn rest(&self) -> &[u8] {
+    pub fn rest(&self) -> &[u8] {
         &self.bytes
     }
 
-    pub(in crate::adapters::kafka) fn malformed(&self, what: &'static str) -> Malformed {
+    pub fn malformed(&self, what: &'static str) -> Malformed {
         Malformed { what, left_bytes: self.bytes.len() }
     }
 
@@ -56,25 +56,25 @@ impl Reader {
         u128 -> u128, try_get_u128;
     }
 
-    pub(in crate::adapters::kafka) fn bool(&mut self) -> Result<bool, Malformed> {
+    pub fn bool(&mut self) -> Result<bool, Malformed> {
         Ok(self.u8()? != 0)
     }
 
-    pub(in crate::adapters::kafka) fn uuid(&mut self) -> Result<Uuid, Malformed> {
+    pub fn uuid(&mut self) -> Result<Uuid, Malformed> {
         Ok(Uuid::from_u128(self.u128()?))
     }
 
-    pub(in crate::adapters::kafka) fn uvarint(&mut self) -> Result<u32, Malformed> {
+    pub fn uvarint(&mut self) -> Result<u32, Malformed> {
         let wide = self.uvarlong_up_to(5)?;
         u32::try_from(wide).map_err(|_wide| self.malformed("a varint is wider than 32 bits"))
     }
 
-    pub(in crate::adapters::kafka) fn varint(&mut self) -> Result<i32, Malformed> {
+    pub fn varint(&mut self) -> Result<i32, Malformed> {
         let raw = self.uvarint()?;
         Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
     }
 
-    pub(in crate::adapters::kafka) fn varlong(&mut self) -> Result<i64, Malformed> {
+    pub fn varlong(&mut self) -> Result<i64, Malformed> {
         let raw = self.uvarlong_up_to(10)?;
         Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
     }
@@ -96,7 +96,7 @@ impl Reader {
         Err(self.malformed("a varint does not end"))
     }
 
-    pub(in crate::adapters::kafka) fn take(&mut self, length: usize) -> Result<Bytes, Malformed> {
+    pub fn take(&mut self, length: usize) -> Result<Bytes, Malformed> {
         if self.bytes.len() < length {
             return Err(self.malformed("a length points beyond the end"));
         }
@@ -112,14 +112,14 @@ impl Reader {
         }
     }
 
-    pub(in crate::adapters::kafka) fn nullable_bytes(&mut self) -> Result<Option<Bytes>, Malformed> {
+    pub fn nullable_bytes(&mut self) -> Result<Option<Bytes>, Malformed> {
         match self.compact_length()? {
             None => Ok(None),
             Some(length) => self.take(length).map(Some),
         }
     }
 
-    pub(in crate::adapters::kafka) fn nullable_string(&mut self) -> Result<Option<String>, Malformed> {
+    pub fn nullable_string(&mut self) -> Result<Option<String>, Malformed> {
         let Some(raw) = self.nullable_bytes()? else { return Ok(None) };
         match std::str::from_utf8(&raw) {
             Ok(text) => Ok(Some(text.to_owned())),
@@ -127,12 +127,12 @@ impl Reader {
         }
     }
 
-    pub(in crate::adapters::kafka) fn string(&mut self) -> Result<String, Malformed> {
+    pub fn string(&mut self) -> Result<String, Malformed> {
         self.nullable_string()?.ok_or_else(|| self.malformed("a required string is null"))
     }
 
     /// Reads an array whose elements have at least `element_bytes_min` bytes each.
-    pub(in crate::adapters::kafka) fn array<T>(
+    pub fn array<T>(
         &mut self,
         element_bytes_min: usize,
         element: impl FnMut(&mut Self) -> Result<T, Malformed>,
@@ -140,7 +140,7 @@ impl Reader {
         self.nullable_array(element_bytes_min, element)?.ok_or_else(|| self.malformed("a required array is null"))
     }
 
-    pub(in crate::adapters::kafka) fn nullable_array<T>(
+    pub fn nullable_array<T>(
         &mut self,
         element_bytes_min: usize,
         element: impl FnMut(&mut Self) -> Result<T, Malformed>,
@@ -152,7 +152,7 @@ impl Reader {
     }
 
     /// Reads `count` elements after checking that the remaining bytes can contain them.
-    pub(in crate::adapters::kafka) fn elements<T>(
+    pub fn elements<T>(
         &mut self,
         count: usize,
         element_bytes_min: usize,
@@ -168,34 +168,31 @@ impl Reader {
         Ok(elements)
     }
 
-    pub(in crate::adapters::kafka) fn node_ids(&mut self) -> Result<Vec<i32>, Malformed> {
+    pub fn node_ids(&mut self) -> Result<Vec<i32>, Malformed> {
         self.array(4, Self::i32)
     }
 
     /// Returns an empty list for null.
-    pub(in crate::adapters::kafka) fn nullable_node_ids(&mut self) -> Result<Vec<i32>, Malformed> {
+    pub fn nullable_node_ids(&mut self) -> Result<Vec<i32>, Malformed> {
         Ok(self.nullable_array(4, Self::i32)?.unwrap_or_default())
     }
 
     /// Reads a node ID. -1 means none.
-    pub(in crate::adapters::kafka) fn node_id_or_none(&mut self) -> Result<Option<i32>, Malformed> {
+    pub fn node_id_or_none(&mut self) -> Result<Option<i32>, Malformed> {
         Ok(Some(self.i32()?).filter(|id| 0 <= *id))
     }
 
     /// Reads an offset or time. -1 means unknown.
-    pub(in crate::adapters::kafka) fn i64_or_none(&mut self) -> Result<Option<i64>, Malformed> {
+    pub fn i64_or_none(&mut self) -> Result<Option<i64>, Malformed> {
         Ok(Some(self.i64()?).filter(|value| 0 <= *value))
     }
 
-    pub(in crate::adapters::kafka) fn tags(&mut self) -> Result<(), Malformed> {
+    pub fn tags(&mut self) -> Result<(), Malformed> {
         self.tagged(|_tag, _value| Ok(()))
     }
 
     /// Reads the tagged fields of a structure and passes each one to `field`.
-    pub(in crate::adapters::kafka) fn tagged(
-        &mut self,
-        mut field: impl FnMut(u32, &mut Self) -> Result<(), Malformed>,
-    ) -> Result<(), Malformed> {
+    pub fn tagged(&mut self, mut field: impl FnMut(u32, &mut Self) -> Result<(), Malformed>) -> Result<(), Malformed> {
         let count = self.uvarint()?;
         for _ in 0..count {
             let tag = self.uvarint()?;
@@ -207,7 +204,7 @@ impl Reader {
         Ok(())
     }
 
-    pub(in crate::adapters::kafka) fn end(&self) -> Result<(), Malformed> {
+    pub fn end(&self) -> Result<(), Malformed> {
         if self.bytes.is_empty() { Ok(()) } else { Err(self.malformed("there are bytes after the end of the answer")) }
     }
 }

@@ -5,10 +5,10 @@ use kafka_protocol::messages::{
     AlterPartitionReassignmentsResponse, AlterUserScramCredentialsResponse, ApiKey, ApiVersionsResponse,
     BrokerHeartbeatResponse, BrokerId, CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse,
     DescribeAclsResponse, DescribeClusterResponse, DescribeConfigsResponse, DescribeLogDirsResponse,
-    DescribeQuorumResponse, DescribeTopicPartitionsResponse, ElectLeadersResponse, FetchResponse,
-    FetchSnapshotResponse, GroupId, IncrementalAlterConfigsResponse, ListGroupsResponse, ListOffsetsResponse,
-    ListPartitionReassignmentsResponse, MetadataResponse, OffsetFetchResponse, ProduceResponse, ProducerId,
-    SaslAuthenticateResponse, SaslHandshakeResponse, TopicName, UnregisterBrokerResponse,
+    DescribeQuorumResponse, DescribeTopicPartitionsResponse, ElectLeadersResponse, FetchResponse, GroupId,
+    IncrementalAlterConfigsResponse, ListGroupsResponse, ListOffsetsResponse, ListPartitionReassignmentsResponse,
+    MetadataResponse, OffsetFetchResponse, ProduceResponse, ProducerId, SaslAuthenticateResponse,
+    SaslHandshakeResponse, TopicName, UnregisterBrokerResponse,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use uuid::Uuid;
@@ -194,17 +194,6 @@ fn fetched() -> FetchResponse {
     ])
 }
 
-fn snapshot() -> FetchSnapshotResponse {
-    use kafka_protocol::messages::fetch_snapshot_response::{PartitionSnapshot, SnapshotId, TopicSnapshot};
-    let part = PartitionSnapshot::default()
-        .with_snapshot_id(SnapshotId::default().with_end_offset(6).with_epoch(2))
-        .with_size(9)
-        .with_position(4)
-        .with_unaligned_records(Bytes::from_static(b"part"));
-    FetchSnapshotResponse::default()
-        .with_topics(vec![TopicSnapshot::default().with_name(topic("m")).with_partitions(vec![part])])
-}
-
 fn appended() -> ProduceResponse {
     use kafka_protocol::messages::produce_response::{
         BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
@@ -371,7 +360,6 @@ pub(super) fn samples() -> Vec<Sample> {
         sample(Api::ListGroups, 3, &groups()),
         sample(Api::OffsetFetch, 8, &positions()),
         sample(Api::Fetch, 13, &fetched()),
-        sample(Api::FetchSnapshot, 0, &snapshot()),
         sample(Api::Produce, 9, &appended()),
         sample(Api::CreateTopics, 7, &created()),
         sample(Api::DeleteTopics, 6, &deleted()),

@@ -1,4 +1,4 @@
-//! What the connections to one kind of listener share: certificates, passwords, and the failed logins.
+//! What the connections to the brokers share: certificates, passwords, and the failed logins.
 //!
 //! The files are read again when they change, so that renewed certificates and new passwords need no restart.
 
@@ -13,10 +13,11 @@ use secrecy::{ExposeSecret as _, SecretSlice, SecretString};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{Notify, watch};
 
+use super::Endpoint;
+use super::SECTION;
 use super::login::SaltedPassword;
 use super::tls::{self, TlsConnector};
 use super::token::{self, FETCH_RETRY_AFTER, FETCH_RETRY_AFTER_MAX, FetchError, Token, TokenOptions};
-use super::{Endpoint, Endpoints};
 use crate::adapters::clock;
 use crate::model::login::{CertificateExpiry, LoginFailure, SaslMechanism};
 
@@ -36,9 +37,6 @@ const FAILURE_REPORTED_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SecurityOptions {
-    pub listener: Endpoints,
-    /// The section of the settings, for error messages.
-    pub section: &'static str,
     /// `None` for listeners without TLS.
     pub tls: Option<TlsOptions>,
     /// `None` for listeners without SASL.
@@ -88,7 +86,7 @@ impl LoginError {
     }
 }
 
-/// How connections to the brokers, or to the controllers, are secured. Clones share all files and failures.
+/// How connections to the brokers are secured. Clones share all files and failures.
 #[derive(Debug, Clone, Default)]
 pub struct Security(Option<Arc<Shared>>);
 
@@ -99,7 +97,7 @@ struct Shared {
     /// The last token and the last error of the identity provider.
     token: watch::Sender<TokenState>,
     fetch_token_now: Arc<Notify>,
-    /// Whether a broker or controller has ever answered an ordinary request.
+    /// Whether a broker has ever answered an ordinary request.
     has_served: AtomicBool,
 }
 
@@ -175,7 +173,7 @@ impl SecurityOptions {
         let text = format!(
             "this node cannot read {} ({problem}): correct the file and its permissions, or {}.{key}",
             path.display(),
-            self.section
+            SECTION
         );
         Err(LoginError::new(LoginFailure::UnusableFile, text))
     }
@@ -223,7 +221,7 @@ fn password(
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     if line.is_empty() {
         let path = sasl.password_file.display();
-        let text = format!("{path} is empty: it must contain the password or token ({}.{key})", options.section);
+        let text = format!("{path} is empty: it must contain the password or token ({}.{key})", SECTION);
         return Err(LoginError::new(LoginFailure::UnusableFile, text));
     }
     Ok(SecretSlice::from(line.to_vec()))
@@ -304,9 +302,9 @@ impl Security {
 
     /// Returns what to do if the settings name no login, but the listener requires one.
     pub(super) fn missing_sasl(&self) -> Option<LoginError> {
-        let section = self.options()?.section;
+        self.options()?;
         let text = format!(
-            "the listener requires a login with SASL: set {section}.protocol to the listener's, such as \"SASL_SSL\", and \
+            "the listener requires a login with SASL: set {SECTION}.protocol to the listener's, such as \"SASL_SSL\", and \
              the sasl settings"
         );
         Some(LoginError::new(LoginFailure::SaslRequired, text))
@@ -364,13 +362,13 @@ impl Security {
         let mut problems = Vec::new();
         if let Some(error) = &state.file_error {
             let effect = if state.credentials.is_some() { " Until then, the previous files stay in use." } else { "" };
-            problems.push(format!("Cannot log in to the {}: {error}.{effect}", shared.listeners()));
+            problems.push(format!("Cannot log in to the brokers: {error}.{effect}"));
         }
         let tokens = shared.token.borrow();
         if let Some(error) = &tokens.error {
             let is_valid = tokens.token.as_ref().is_some_and(|token| clock::now() < token.expires_at);
             let effect = if is_valid { " The last token stays in use until it expires." } else { "" };
-            problems.push(format!("Cannot get a token for the {}: {error}.{effect}", shared.listeners()));
+            problems.push(format!("Cannot get a token for the brokers: {error}.{effect}"));
         }
         let mut peers: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (peer, failed) in &state.failed_logins {
@@ -379,18 +377,20 @@ impl Security {
                 peers.entry(&failed.error.text).or_default().push(peer.to_string());
             }
         }
-        problems.extend(peers.into_iter().map(|(text, peers)| {
-            format!("Cannot log in to the {} at {}: {text}.", shared.listeners(), peers.join(", "))
-        }));
+        problems.extend(
+            peers
+                .into_iter()
+                .map(|(text, peers)| format!("Cannot log in to the brokers at {}: {text}.", peers.join(", "))),
+        );
         problems
     }
 
-    /// Returns the brokers or controllers that have shown a certificate.
+    /// Returns the brokers that have shown a certificate.
     pub fn certified_peers(&self) -> Vec<Endpoint> {
         self.0.iter().flat_map(|shared| shared.state().certificate_expiry.keys().cloned().collect::<Vec<_>>()).collect()
     }
 
-    /// Forgets the certificate of a broker or controller until the next connection.
+    /// Forgets the certificate of a broker until the next connection.
     pub fn forget_certificate(&self, peer: &Endpoint) {
         if let Some(shared) = &self.0 {
             shared.state().certificate_expiry.remove(peer);
@@ -411,9 +411,7 @@ impl Shared {
         let credentials = self.state().credentials.clone();
         let secret = credentials.as_ref().and_then(|credentials| credentials.password.as_ref());
         match (self.options.token(), secret) {
-            (Some((sasl, options)), Some(secret)) => {
-                token::fetch(self.options.section, sasl, options, secret.expose_secret()).await
-            }
+            (Some((sasl, options)), Some(secret)) => token::fetch(sasl, options, secret.expose_secret()).await,
             _ => {
                 let error = self.state().file_error.clone();
                 let unread = || LoginError::new(LoginFailure::UnusableFile, "the secret has not been read yet");
@@ -424,13 +422,6 @@ impl Shared {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn listeners(&self) -> &'static str {
-        match self.options.listener {
-            Endpoints::Brokers => "brokers",
-            Endpoints::Controllers => "controllers",
-        }
     }
 
     /// Uses these files for new connections, unless they are the same as before.
@@ -445,7 +436,7 @@ impl Shared {
         match credentials {
             Ok(credentials) => {
                 if state.credentials.is_some() {
-                    tracing::info!(section = self.options.section, "using the changed certificates and passwords");
+                    tracing::info!("using the changed certificates and passwords");
                 }
                 state.credentials = Some(Arc::new(credentials));
                 state.file_error = None;

@@ -18,8 +18,8 @@ use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
 use super::fake_broker::{FakeBroker, Peer, all_versions};
 use super::{
-    Api, CloseReason, Connection, Endpoint, Endpoints, HostNameCheck, Options, Rights, SaslOptions, Security,
-    SecurityOptions, TlsOptions, WireError,
+    Api, CloseReason, Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
+    TlsOptions, WireError,
 };
 use crate::adapters::clock;
 use crate::model::login::{LoginFailure, SaslMechanism};
@@ -111,7 +111,7 @@ async fn plain_broker() -> FakeBroker {
 }
 
 fn security(tls: Option<TlsOptions>, sasl: Option<SaslOptions>) -> Security {
-    Security::new(SecurityOptions { listener: Endpoints::Brokers, section: "kafka.brokers_security", tls, sasl })
+    Security::new(SecurityOptions { tls, sasl })
 }
 
 async fn open(peer: &Endpoint, security: &Security) -> Result<Connection, WireError> {

@@ -21,6 +21,7 @@ use tokio_rustls::rustls::{
     AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
+use super::SECTION;
 use super::security::{FileContents, HostNameCheck, LoginError, SecurityOptions, TlsOptions};
 use super::{Endpoint, Security};
 use crate::model::login::{CertificateExpiry, LoginFailure};
@@ -39,8 +40,7 @@ pub(super) fn connector(
         let content = options.content(files, key, path)?;
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(content).collect();
         let certificates = certificates.ok().filter(|certificates| !certificates.is_empty()).ok_or_else(|| {
-            let section = options.section;
-            unusable(format!("{} contains no certificate in PEM format: correct {section}.{key}", path.display()))
+            unusable(format!("{} contains no certificate in PEM format: correct {SECTION}.{key}", path.display()))
         })?;
         let name = path.display().to_string();
         let each = certificates.iter().filter_map(|certificate| certificate_expiry(certificate, &name));
@@ -54,10 +54,9 @@ pub(super) fn connector(
     let mut roots = RootCertStore::empty();
     let (usable, _) = roots.add_parsable_certificates(trusted.iter().cloned());
     if usable == 0 {
-        let section = options.section;
         return Err(unusable(match &tls.ca {
-            Some(path) => format!("{} contains no valid certificate: correct {section}.tls.ca", path.display()),
-            None => format!("this machine trusts no authority: set {section}.tls.ca, or install ca-certificates"),
+            Some(path) => format!("{} contains no valid certificate: correct {SECTION}.tls.ca", path.display()),
+            None => format!("this machine trusts no authority: set {SECTION}.tls.ca, or install ca-certificates"),
         }));
     }
     let failed = |error: Error| LoginError::new(LoginFailure::TlsFailed, format!("TLS cannot be used: {error}"));
@@ -77,14 +76,13 @@ pub(super) fn connector(
         Some((certificate, key)) => {
             let chain = certificates("tls.cert", certificate)?;
             let key_content = options.content(files, "tls.key", key)?;
-            let private_key = PrivateKeyDer::from_pem_slice(key_content)
-                .map_err(|_error| unusable(key_problem(key, key_content, options.section)))?;
+            let private_key =
+                PrivateKeyDer::from_pem_slice(key_content).map_err(|_error| unusable(key_problem(key, key_content)))?;
             config.with_client_auth_cert(chain, private_key).map_err(|error| {
                 unusable(format!(
-                    "{} and {} do not belong together ({error}): correct {section}.tls.cert and {section}.tls.key",
+                    "{} and {} do not belong together ({error}): correct {SECTION}.tls.cert and {SECTION}.tls.key",
                     certificate.display(),
-                    key.display(),
-                    section = options.section
+                    key.display()
                 ))
             })?
         }
@@ -92,14 +90,14 @@ pub(super) fn connector(
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-fn key_problem(path: &Path, content: &[u8], section: &str) -> String {
+fn key_problem(path: &Path, content: &[u8]) -> String {
     let path = path.display();
     if content.windows(9).any(|word| word == b"ENCRYPTED") {
         format!(
-            "{path} is encrypted: decrypt it with `openssl pkey -in {path} -out new.key`, and set {section}.tls.key"
+            "{path} is encrypted: decrypt it with `openssl pkey -in {path} -out new.key`, and set {SECTION}.tls.key"
         )
     } else {
-        format!("{path} contains no private key in PEM format: correct {section}.tls.key")
+        format!("{path} contains no private key in PEM format: correct {SECTION}.tls.key")
     }
 }
 
@@ -183,10 +181,9 @@ fn refuses_certificate(alert: AlertDescription) -> bool {
 
 /// Returns what to do if the listener refuses this node's certificate.
 pub(super) fn refused_certificate(options: &SecurityOptions) -> LoginError {
-    let section = options.section;
     let own = options.tls.as_ref().and_then(|tls| tls.certificate.as_ref());
     let text = match own {
-        None => format!("the listener requires a client certificate: set {section}.tls.cert and {section}.tls.key"),
+        None => format!("the listener requires a client certificate: set {SECTION}.tls.cert and {SECTION}.tls.key"),
         Some((certificate, _)) => format!(
             "the listener refuses the certificate in {}: check that it has not expired, and that the listener's \
              truststore contains the authority that signed it",
@@ -198,15 +195,13 @@ pub(super) fn refused_certificate(options: &SecurityOptions) -> LoginError {
 
 /// Returns what to do if the settings name no TLS, but the listener requires it.
 pub(super) fn required(options: &SecurityOptions) -> LoginError {
-    let (section, protocol) =
-        (options.section, if options.sasl.is_some() { "SASL_SSL" } else { "SSL\" or \"SASL_SSL" });
-    let text = format!("the listener uses TLS: set {section}.protocol to \"{protocol}\", or correct the port");
+    let protocol = if options.sasl.is_some() { "SASL_SSL" } else { "SSL\" or \"SASL_SSL" };
+    let text = format!("the listener uses TLS: set {SECTION}.protocol to \"{protocol}\", or correct the port");
     LoginError::new(LoginFailure::TlsRequired, text)
 }
 
 /// Returns the cause of a failed TLS handshake, and what to do about it.
 fn explain(error: &Error, peer: &Endpoint, options: &SecurityOptions) -> LoginError {
-    let section = options.section;
     let (failure, text) = match error {
         Error::InvalidCertificate(certificate) => return explain_certificate(certificate, peer, options),
         Error::AlertReceived(alert) if refuses_certificate(*alert) => return refused_certificate(options),
@@ -218,7 +213,7 @@ fn explain(error: &Error, peer: &Endpoint, options: &SecurityOptions) -> LoginEr
         ),
         Error::InvalidMessage(_) => (
             LoginFailure::NoTls,
-            format!("the listener does not use TLS: correct the port, or set {section}.protocol to the listener's"),
+            format!("the listener does not use TLS: correct the port, or set {SECTION}.protocol to the listener's"),
         ),
         other => (LoginFailure::TlsFailed, format!("the TLS connection failed ({other}): read the log of the broker")),
     };
@@ -226,7 +221,6 @@ fn explain(error: &Error, peer: &Endpoint, options: &SecurityOptions) -> LoginEr
 }
 
 fn explain_certificate(error: &CertificateError, peer: &Endpoint, options: &SecurityOptions) -> LoginError {
-    let section = options.section;
     let host = &peer.host;
     let (failure, text) = match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
@@ -236,7 +230,7 @@ fn explain_certificate(error: &CertificateError, peer: &Endpoint, options: &Secu
             };
             let text = format!(
                 "no authority {trusted} has signed the listener's certificate: write the certificate of its authority \
-                 into a file, and set {section}.tls.ca. If the listener's certificate is self-signed, write this \
+                 into a file, and set {SECTION}.tls.ca. If the listener's certificate is self-signed, write this \
                  certificate into the file"
             );
             (LoginFailure::UnknownAuthority, text)
@@ -259,7 +253,7 @@ fn explain_certificate(error: &CertificateError, peer: &Endpoint, options: &Secu
         CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
             let text = format!(
                 "the listener's certificate names its host only in the subject, which is obsolete: issue it again with \
-                 subjectAltName={}:{host}, or set {section}.tls.verify_hostname = false",
+                 subjectAltName={}:{host}, or set {SECTION}.tls.verify_hostname = false",
                 san_kind(host)
             );
             (LoginFailure::WrongHostName, text)
@@ -267,7 +261,7 @@ fn explain_certificate(error: &CertificateError, peer: &Endpoint, options: &Secu
         CertificateError::NotValidForNameContext { presented, .. } => {
             let text = format!(
                 "the listener's certificate is valid for {}, but not for {host}: issue it again with \
-                 subjectAltName={}:{host}, correct advertised.listeners, or set {section}.tls.verify_hostname = false",
+                 subjectAltName={}:{host}, correct advertised.listeners, or set {SECTION}.tls.verify_hostname = false",
                 presented.join(", "),
                 san_kind(host)
             );

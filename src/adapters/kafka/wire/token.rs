@@ -10,6 +10,7 @@ use reqwest::{Certificate, Client, Response, StatusCode};
 use secrecy::SecretString;
 use serde::Deserialize;
 
+use super::SECTION;
 use super::security::{LoginError, SaslOptions};
 use crate::adapters::clock;
 use crate::adapters::http_client::http_client;
@@ -78,23 +79,18 @@ struct ErrorAnswer {
     error: String,
 }
 
-/// Asks for a token. `section` is the section of the settings, for error messages.
-pub(super) async fn fetch(
-    section: &str,
-    sasl: &SaslOptions,
-    options: &TokenOptions,
-    secret: &[u8],
-) -> Result<Token, FetchError> {
+/// Asks for a token.
+pub(super) async fn fetch(sasl: &SaslOptions, options: &TokenOptions, secret: &[u8]) -> Result<Token, FetchError> {
     let soon = |text: String| FetchError { error: LoginError::new(LoginFailure::NoToken, text), retry_after: None };
     let unreachable = |error: reqwest::Error| {
         // The URL is in the message already.
         let reason = root_cause(&error.without_url());
         let url = &options.url;
         soon(format!(
-            "the identity provider does not answer at {url} ({reason}): start it, or correct {section}.oauth.token_url"
+            "the identity provider does not answer at {url} ({reason}): start it, or correct {SECTION}.oauth.token_url"
         ))
     };
-    let client = client(section, options).await?;
+    let client = client(options).await?;
     let secret = String::from_utf8_lossy(secret);
     let encode = |text: &str| match options.client_encoding {
         ClientEncoding::Plain => text.to_owned(),
@@ -111,10 +107,10 @@ pub(super) async fn fetch(
     let status = response.status();
     let body = read(response).await.map_err(unreachable)?;
     if !status.is_success() {
-        return Err(refusal(section, sasl, options, status, &body));
+        return Err(refusal(sasl, options, status, &body));
     }
     let answer: TokenAnswer = serde_json::from_slice(&body)
-        .map_err(|_error| soon(format!("{} returned no token: correct {section}.oauth.token_url", options.url)))?;
+        .map_err(|_error| soon(format!("{} returned no token: correct {SECTION}.oauth.token_url", options.url)))?;
     let lifetime = answer.expires_in.map_or(LIFETIME_DEFAULT, Duration::from_secs);
     // The limit prevents an overflow.
     let expires_at = asked_at + lifetime.min(Duration::from_secs(10 * 365 * 86_400));
@@ -130,7 +126,7 @@ fn form(options: &TokenOptions) -> String {
     form.finish()
 }
 
-async fn client(section: &str, options: &TokenOptions) -> Result<Client, FetchError> {
+async fn client(options: &TokenOptions) -> Result<Client, FetchError> {
     let unusable = |text: String| FetchError {
         error: LoginError::new(LoginFailure::UnusableFile, text),
         retry_after: Some(REFUSED_RETRY_AFTER),
@@ -140,7 +136,7 @@ async fn client(section: &str, options: &TokenOptions) -> Result<Client, FetchEr
         None => builder,
         Some(path) => {
             let problem =
-                |why: &str| unusable(format!("{} {why}: correct it, or {section}.oauth.tls.ca", path.display()));
+                |why: &str| unusable(format!("{} {why}: correct it, or {SECTION}.oauth.tls.ca", path.display()));
             let content = tokio::fs::read(path).await.map_err(|error| problem(&format!("cannot be read ({error})")))?;
             let certificates = Certificate::from_pem_bundle(&content);
             let certificates = certificates.ok().filter(|certificates| !certificates.is_empty());
@@ -163,7 +159,7 @@ async fn read(mut response: Response) -> Result<Vec<u8>, reqwest::Error> {
     Ok(body)
 }
 
-fn refusal(section: &str, sasl: &SaslOptions, options: &TokenOptions, status: StatusCode, body: &[u8]) -> FetchError {
+fn refusal(sasl: &SaslOptions, options: &TokenOptions, status: StatusCode, body: &[u8]) -> FetchError {
     let is_code = |text: &String| text.len() <= 64 && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     let code = serde_json::from_slice(body).ok().map(|answer: ErrorAnswer| answer.error).filter(is_code);
     let reason = code.map_or_else(|| status.as_u16().to_string(), |code| format!("{}, {code}", status.as_u16()));
@@ -173,8 +169,8 @@ fn refusal(section: &str, sasl: &SaslOptions, options: &TokenOptions, status: St
         return FetchError { error: LoginError::new(LoginFailure::NoToken, text), retry_after: None };
     }
     let text = format!(
-        "the identity provider at {url} refuses the client {:?} ({reason}): correct {section}.sasl.user, the secret in \
-         {}, {section}.oauth.scope or {section}.oauth.token_url",
+        "the identity provider at {url} refuses the client {:?} ({reason}): correct {SECTION}.sasl.user, the secret in \
+         {}, {SECTION}.oauth.scope or {SECTION}.oauth.token_url",
         sasl.user,
         sasl.password_file.display()
     );

@@ -86,7 +86,7 @@ impl MentionedIds {
                 | Action::ElectPreferred { moves } => {
                     moves.iter().for_each(|change| self.add_move(change));
                 }
-                Action::Unregister { broker, .. } => self.brokers.extend([*broker]),
+                Action::Unregister { broker } => self.brokers.extend([*broker]),
                 Action::Change(ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions }) => {
                     self.partitions.extend(partitions.iter().map(|change| change.partition))
                 }

@@ -13,7 +13,7 @@ use crate::model::change::{
     ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ReplicaChange, SettingOwner,
 };
 use crate::model::ids::{BrokerId, IncidentId, LeaderEpoch, PartitionId, TopicId};
-use crate::model::observation::{LogDirState, LogDirsReading, TopologyReading, TopologySource};
+use crate::model::observation::{LogDirState, LogDirsReading, TopologyReading};
 use crate::model::operator::TopicName;
 use crate::model::time::Timestamp;
 use crate::model::topology::{Partition, Topic, Topology};
@@ -91,9 +91,9 @@ impl Cluster {
 
     fn set_topology(&mut self, topology: Topology) {
         self.readings.topology = None;
-        let (topology, source, sent_at) = (Arc::new(topology), TopologySource::Observer, Timestamp(1));
+        let (topology, sources, sent_at) = (Arc::new(topology), BTreeSet::new(), Timestamp(1));
         let mut fresh = Readings::default();
-        fresh.note_topology(&TopologyReading { topology, source, sent_at });
+        fresh.note_topology(&TopologyReading { topology, sources, sent_at });
         self.readings.topology = fresh.topology;
     }
 

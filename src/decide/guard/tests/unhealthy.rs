@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn long_fenced_broker_does_not_count_towards_the_blast_radius() {
     let b2_refused = "n1 sees b2 refused 31s\nn3 sees b2 refused 31s\n";
-    let fenced = "broker b2 rack b epoch 102 fenced\np0..p5 led b1 of 1,2,3 isr 1,3 min 2\n";
+    let fenced = "broker b2 rack b fenced\np0..p5 led b1 of 1,2,3 isr 1,3 min 2\n";
     let held = |change: String| names(&objections(&refused(""), &change)).contains(&"BlastRadius");
     assert!(!held(format!("{fenced}{b2_refused}")));
     assert!(held(b2_refused.to_owned()), "Kafka has not fenced it");

@@ -10,7 +10,7 @@ use crate::model::plan::{OriginalAssignment, Plan};
 use crate::model::record::NoPlan;
 use crate::model::ruling::{Objection, Ruling};
 
-const UNDONE: &str = "broker b1 epoch 101\nbroker b2 epoch 102\nbroker b3 epoch 103\n\
+const UNDONE: &str = "broker b1\nbroker b2\nbroker b3\n\
     p0..p5 led b2 of 2,3,1 isr 1,2,3 min 2\np6 led b2 of 1,2,3 isr 1,2,3 min 2\n";
 
 fn undo() -> Vec<OriginalAssignment> {

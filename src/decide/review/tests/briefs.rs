@@ -13,7 +13,7 @@ use crate::model::ids::{
     BrokerId, ClusterId, IncidentId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, Rack, TopicId,
 };
 use crate::model::observation::{
-    BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability, Report, TopologySource,
+    BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability, Report,
 };
 use crate::model::plan::{Action, LeaderChoice, Move, Origin, Plan, RecordsAtRisk, Risk, Step, StepCondition};
 use crate::model::review::{STATEMENTS_MAX, Sign};
@@ -46,10 +46,9 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         reassigning: false,
     };
     let rack = |broker: &BrokerId| Some(Rack(chosen.racks[usize::from(broker.0 % 2 == 0)].clone()));
-    let registration = |broker| Registration { rack: rack(broker), epoch: None, state: BrokerState::Active };
+    let registration = |broker| Registration { rack: rack(broker), state: BrokerState::Active };
     let topology = Topology {
         cluster: ClusterId(chosen.cluster.clone()),
-        metadata_offset: None,
         brokers: all.iter().map(|broker| (*broker, registration(broker))).collect(),
         topics: BTreeMap::from([(topic, Topic { name: chosen.topic.clone(), internal: false, min_isr: Some(2) })]),
         partitions: (0..partitions).map(|number| (id(number), seen_topology(number))).collect(),
@@ -66,7 +65,7 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         voters: nodes.clone(),
         topology: Arc::new(topology),
         topology_age: Duration::from_millis(120),
-        topology_source: TopologySource::Observer,
+        topology_sources: [].into(),
         loads: all.iter().map(|broker| (*broker, BrokerLoad { partitions_led: 3, ..BrokerLoad::default() })).collect(),
         log_ends: (0..partitions).flat_map(ends).collect(),
         records_in_per_sec: Default::default(),
@@ -123,7 +122,7 @@ fn plan(choices: Vec<LeaderChoice>, id: impl Fn(i32) -> PartitionId) -> Plan {
         action: Action::ReorderAndElect { moves: moves.collect() },
         preconditions: Vec::new(),
     };
-    let action = Action::Unregister { broker: BrokerId(1), epoch: None };
+    let action = Action::Unregister { broker: BrokerId(1) };
     Plan {
         parent: None,
         origin: Origin::Finding { kind: FindingKind::BrokerCrashed, broker: BrokerId(1) },

@@ -11,7 +11,7 @@ use crate::lab::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT, run_cond
 use crate::lab::client::{LoadOptions, Probe, SteadyLoad};
 use crate::lab::cluster::Cluster;
 use crate::lab::folder::Folder;
-use crate::lab::trio::{ControllerAccess, NODE_IDS, Trio};
+use crate::lab::trio::{NODE_IDS, Trio};
 use crate::lab::trio_status::await_trio_ready;
 use crate::lab::{Fault, LabError, Listener};
 use crate::model::operator::AuditEntry;
@@ -93,7 +93,7 @@ impl PlannedRun {
 async fn start_trio(cluster: &Cluster, environment: &BenchEnvironment) -> Result<(Trio, Folder), LabError> {
     // Not in the cluster's folder, which may be in memory. Tanist must write to a real disk, as in production.
     let folder = Folder::make(None, None)?;
-    let trio = Trio::start(cluster, folder.path(), environment.trio_options(ControllerAccess::BrokersOnly)).await?;
+    let trio = Trio::start(cluster, folder.path(), environment.trio_options()).await?;
     trio.await_leader(WARM_UP_TIMEOUT).await?;
     Ok((trio, folder))
 }

@@ -4,7 +4,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::Arm;
 use crate::lab::bench::results::{self, RunConditions};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,7 +11,6 @@ pub(super) struct NodeMeasurement {
     pub(super) key: String,
     #[serde(flatten)]
     pub(super) conditions: RunConditions,
-    pub(super) arm: Arm,
     pub(super) partitions: u32,
     pub(super) run: u32,
     pub(super) watched_ms: u64,
@@ -34,7 +32,7 @@ pub(super) struct NodeUsage {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct RequestStats {
-    /// Such as `b1` or `k101`.
+    /// The broker, such as `b1`.
     pub(super) target: String,
     pub(super) total: u64,
     pub(super) max_per_s: u64,

@@ -10,22 +10,17 @@ mod usage;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
-use serde::{Deserialize, Serialize};
+use clap::Args;
 
 use super::environment::BenchEnvironment;
 use super::results::{OutputArgs, Results};
 use crate::lab::LabError;
 use crate::lab::options::KAFKA_DEFAULT;
-use crate::lab::trio::ControllerAccess;
 use measurement::NodeMeasurement;
 use planned_run::PlannedRun;
 
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    /// Whether the nodes know the addresses of the controllers
-    #[arg(long, value_delimiter = ',', default_value = "controllers,brokers-only")]
-    arm: Vec<Arm>,
     /// Number of partitions, each with three replicas
     #[arg(long, value_delimiter = ',', default_value = "2000")]
     partitions: Vec<u32>,
@@ -45,33 +40,6 @@ pub struct NodeArgs {
     output: OutputArgs,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum Arm {
-    /// The nodes read the metadata log from the controllers
-    Controllers,
-    /// The nodes send requests only to brokers
-    BrokersOnly,
-}
-
-impl Arm {
-    const ALL: [Self; 2] = [Self::Controllers, Self::BrokersOnly];
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Controllers => "controllers",
-            Self::BrokersOnly => "brokers-only",
-        }
-    }
-
-    fn controller_access(self) -> ControllerAccess {
-        match self {
-            Self::Controllers => ControllerAccess::Configured,
-            Self::BrokersOnly => ControllerAccess::BrokersOnly,
-        }
-    }
-}
-
 pub async fn run(args: NodeArgs) -> Result<(), LabError> {
     let mut results: Results<NodeMeasurement> = args.output.open("node")?;
     if args.output.should_measure() {
@@ -87,13 +55,7 @@ pub async fn run(args: NodeArgs) -> Result<(), LabError> {
     args.output.write("node", &results, report::section)
 }
 
-/// Returns all selected runs. The arms alternate.
 fn planned_runs(args: &NodeArgs) -> Vec<PlannedRun> {
-    let mut runs = Vec::new();
-    for run in 1..=args.n {
-        for partitions in args.partitions.iter().copied() {
-            runs.extend(args.arm.iter().map(|arm| PlannedRun { arm: *arm, partitions, run }));
-        }
-    }
-    runs
+    let sizes = |run| args.partitions.iter().map(move |partitions| PlannedRun { partitions: *partitions, run });
+    (1..=args.n).flat_map(sizes).collect()
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::time;
 
-use super::Arm;
 use super::measurement::{NodeMeasurement, NodeUsage, RequestStats, TrioRole};
 use super::usage::{cpu_time, memory};
 use crate::adapters::clock;
@@ -15,7 +14,7 @@ use crate::lab::cluster::Cluster;
 use crate::lab::options::ClusterOptions;
 use crate::lab::trio::{NODE_IDS, Trio};
 use crate::lab::trio_status::await_trio_ready;
-use crate::lab::{BrokerId, FaultTarget, LabError, Listener, NodeId};
+use crate::lab::{BrokerId, LabError, Listener, NodeId};
 
 /// A cluster with thousands of partitions has many topics, and Tanist keeps their names and settings in memory.
 const TOPIC_PARTITIONS: usize = 100;
@@ -26,15 +25,14 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PlannedRun {
-    pub(super) arm: Arm,
     pub(super) partitions: u32,
     pub(super) run: u32,
 }
 
 impl PlannedRun {
     pub(super) fn key(&self, kafka: &str) -> String {
-        let Self { arm, partitions, run } = self;
-        format!("{kafka} {} x{partitions} #{run}", arm.name())
+        let Self { partitions, run } = self;
+        format!("{kafka} x{partitions} #{run}")
     }
 
     pub(super) async fn measure(
@@ -48,12 +46,7 @@ impl PlannedRun {
         for plan in topic_plans(self.partitions, &cluster.brokers()) {
             cluster.create_topic(&plan).await?;
         }
-        let trio = Trio::start(
-            &cluster,
-            &cluster.folder().join("trio"),
-            environment.trio_options(self.arm.controller_access()),
-        )
-        .await?;
+        let trio = Trio::start(&cluster, &cluster.folder().join("trio"), environment.trio_options()).await?;
         trio.await_leader(WARM_UP_TIMEOUT).await?;
         await_trio_ready(&trio, cluster.brokers().len(), WARM_UP_TIMEOUT).await?;
         time::sleep(SETTLE_TIME).await;
@@ -67,7 +60,6 @@ impl PlannedRun {
         Ok(NodeMeasurement {
             key: self.key(&environment.kafka),
             conditions,
-            arm: self.arm,
             partitions: self.partitions,
             run: self.run,
             watched_ms: millis(watched),
@@ -90,8 +82,8 @@ fn topic_plans(partitions: u32, brokers: &[BrokerId]) -> Vec<TopicPlan> {
     all.chunks(TOPIC_PARTITIONS).enumerate().map(topic).collect()
 }
 
-/// Requests so far, by node and target.
-type RequestCounts = BTreeMap<(u8, FaultTarget), u64>;
+/// Requests so far, by node and broker.
+type RequestCounts = BTreeMap<(u8, BrokerId), u64>;
 
 async fn watch_nodes(cluster: &Cluster, trio: &Trio, watch: Duration) -> Result<(Duration, Vec<NodeUsage>), LabError> {
     let pids: BTreeMap<u8, u32> = NODE_IDS.into_iter().filter_map(|id| Some((id, trio.pid(id)?))).collect();
@@ -141,11 +133,7 @@ fn request_counts(cluster: &Cluster) -> RequestCounts {
         let id = NodeId(node.into());
         for broker in cluster.brokers() {
             let requests = cluster.broker_request_count(broker, Listener::Tanist(id));
-            counts.extend(requests.map(|count| ((node, FaultTarget::Broker(broker)), count)));
-        }
-        for controller in cluster.controller_ids() {
-            let requests = cluster.controller_request_count(controller, id);
-            counts.extend(requests.map(|count| ((node, FaultTarget::Controller(controller)), count)));
+            counts.extend(requests.map(|count| ((node, broker), count)));
         }
     }
     counts

@@ -2,7 +2,6 @@
 
 use comfy_table::Table;
 
-use super::Arm;
 use super::measurement::{NodeMeasurement, NodeUsage, RequestStats, TrioRole, hundredths};
 use crate::lab::bench::page::{self, median_and_max};
 
@@ -12,7 +11,6 @@ pub(super) fn section(measurements: &[&NodeMeasurement]) -> String {
 
 fn table(measurements: &[&NodeMeasurement]) -> Table {
     let mut table = page::table([
-        "access to",
         "partitions",
         "node",
         "n",
@@ -22,48 +20,34 @@ fn table(measurements: &[&NodeMeasurement]) -> Table {
         "CPU of one core",
         "requests/s per broker",
         "max in one second",
-        "requests/s to the controllers",
     ]);
     let mut sizes: Vec<u32> = measurements.iter().map(|run| run.partitions).collect();
     sizes.sort_unstable();
     sizes.dedup();
     for partitions in sizes {
-        for arm in Arm::ALL {
-            for role in [TrioRole::Leader, TrioRole::Follower] {
-                table.add_row(row(measurements, (arm, partitions), role));
-            }
+        for role in [TrioRole::Leader, TrioRole::Follower] {
+            table.add_row(row(measurements, partitions, role));
         }
     }
     table
 }
 
-fn row(measurements: &[&NodeMeasurement], (arm, partitions): (Arm, u32), role: TrioRole) -> Vec<String> {
-    let runs = || measurements.iter().filter(move |run| (run.arm, run.partitions) == (arm, partitions));
+fn row(measurements: &[&NodeMeasurement], partitions: u32, role: TrioRole) -> Vec<String> {
+    let runs = || measurements.iter().filter(move |run| run.partitions == partitions);
     let nodes =
         || runs().flat_map(|run| run.nodes.iter().map(move |node| (*run, node))).filter(|(_, n)| n.trio_role == role);
     let spread = |of: &dyn Fn(&NodeMeasurement, &NodeUsage) -> u64, write: fn(u64) -> String| {
         let spread = median_and_max(nodes().map(|(run, node)| of(run, node)));
         spread.map_or_else(|| "not measured".to_owned(), |(median, max)| format!("{} / {}", write(median), write(max)))
     };
-    let access = match arm {
-        Arm::Controllers => "brokers and controllers",
-        Arm::BrokersOnly => "brokers only",
-    };
     let role = match role {
         TrioRole::Leader => "leader",
         TrioRole::Follower => "follower",
     };
-    let busiest =
-        |run: &NodeMeasurement, node: &NodeUsage, kind: char, of: fn(&NodeMeasurement, &RequestStats) -> u64| {
-            node.requests
-                .iter()
-                .filter(|requests| requests.target.starts_with(kind))
-                .map(|requests| of(run, requests))
-                .max()
-                .unwrap_or_default()
-        };
+    let busiest = |run: &NodeMeasurement, node: &NodeUsage, of: fn(&NodeMeasurement, &RequestStats) -> u64| {
+        node.requests.iter().map(|requests| of(run, requests)).max().unwrap_or_default()
+    };
     vec![
-        access.to_owned(),
         partitions.to_string(),
         role.to_owned(),
         nodes().count().to_string(),
@@ -71,9 +55,8 @@ fn row(measurements: &[&NodeMeasurement], (arm, partitions): (Arm, u32), role: T
         spread(&|_, node| node.anonymous_kib, mib),
         spread(&|_, node| node.peak_kib, mib),
         spread(&|run, node| run.cpu_permille(node), percent),
-        spread(&|run, node| busiest(run, node, 'b', NodeMeasurement::rate_centi), hundredths),
-        spread(&|run, node| busiest(run, node, 'b', |_, requests| requests.max_per_s), |max| max.to_string()),
-        spread(&|run, node| busiest(run, node, 'k', NodeMeasurement::rate_centi), hundredths),
+        spread(&|run, node| busiest(run, node, NodeMeasurement::rate_centi), hundredths),
+        spread(&|run, node| busiest(run, node, |_, requests| requests.max_per_s), |max| max.to_string()),
     ]
 }
 
@@ -95,18 +78,18 @@ mod tests {
     fn line(run: u32, resident_kib: u64, cpu_ms: u64, total: u64) -> String {
         let node = |id: u8, role: &str, kib: u64| {
             format!(
-                r#"{{"id":{id},"trio_role":"{role}","resident_kib":{kib},"peak_kib":{kib},"anonymous_kib":1024,"cpu_ms":{cpu_ms},"requests":[{{"target":"b1","total":{total},"max_per_s":9}},{{"target":"b2","total":1,"max_per_s":1}},{{"target":"k101","total":600,"max_per_s":12}}]}}"#
+                r#"{{"id":{id},"trio_role":"{role}","resident_kib":{kib},"peak_kib":{kib},"anonymous_kib":1024,"cpu_ms":{cpu_ms},"requests":[{{"target":"b1","total":{total},"max_per_s":9}},{{"target":"b2","total":1,"max_per_s":1}}]}}"#
             )
         };
         format!(
-            r#"{{"key":"{run}","kafka":"4.3.1","arm":"controllers","partitions":2000,"run":{run},"watched_ms":60000,"tanist_build":"release","cores":2,"load_before":"1.10","nodes":[{},{}]}}"#,
+            r#"{{"key":"{run}","kafka":"4.3.1","partitions":2000,"run":{run},"watched_ms":60000,"tanist_build":"release","cores":2,"load_before":"1.10","nodes":[{},{}]}}"#,
             node(1, "leader", resident_kib),
             node(2, "follower", 20_480)
         )
     }
 
     #[test]
-    fn table_shows_busiest_broker_and_missing_results() {
+    fn table_shows_the_busiest_broker() {
         let lines = [line(1, 40_961, 1_800, 330), line(2, 30_720, 600, 300)];
         let figures = parse::<NodeMeasurement>(&lines.join("\n")).unwrap();
         let text = table(&figures.values().collect::<Vec<_>>()).to_string();
@@ -122,9 +105,7 @@ mod tests {
             "1.0 % / 3.0 %",
             "5.00 / 5.50",
             "9 / 9",
-            "10.00 / 10.00",
         ];
-        assert_eq!(row(["brokers and", "leader"])[3..], leader);
-        assert_eq!(row(["brokers only", "follower"])[3..5], ["0", "not measured"]);
+        assert_eq!(row(["2000", "leader"])[2..], leader);
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
 use crate::model::ids::TopicId;
 
-const CLUSTERS: [(Version, usize); 3] = [(Version::V3_9, 3), (Version::V4_3, 0), (Version::V4_3, 3)];
+const VERSIONS: [Version; 2] = [Version::V3_9, Version::V4_3];
 
 impl ActuatorTest {
     /// Sends a step and returns its status. Copies are complete then.
@@ -22,8 +22,8 @@ impl ActuatorTest {
 
 #[test]
 fn replication_factor_is_raised_and_lowered() {
-    for (version, controllers) in CLUSTERS {
-        let mut bench = ActuatorTest::with(version, controllers, InjectedBug::None);
+    for version in VERSIONS {
+        let mut bench = ActuatorTest::with(version, InjectedBug::None);
         let partition = bench.partitions()[0];
         let three = bench.kafka.truth().replicas(partition).unwrap().to_vec();
         let fourth = (1..=4).map(BrokerId).find(|broker| !three.contains(broker)).unwrap();
@@ -59,8 +59,8 @@ fn cancelled_reassignment_leaves_the_old_replicas() {
 
 #[test]
 fn partitions_are_added_once() {
-    for (version, controllers) in CLUSTERS {
-        let mut bench = ActuatorTest::with(version, controllers, InjectedBug::None);
+    for version in VERSIONS {
+        let mut bench = ActuatorTest::with(version, InjectedBug::None);
         let topic = bench.topic();
         let replicas = vec![[2, 3, 4].map(BrokerId).to_vec(), [3, 4, 1].map(BrokerId).to_vec()];
         let step = |existing| ChangeStep::AddPartitions { topic, existing, replicas: replicas.clone() };
@@ -93,8 +93,8 @@ fn existing_topic_is_not_created_again() {
 #[test]
 fn settings_of_topics_and_brokers_are_changed_and_reset() {
     const RATE: &str = "follower.replication.throttled.rate";
-    for (version, controllers) in CLUSTERS {
-        let mut bench = ActuatorTest::with(version, controllers, InjectedBug::None);
+    for version in VERSIONS {
+        let mut bench = ActuatorTest::with(version, InjectedBug::None);
         let partition = bench.partitions()[0];
         let topic = SettingOwner::Topic(partition.topic);
         let default = bench.kafka.truth().min_isr(partition);
@@ -110,7 +110,7 @@ fn settings_of_topics_and_brokers_are_changed_and_reset() {
             ChangeStep::ChangeSettings { settings }
         };
         assert_eq!(bench.change(step(Some("1"), Some("5000"))), step_status(&[], &[]), "{version:?}");
-        assert_eq!(bench.sent.len(), if controllers == 0 { 3 } else { 1 }, "{version:?}");
+        assert_eq!(bench.sent.len(), 3, "{version:?}");
         let rate =
             |bench: &ActuatorTest| bench.kafka.truth().setting(SettingOwner::Broker(FOUR), RATE).map(str::to_owned);
         assert_eq!((bench.kafka.truth().min_isr(partition), rate(&bench)), (Some(1), Some("5000".to_owned())));

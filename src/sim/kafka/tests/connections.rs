@@ -14,29 +14,6 @@ use crate::sim::kafka::protocol::{
 use crate::sim::kafka::spec::Version;
 
 #[test]
-fn observer_sees_change_before_request_is_answered() {
-    for seed in 1..6 {
-        let mut lab = Lab::new(&usual(Version::V4_3, 6), seed);
-        let active = lab.kafka.truth().active_controller().unwrap();
-        let connection_id = ConnectionId::new(Client::Node(NodeId(2)), Endpoint::Controller(active));
-        let call = lab.kafka.observe(lab.now, connection_id);
-        lab.run(secs(1.0));
-        let (_, ClientEvent::Metadata(first)) = lab.events[&call].clone() else { panic!("no metadata received") };
-        assert_eq!(first.brokers[&BrokerId(1)].epoch, Some(lab.epoch(1)));
-        let partitions = lab.partitions();
-        let request = Request::ElectLeaders { kind: ElectionKind::Preferred, partitions };
-        lab.perform("reorder");
-        let reordered = lab.now;
-        let election = lab.send(Client::Node(NodeId(1)), Endpoint::Controller(active), request);
-        lab.wait(election, reordered.plus(secs(1.0))).unwrap();
-        let (at, ClientEvent::Metadata(topology)) = lab.events[&call].clone() else { panic!("no metadata received") };
-        assert_eq!(topology.partitions.values().next().unwrap().leader, Some(BrokerId(2)));
-        let after = at.since(reordered);
-        assert!(secs(0.005) <= after && after <= secs(0.045) && after < lab.now.since(reordered), "{after:?}");
-    }
-}
-
-#[test]
 fn kill_closes_connections_but_stop_does_not() {
     let mut lab = Lab::new(&usual(Version::V4_3, 1), 1);
     let connection_id = |connection| ConnectionId {

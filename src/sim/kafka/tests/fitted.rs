@@ -109,7 +109,6 @@ fn sums_of_timings_match_measured_totals() {
     for (name, model, least_us, most_us) in [
         ("ApiVersions", there_and_back(&[timing::PING_WORK]), 1_000, 2_000),
         ("DescribeQuorum", there_and_back(&[timing::TO_CONTROLLER, timing::QUORUM_WORK]), 5_000, 8_000),
-        ("an observer", there_and_back(&[timing::TO_CONTROLLER, timing::OBSERVER_DELAY]), 8_000, 39_000),
         ("a change of six partitions", admin_request_time(FEW), 50_000, 95_000),
         ("acks=all", there_and_back(&[timing::REPLICATE, timing::PING_WORK]), 2_000, 6_000),
     ] {

@@ -114,8 +114,7 @@ impl Lab {
         }
         match self.events.get(&call) {
             Some((_, ClientEvent::Answered { answer, .. })) => Some(*answer.clone()),
-            Some((_, ClientEvent::Opened | ClientEvent::Refused | ClientEvent::Closed | ClientEvent::Metadata(_)))
-            | None => None,
+            Some((_, ClientEvent::Opened | ClientEvent::Refused | ClientEvent::Closed)) | None => None,
         }
     }
 

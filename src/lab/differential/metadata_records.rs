@@ -1,4 +1,4 @@
-//! Decodes the records of Kafka's metadata log that Tanist needs.
+//! Decodes the records of Kafka's metadata log that the recordings need.
 //!
 //! A record consists of frame version, record type and record version (unsigned varints) and the record in flexible
 //! encoding. Record types without information about brokers, topics or partitions are skipped. A newer version of a
@@ -13,8 +13,8 @@ use crate::adapters::kafka::wire::reader::Reader;
 use crate::model::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum MetadataRecord {
-    RegisterBroker { broker: BrokerId, epoch: BrokerEpoch, rack: Option<String>, fenced: bool, shutting_down: bool },
+pub(super) enum MetadataRecord {
+    RegisterBroker { broker: BrokerId, epoch: BrokerEpoch, fenced: bool, shutting_down: bool },
     UnregisterBroker { broker: BrokerId },
     // `None` leaves the fencing as it is.
     BrokerRegistrationChange { broker: BrokerId, fenced: Option<bool>, shutting_down: bool },
@@ -23,45 +23,39 @@ pub(crate) enum MetadataRecord {
     // A new partition, or a partition in a snapshot.
     Partition { partition: PartitionId, state: PartitionState },
     PartitionChange { partition: PartitionId, change: PartitionChange },
-    // Without a value, the setting is removed.
-    Config { resource_type: i8, resource_name: String, name: String, value: Option<String> },
     // Clears the eligible leader replicas of a topic, or of all topics if there is no name.
     ClearElr { topic: Option<String> },
-    // The records of a transaction take effect together at its end, or not at all if it is aborted.
-    BeginTransaction,
-    EndTransaction,
-    AbortTransaction,
     Other,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct PartitionState {
-    pub(crate) replicas: Vec<BrokerId>,
-    pub(crate) isr: Vec<BrokerId>,
-    pub(crate) elr: Vec<BrokerId>,
-    pub(crate) adding: bool,
-    pub(crate) removing: bool,
-    pub(crate) leader: Option<BrokerId>,
-    pub(crate) leader_epoch: i32,
+pub(super) struct PartitionState {
+    pub(super) replicas: Vec<BrokerId>,
+    pub(super) isr: Vec<BrokerId>,
+    pub(super) elr: Vec<BrokerId>,
+    pub(super) adding: bool,
+    pub(super) removing: bool,
+    pub(super) leader: Option<BrokerId>,
+    pub(super) leader_epoch: i32,
 }
 
 /// Fields with `None` stay as they are.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct PartitionChange {
-    pub(crate) isr: Option<Vec<BrokerId>>,
+pub(super) struct PartitionChange {
+    pub(super) isr: Option<Vec<BrokerId>>,
     /// The new leader, or `Some(None)` if there is none. Each change of the leader raises the leader epoch by one.
-    pub(crate) leader: Option<Option<BrokerId>>,
-    pub(crate) replicas: Option<Vec<BrokerId>>,
-    pub(crate) adding: Option<bool>,
-    pub(crate) removing: Option<bool>,
-    pub(crate) elr: Option<Vec<BrokerId>>,
+    pub(super) leader: Option<Option<BrokerId>>,
+    pub(super) replicas: Option<Vec<BrokerId>>,
+    pub(super) adding: Option<bool>,
+    pub(super) removing: Option<bool>,
+    pub(super) elr: Option<Vec<BrokerId>>,
 }
 
 /// In a `PartitionChange`, this value means that the leader stays.
 const LEADER_UNCHANGED: i32 = -2;
 
-/// Decodes a record. Refuses unknown versions of types that Tanist needs.
-pub(crate) fn decode_record(value: Bytes) -> Result<MetadataRecord, Malformed> {
+/// Decodes a record. Refuses unknown versions of the needed types.
+pub(super) fn decode_record(value: Bytes) -> Result<MetadataRecord, Malformed> {
     let mut reader = Reader::new(value);
     let frame_version = reader.uvarint()?;
     if frame_version != 1 {
@@ -73,11 +67,11 @@ pub(crate) fn decode_record(value: Bytes) -> Result<MetadataRecord, Malformed> {
         0 => 4,
         3 | 5 => 2,
         17 => 3,
-        1 | 2 | 4 | 7 | 8 | 9 | 23 | 24 | 25 | 28 => 0,
+        1 | 2 | 7 | 8 | 9 | 28 => 0,
         _ => return Ok(MetadataRecord::Other),
     };
     if newest < version {
-        return Err(reader.malformed("a metadata record is newer than this version of Tanist supports"));
+        return Err(reader.malformed("a metadata record is newer than the lab supports"));
     }
     let record = decode_body(&mut reader, kind, version)?;
     reader.end()?;
@@ -99,21 +93,12 @@ fn decode_body(reader: &mut Reader, kind: u32, version: u32) -> Result<MetadataR
             let name = reader.string()?;
             MetadataRecord::Topic { name, topic: topic_id(reader)? }
         }
-        4 => MetadataRecord::Config {
-            resource_type: reader.i8()?,
-            resource_name: reader.string()?,
-            name: reader.string()?,
-            value: reader.nullable_string()?,
-        },
         7 | 8 => {
             let broker = BrokerId(reader.i32()?);
             reader.i64()?;
             MetadataRecord::BrokerRegistrationChange { broker, fenced: Some(kind == 7), shutting_down: false }
         }
         9 => MetadataRecord::RemoveTopic { topic: topic_id(reader)? },
-        23 => MetadataRecord::BeginTransaction,
-        24 => MetadataRecord::EndTransaction,
-        25 => MetadataRecord::AbortTransaction,
         28 => MetadataRecord::ClearElr { topic: Some(reader.string()?).filter(|name| !name.is_empty()) },
         _ => return Err(reader.malformed("a metadata record has an unexpected type")),
     };
@@ -138,11 +123,11 @@ fn register(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malform
         let (_min, _max) = (r.i16()?, r.i16()?);
         r.tags()
     })?;
-    let rack = reader.nullable_string()?;
+    let _rack = reader.nullable_string()?;
     let fenced = reader.bool()?;
     let shutting_down = if 1 <= version { reader.bool()? } else { false };
     reader.tags()?;
-    Ok(MetadataRecord::RegisterBroker { broker, epoch, rack, fenced, shutting_down })
+    Ok(MetadataRecord::RegisterBroker { broker, epoch, fenced, shutting_down })
 }
 
 fn registration_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed> {
