@@ -19,7 +19,6 @@ use crate::control::state::State;
 use crate::control::timing::{LocalTimings, TICK_INTERVAL};
 use crate::control::{Controller, Now};
 use crate::decide::policy::Mode;
-use crate::kafka::timing::READ_BACK_TIMEOUT;
 use crate::model::chain::ChainHead;
 use crate::model::ids::{NodeId, RaftIndex};
 use crate::model::login::LoginProblems;
@@ -393,7 +392,7 @@ where
             Effect::ReadBack { operation, excluded } => {
                 let actuator = Arc::clone(&self.ports.actuator);
                 self.operations.spawn(async move {
-                    let result = actuator.read_back(&excluded, READ_BACK_TIMEOUT).await;
+                    let result = actuator.read_back(&excluded).await;
                     Event::ReadBack { operation, result }
                 });
             }

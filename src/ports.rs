@@ -42,8 +42,7 @@ pub trait Actuator: Send + Sync {
     /// Reads the topology from two brokers outside `excluded`, to verify a plan. Returns one topology per broker, so
     /// that a broker with old metadata is noticed. Fewer brokers may answer within the time limit. Such a result comes
     /// a little later, because the controller repeats the read-back at once.
-    fn read_back(&self, excluded: &BTreeSet<BrokerId>, within: Duration)
-    -> impl Future<Output = ReadBackResult> + Send;
+    fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> impl Future<Output = ReadBackResult> + Send;
 }
 
 /// Replicates records through Raft, reports the Raft leader, and carries messages between the nodes.

@@ -28,10 +28,8 @@ use super::request_handler::RequestHandler;
 use super::servers::{RunningServers, Servers, WebOptions};
 use super::{audit_dir, logging, pause_file, raft_dir, read_cluster_id};
 use crate::adapters::clock;
-use crate::adapters::kafka::actuator::KafkaActuator;
-use crate::adapters::kafka::client::ClientOptions;
-use crate::adapters::kafka::probe::{BrokerAddresses, KafkaProbe, PollIntervals, ProbeOptions};
 use crate::adapters::kafka::wire::Rights;
+use crate::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe, TcpNetwork};
 use crate::adapters::language_model::LanguageModel;
 use crate::adapters::ledger::{self, LedgerHandle, LedgerOptions};
 use crate::adapters::notifier::Notifier;
@@ -58,7 +56,8 @@ use crate::control::state::State;
 use crate::control::{Controller, ControllerOptions, LlmReview, Now};
 use crate::decide::policy::Mode;
 use crate::driver::{Driver, Inputs, PendingRequest, Ports, StopReason};
-use crate::kafka::timing::RECONNECT_INTERVAL;
+use crate::kafka::Client;
+use crate::kafka::timing::PollIntervals;
 use crate::model::chain::ChainHead;
 use crate::model::ids::{ClusterId, Listener, NodeId, Person, Term};
 use crate::model::maintenance::Maintenances;
@@ -122,7 +121,6 @@ struct RunningNode {
     history_reader: HistoryReader,
     /// Keeps the audit log.
     history: BoxFuture<'static, ()>,
-    actuator: Arc<KafkaActuator>,
     pause_file: mpsc::Sender<PauseFile>,
     pause_path: std::path::PathBuf,
     pause_seen: PauseFile,
@@ -132,7 +130,7 @@ struct RunningNode {
     /// What Tanist may do (`act.mode`).
     mode: watch::Receiver<Mode>,
     settings: Settings,
-    broker_addresses: BrokerAddresses,
+    client: Arc<Client<TcpNetwork>>,
     events: EventFiles,
     chat_model: Option<Arc<LanguageModel>>,
     ledger: LedgerHandle,
@@ -162,7 +160,6 @@ impl RunningNode {
         let (roles, role) = watch::channel(NodeRole::Leaderless(Term(0)));
         let (mode, modes) = watch::channel(settings.policy.mode);
         let kafka = KafkaAccess::from_settings(settings);
-        let actuator = Arc::new(KafkaActuator::new(client_options(settings, kafka.clone()), role.clone()));
         let model = language_model(&settings.llm)?;
         let review = if model.is_some() { LlmReview::On { timeout: settings.llm.timeout } } else { LlmReview::Off };
         let pause_path = settings.node.data_dir.join("PAUSE");
@@ -174,8 +171,8 @@ impl RunningNode {
         let (monitor_requests, requests_to_monitor) = mpsc::channel(QUEUED_REQUESTS_MAX);
         let (pause_file, pause_file_changes) = mpsc::channel(4);
         let (heads, heads_receiver) = watch::channel(BTreeMap::new());
-        let probe = KafkaProbe::start(probe_options(settings, &kafka, cluster.clone()));
-        let broker_addresses = probe.addresses();
+        let probe = KafkaProbe::start(kafka_options(settings, &kafka, cluster.clone(), role.clone()));
+        let (client, actuator) = (Arc::clone(&probe.client), probe.start_actuator());
         let (probe, monitor, monitoring) = monitor(probe);
         let events = EventFiles::new(settings.node.data_dir.join("events"), settings.events.size_max.0);
         let recording = tokio::spawn(record_events(monitor.clone(), events.clone(), NodeClock::Machine));
@@ -183,14 +180,14 @@ impl RunningNode {
         let model_check = tokio::spawn(check_model(model.clone(), model_problem));
         let (chat_model, reviewer) = (if settings.llm.chat { model.clone() } else { None }, Arc::new(model));
         let (permission_checks, permission_problem) = spawn_permission_checks(settings, &kafka, modes.clone());
-        let ports = Ports { probe, actuator: Arc::clone(&actuator), roles, ledger: started.ledger, reviewer };
+        let ports = Ports { probe, actuator, roles, ledger: started.ledger, reviewer };
         let (on_rebuilt, rebuilt) = mpsc::channel(1);
         let (login_changes, login_problems) = mpsc::channel(1);
         let logins = tokio::spawn(watch_logins(kafka.clone(), permission_problem.clone(), login_changes));
         let inputs = Inputs { requests, pause_file: pause_file_changes, history_rebuilt: rebuilt, login_problems };
         let (notifications, active_alerts) = watch::channel(None);
         let (maintenance, maintained) = watch::channel(Maintenances::new());
-        let rights = tokio::spawn(follow_mode(Arc::clone(&actuator), modes.clone()));
+        let rights = tokio::spawn(follow_mode(Arc::clone(&client), modes.clone()));
         let (notifier, sent_alerts) = start_notifier(settings, active_alerts, maintained, started.handle.clone()).await;
         let planners = Planners::start().context("cannot start the threads that plan changes")?;
         let driver = Driver::new(controller, ports, inputs, updates, now)
@@ -227,7 +224,6 @@ impl RunningNode {
             questions,
             history_reader,
             history: Box::pin(history),
-            actuator,
             pause_file,
             pause_path,
             pause_seen,
@@ -236,7 +232,7 @@ impl RunningNode {
             requests_to_monitor,
             mode: modes,
             settings: settings.clone(),
-            broker_addresses,
+            client,
             events,
             chat_model,
             ledger,
@@ -249,7 +245,6 @@ impl RunningNode {
 
     async fn run(self, http_server: HttpServer, stop: impl Future<Output = ()>) -> StopReason {
         let (stop_api, api_stopped) = oneshot::channel::<()>();
-        let connections = tokio::spawn(vital(keep_connected(self.actuator)));
         let pause = tokio::spawn(pause_file::watch(self.pause_path, self.pause_seen, self.pause_file));
         let history = tokio::spawn(vital(self.history));
         let handler = Arc::new(RequestHandler {
@@ -266,8 +261,13 @@ impl RunningNode {
             events: self.events,
             chat_model: self.chat_model,
         });
-        let addresses = self.broker_addresses;
-        let addresses = Box::new(move || addresses.get());
+        let addresses = Box::new(move || {
+            let (watched, all) = (self.client.brokers(), self.client.network.addresses());
+            all.into_iter()
+                .filter(|(id, _)| watched.contains(id))
+                .map(|(id, address)| (id, (address.host, address.port)))
+                .collect()
+        });
         let pages = MonitoringPages::new(Arc::clone(&handler), addresses, self.settings.metrics.topics);
         let answering = tokio::spawn(answer_about_replicas(Arc::clone(&handler), self.requests_to_monitor));
         let servers = Servers { socket: self.socket, http: http_server, web: self.web };
@@ -283,7 +283,7 @@ impl RunningNode {
         drop(self.notifier);
         let _ = stop_api.send(());
         let _ = tokio::time::timeout(Duration::from_secs(2), socket).await;
-        [connections, pause, http, answering].iter().chain(&self.background).for_each(JoinHandle::abort);
+        [pause, http, answering].iter().chain(&self.background).for_each(JoinHandle::abort);
         // The driver has closed its channel. The history now writes its remaining records and ends.
         let _ = tokio::time::timeout(Duration::from_secs(3), history).await;
         stopped
@@ -304,19 +304,11 @@ fn now() -> Now {
 }
 
 /// Changes the rights of the connections when people change the mode.
-async fn follow_mode(actuator: Arc<KafkaActuator>, mut mode: watch::Receiver<Mode>) {
+async fn follow_mode(client: Arc<Client<TcpNetwork>>, mut mode: watch::Receiver<Mode>) {
     while mode.changed().await.is_ok() {
         let new = *mode.borrow_and_update();
         tracing::info!(mode = ?new, "the mode has changed");
-        actuator.set_rights(rights(new));
-    }
-}
-
-async fn keep_connected(actuator: Arc<KafkaActuator>) {
-    let mut ticks = tokio::time::interval(RECONNECT_INTERVAL);
-    loop {
-        ticks.tick().await;
-        actuator.warm().await;
+        client.network.set_rights(rights(new));
     }
 }
 
@@ -326,7 +318,7 @@ fn controller_options(settings: &Settings, review: LlmReview, pause_file: PauseF
         voters: settings.peers.iter().map(|peer| peer.id).collect(),
         policy: settings.policy.clone(),
         replicas_min: settings.risks.replicas_min,
-        listener: Listener("clients".into()),
+        listener: Listener::clients(),
         colocated_brokers: settings.node.shares_host_with.clone(),
         llm_review: review,
         pause_file,
@@ -382,26 +374,21 @@ fn ledger_options(settings: &Settings, configured_members: BTreeSet<NodeId>) -> 
 }
 
 /// In `observe` mode, the connections refuse every request that changes Kafka.
-fn client_options(settings: &Settings, kafka: KafkaAccess) -> ClientOptions {
-    let rights = rights(settings.policy.mode);
-    let KafkaAccess { brokers, connect, .. } = kafka.with_rights(rights);
-    ClientOptions { bootstrap: brokers, connect }
+fn kafka_options(
+    settings: &Settings,
+    kafka: &KafkaAccess,
+    cluster: ClusterId,
+    role: watch::Receiver<NodeRole>,
+) -> KafkaOptions {
+    let KafkaAccess { brokers: bootstrap, connect, .. } = kafka.clone().with_rights(rights(settings.policy.mode));
+    let intervals = PollIntervals { ping_timeout: settings.policy.detect.timeout_max(), ..PollIntervals::default() };
+    KafkaOptions { bootstrap, connect, cluster: Some(cluster), intervals, role }
 }
 
 fn rights(mode: Mode) -> Rights {
     match mode {
         Mode::Observe => Rights::ReadOnly,
         Mode::Approve | Mode::Auto => Rights::ReadWrite,
-    }
-}
-
-fn probe_options(settings: &Settings, kafka: &KafkaAccess, cluster: ClusterId) -> ProbeOptions {
-    ProbeOptions {
-        bootstrap: kafka.brokers.clone(),
-        listener: Listener("clients".into()),
-        cluster: Some(cluster),
-        connect: kafka.connect.clone(),
-        intervals: PollIntervals { ping_timeout: settings.policy.detect.timeout_max(), ..PollIntervals::default() },
     }
 }
 

@@ -33,7 +33,7 @@ impl Actuator for Broken {
         panic!("a step")
     }
 
-    async fn read_back(&self, _: &BTreeSet<BrokerId>, _: Duration) -> ReadBackResult {
+    async fn read_back(&self, _: &BTreeSet<BrokerId>) -> ReadBackResult {
         panic!("a read-back")
     }
 }
@@ -71,7 +71,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         voters: (1..=3).map(NodeId).collect(),
         policy: Policy::default(),
         replicas_min: 3,
-        listener: Listener("clients".into()),
+        listener: Listener::clients(),
         colocated_brokers: BTreeSet::new(),
         llm_review: LlmReview::Off,
         pause_file: PauseFile::Absent,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::join_all;
 
 use super::StepSender;
-use super::client::Client;
+use super::network::Network;
 use super::preflight::step_status;
 use super::request::{NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request};
 use super::step_sender::{ApplyError, PeerPreference, SendLease, refusal_from};
@@ -20,7 +20,7 @@ use crate::model::topology::{PartitionSet, Topology};
 /// Kafka's controllers refuse requests that lead to more than 10,000 metadata records. Each setting is one.
 const OWNERS_PER_REQUEST_MAX: usize = 1_000;
 
-impl<C: Client> StepSender<C> {
+impl<N: Network> StepSender<N> {
     pub(super) async fn carry_out(&self, step: &ChangeStep, lease: SendLease) -> Result<StepStatus, ApplyError> {
         match step {
             ChangeStep::Reassign { partitions } => self.reassign(partitions, lease).await,
@@ -127,8 +127,7 @@ impl<C: Client> StepSender<C> {
         // A broker accepts only its own settings.
         for (owner, values) in settings.extract_if(.., |owner, _| matches!(owner, SettingOwner::Broker(_))) {
             let SettingOwner::Broker(broker) = owner else { continue };
-            let peers = self.client().broker(broker).into_iter().collect();
-            requests.push((peers, NewSettings::from([(owner, values)])));
+            requests.push((vec![broker], NewSettings::from([(owner, values)])));
         }
         while !settings.is_empty() {
             let later = settings.keys().nth(OWNERS_PER_REQUEST_MAX).copied().map(|owner| settings.split_off(&owner));

@@ -1,59 +1,140 @@
-//! What the shared code needs from its surroundings: connections to Kafka, the time, and this node's role.
+//! One node's connections to the brokers. The probes and the sender of steps share them.
 
-use std::collections::BTreeSet;
-use std::fmt;
+use std::collections::BTreeMap;
 use std::future::Future;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kafka_protocol::ResponseError;
+use futures::StreamExt;
+use futures::future::{Either, select};
+use futures::stream::FuturesUnordered;
 
+use super::known_cluster::KnownCluster;
+use super::network::{CallError, Cause, Network, Peer, Purpose};
 use super::request::{Reply, Request};
-use crate::model::ids::{BrokerId, Term};
-use crate::model::time::Timestamp;
+use super::timing::PollIntervals;
+use crate::model::ids::{BrokerId, Listener};
+use crate::model::observation::ProbeError;
+use crate::model::topology::Topology;
 
-/// One node's connections to Kafka. Production opens TCP connections, the simulator asks its model of a cluster.
-pub trait Client: Send + Sync {
-    /// Identifies a broker.
-    type Peer: fmt::Debug + Clone + PartialEq + Send + Sync;
+type Connections<C> = BTreeMap<(BrokerId, Purpose), Arc<C>>;
 
-    /// Returns the known brokers except these.
-    fn brokers(&self, excluded: &BTreeSet<BrokerId>) -> Vec<Self::Peer>;
-
-    /// Returns a broker, if its address is known.
-    fn broker(&self, id: BrokerId) -> Option<Self::Peer>;
-
-    /// Opens a connection, unless there is one.
-    fn connect(&self, peer: &Self::Peer, within: Duration) -> impl Future<Output = Result<(), CallError>> + Send;
-
-    /// Sends a request on the open connection and waits for the reply. If there is none in time, closes the connection.
-    fn call(
-        &self,
-        peer: &Self::Peer,
-        request: Request,
-        within: Duration,
-    ) -> impl Future<Output = Result<Reply, CallError>> + Send;
-
-    /// Returns whether the broker answers on a new connection.
-    fn is_alive(&self, broker: BrokerId, within: Duration) -> impl Future<Output = bool> + Send;
-
-    fn sleep(&self, span: Duration) -> impl Future<Output = ()> + Send;
-
-    fn now(&self) -> Timestamp;
-
-    /// Returns whether this node leads the trio in this term.
-    fn leads(&self, term: Term) -> bool;
+pub struct Client<N: Network> {
+    pub network: N,
+    pub(super) intervals: PollIntervals,
+    /// The listener that all connections use.
+    pub(super) listener: Listener,
+    pub(super) known: KnownCluster,
+    connections: Mutex<Connections<N::Connection>>,
 }
 
-/// Why a request has no reply. Each variant tells the caller what to do next.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum CallError {
-    /// Nothing was sent. Ask another broker.
-    #[error("{0}")]
-    NotSent(String),
-    /// Kafka refused the whole request. The code tells what to do.
-    #[error("{message}")]
-    Refused { code: ResponseError, message: String },
-    /// The request may have taken effect. Read the state back, and do not send the request again.
-    #[error("{0}")]
-    Unanswered(String),
+impl<N: Network> Client<N> {
+    /// Opens no connection yet.
+    pub fn new(network: N, intervals: PollIntervals, listener: Listener) -> Arc<Self> {
+        Arc::new(Self { network, intervals, listener, known: KnownCluster::default(), connections: Mutex::default() })
+    }
+
+    /// Returns the brokers that this node watches.
+    pub fn brokers(&self) -> Vec<BrokerId> {
+        self.known.brokers()
+    }
+
+    fn connections(&self) -> MutexGuard<'_, Connections<N::Connection>> {
+        // The connections stay valid if a task panics.
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the connection for this purpose, and opens it if necessary.
+    pub(super) async fn connection(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+        within: Duration,
+    ) -> Result<Arc<N::Connection>, CallError> {
+        let known = self.connections().get(&(broker, purpose)).cloned();
+        if let Some(open) = known.filter(|known| self.network.is_open(known)) {
+            return Ok(open);
+        }
+        let connection = Arc::new(self.open(broker, purpose, within).await?);
+        self.connections().insert((broker, purpose), Arc::clone(&connection));
+        Ok(connection)
+    }
+
+    /// Opens a connection that belongs to the caller.
+    pub(super) async fn open(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+        within: Duration,
+    ) -> Result<N::Connection, CallError> {
+        match self.within(within, self.network.connect(Peer::Broker(broker), purpose, within)).await {
+            Some(opened) => opened.map(|(connection, _)| connection),
+            None => Err(CallError::not_sent(
+                Cause::ConnectTimedOut,
+                format!("{broker} accepted no connection within {within:?}"),
+            )),
+        }
+    }
+
+    /// Connects if necessary and sends a request that changes nothing. The time limit applies to each of the two, so that a
+    /// slow network does not prevent every attempt after a lost connection.
+    pub(super) async fn ask(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+        request: Request,
+        within: Duration,
+    ) -> Result<Reply, CallError> {
+        let connection = self.connection(broker, purpose, within).await?;
+        self.network.call(&connection, request, within).await
+    }
+
+    /// Like [`Self::ask`], with the time limit and the errors of probes.
+    pub(super) async fn probe(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+        request: Request,
+    ) -> Result<Reply, ProbeError> {
+        self.ask(broker, purpose, request, self.intervals.request_timeout).await.map_err(|error| error.cause.into())
+    }
+
+    /// Asks all addresses in the settings at the same time which brokers the cluster has.
+    pub async fn find_brokers(&self) -> Result<(), ProbeError> {
+        let ask = |index| async move {
+            let (peer, within) = (Peer::Bootstrap(index), self.intervals.request_timeout);
+            let (connection, _) = self.network.connect(peer, Purpose::Topology, self.intervals.connect_timeout).await?;
+            self.network.call(&connection, Request::DescribeCluster, within).await
+        };
+        let mut replies: FuturesUnordered<_> = (0..self.network.bootstrap_count()).map(ask).collect();
+        let mut last_error = ProbeError::NoAnswer;
+        while let Some(reply) = replies.next().await {
+            match reply {
+                Ok(Reply::Cluster { registered, .. }) => {
+                    self.known.add_brokers(registered.into_keys(), self.network.now());
+                    return Ok(());
+                }
+                Ok(_) => last_error = ProbeError::Malformed,
+                Err(error) => last_error = error.cause.into(),
+            }
+        }
+        Err(last_error)
+    }
+
+    /// Stores the topology, adds new brokers, and closes the connections to those that have left the cluster.
+    pub(super) fn learn_topology(&self, topology: &Arc<Topology>) {
+        let brokers = topology.brokers.keys().copied().filter(|broker| self.network.has_address(*broker));
+        self.known.add_brokers(brokers, self.network.now());
+        let left = self.known.learn_topology(topology);
+        self.connections().retain(|(broker, _), _| !left.contains(broker));
+    }
+
+    /// Returns the output of a future, or `None` if it takes longer than this.
+    pub(super) async fn within<T>(&self, span: Duration, future: impl Future<Output = T> + Send) -> Option<T> {
+        match select(pin!(future), pin!(self.network.sleep(span))).await {
+            Either::Left((output, _)) => Some(output),
+            Either::Right(_) => None,
+        }
+    }
 }

@@ -1,25 +1,28 @@
 //! Access to Kafka, written once for production and the simulator.
 //!
-//! The code here decides which broker gets a request, what to check before a change, and what a missing
-//! reply means. It reaches Kafka only through the traits [`Client`] and [`probe::ProbeClient`]: the adapters implement them
-//! with TCP connections, the simulator with a model of a cluster.
+//! The code here decides which broker gets a request, what to check before a change, and what a missing reply means. It
+//! reaches Kafka only through the trait [`Network`]: `adapters/kafka` implements it with TCP connections, and the simulator
+//! with a model of a cluster.
 //!
-//! To add a change, add a variant to [`Request`], convert it in `adapters/kafka/client.rs`, and answer it in
-//! `sim/kafka/admin.rs`. To add a probe, add a method to [`probe::ProbeClient`], and implement it in
-//! `adapters/kafka/probe/requests.rs` and `sim/probe_client.rs`.
+//! To add a request, add a variant to [`Request`], and handle it in both implementations.
 
 mod change;
 mod client;
-pub mod peer_selector;
+mod known_cluster;
+mod network;
+mod peer_selector;
 pub mod preflight;
-pub mod probe;
-pub mod rate_limiter;
+mod probe;
+mod rate_limiter;
 mod request;
 mod step_sender;
 pub mod timing;
+mod wakeup;
 
-pub use client::{CallError, Client};
+pub use client::Client;
+pub use network::{CallError, Cause, Network, Peer, Pong, Purpose};
 pub use request::{
-    ElectionKind, NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request, is_denial,
+    ElectionKind, NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request,
+    TopicSettings, is_denial,
 };
 pub use step_sender::{ApplyError, ReadBackResult, StepSender};

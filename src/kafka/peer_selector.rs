@@ -6,7 +6,7 @@ use super::timing::BROKERS_PER_QUERY;
 
 /// Remembers which brokers answer.
 #[derive(Debug, Clone)]
-pub struct PeerSelector<T> {
+pub(super) struct PeerSelector<T> {
     /// The one that carried out the last change.
     last_served: Option<T>,
     /// Those that have not answered their last request, or accepted no connection.
@@ -22,7 +22,7 @@ impl<T> Default for PeerSelector<T> {
 impl<T: Clone + PartialEq> PeerSelector<T> {
     /// Sorts the peers: first those that answer requests, then those in `responding`, which have just answered a probe,
     /// then the one that carried out the last change.
-    pub fn by_preference(&self, mut peers: Vec<T>, responding: &[T]) -> Vec<T> {
+    pub(super) fn by_preference(&self, mut peers: Vec<T>, responding: &[T]) -> Vec<T> {
         peers.sort_by_key(|peer| {
             (self.unresponsive.contains(peer), !responding.contains(peer), self.last_served.as_ref() != Some(peer))
         });
@@ -30,18 +30,18 @@ impl<T: Clone + PartialEq> PeerSelector<T> {
     }
 
     /// Notes that a peer has carried out a change.
-    pub fn succeeded(&mut self, peer: &T) {
+    pub(super) fn succeeded(&mut self, peer: &T) {
         self.last_served = Some(peer.clone());
         self.responded(peer);
     }
 
     /// Notes that a peer has answered.
-    pub fn responded(&mut self, peer: &T) {
+    pub(super) fn responded(&mut self, peer: &T) {
         self.unresponsive.retain(|silent| silent != peer);
     }
 
     /// Notes that a peer has not answered. The next request goes to another one.
-    pub fn timed_out(&mut self, peer: &T) {
+    pub(super) fn timed_out(&mut self, peer: &T) {
         self.last_served.take_if(|last| last == peer);
         if !self.unresponsive.contains(peer) {
             self.unresponsive.push(peer.clone());
@@ -50,7 +50,7 @@ impl<T: Clone + PartialEq> PeerSelector<T> {
 }
 
 /// Returns the brokers to query, starting at a position in the list. Those that answer come first.
-pub fn candidate_brokers<T>(mut peers: Vec<T>, start: usize, answers: impl Fn(&T) -> bool) -> Vec<T> {
+pub(super) fn candidate_brokers<T>(mut peers: Vec<T>, start: usize, answers: impl Fn(&T) -> bool) -> Vec<T> {
     let length = peers.len();
     peers.rotate_left(start.checked_rem(length).unwrap_or(0));
     peers.sort_by_key(|peer| !answers(peer));
@@ -58,7 +58,7 @@ pub fn candidate_brokers<T>(mut peers: Vec<T>, start: usize, answers: impl Fn(&T
 }
 
 /// Returns the position at which a query continues after this many attempts without an answer.
-pub fn rotation_offset(attempt: usize) -> usize {
+pub(super) fn rotation_offset(attempt: usize) -> usize {
     attempt.saturating_mul(BROKERS_PER_QUERY)
 }
 

@@ -13,32 +13,37 @@ const RESERVED: Duration = TOKEN.saturating_mul(2);
 /// The time after which the bucket gets one more token.
 const TOKEN: Duration = Duration::from_millis(1_000 / REQUESTS_PER_SECOND as u64);
 /// How soon a delayed probe tries again. If it waited for its next turn, more frequent probes would use up the tokens.
-pub const DEFERRED_RETRY_AFTER: Duration = Duration::from_millis(50);
+pub(super) const DEFERRED_RETRY_AFTER: Duration = Duration::from_millis(50);
 const FULL: Duration = TOKEN.saturating_mul(REQUESTS_PER_SECOND);
 
 /// The token bucket of one broker. It counts time instead of tokens.
 #[derive(Debug, Clone, Copy)]
-pub struct RateLimiter {
+pub(super) struct RateLimiter {
     saved_time: Duration,
     refilled_at: Timestamp,
 }
 
 impl RateLimiter {
     /// Starts with a full bucket.
-    pub fn new(now: Timestamp) -> Self {
+    pub(super) fn new(now: Timestamp) -> Self {
         Self { saved_time: FULL, refilled_at: now }
     }
 
     /// Counts a request that is sent in any case.
-    pub fn take_urgent(&mut self, now: Timestamp) {
+    pub(super) fn take_urgent(&mut self, now: Timestamp) {
         self.refill(now);
         self.saved_time = self.saved_time.saturating_sub(TOKEN);
     }
 
-    /// Returns whether a regular probe may be sent now, and counts it if so.
-    pub fn try_take_routine(&mut self, now: Timestamp) -> bool {
+    /// Returns whether a regular probe may be sent now.
+    pub(super) fn has_room(&mut self, now: Timestamp) -> bool {
         self.refill(now);
-        let is_allowed = RESERVED.saturating_add(TOKEN) <= self.saved_time;
+        RESERVED.saturating_add(TOKEN) <= self.saved_time
+    }
+
+    /// Returns whether a regular probe may be sent now, and counts it if so.
+    pub(super) fn try_take_routine(&mut self, now: Timestamp) -> bool {
+        let is_allowed = self.has_room(now);
         if is_allowed {
             self.saved_time = self.saved_time.saturating_sub(TOKEN);
         }

@@ -1,20 +1,36 @@
 //! The requests that Tanist sends to Kafka, and the replies.
 //!
-//! They use the types of `model`. The client converts topic names, addresses and API versions.
+//! They use the types of `model`. The network converts topic names, addresses and API versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
+use super::network::Pong;
 use crate::model::change::SettingOwner;
 use crate::model::ids::{BrokerId, PartitionId, TopicId};
+use crate::model::observation::{BrokerSettings, LogDirsReading, OffsetsReading, QuorumReading};
 use crate::model::operator::TopicName;
 pub use crate::model::topology::OngoingReassignment;
 use crate::model::topology::{BrokerState, Topology};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
+    Ping,
+    /// Reads all brokers and topics, with the eligible leader replicas. It is slower than [`Self::Metadata`].
+    Topology,
+    /// Reads the positions of all brokers and controllers in the metadata log. The broker asks the active controller.
+    Quorum,
+    /// Reads the log ends of the broker's replicas, and the high watermarks of partitions that it leads.
+    Offsets {
+        hosted: Vec<PartitionId>,
+        led: Vec<PartitionId>,
+    },
+    LogDirs,
+    /// Reads the throttles of the broker, and its settings that people can change.
+    BrokerSettings,
+    TopicSettings(BTreeSet<TopicId>),
     /// Reads these topics, or all if the set is empty. The broker answers from its own copy of the metadata, which may
     /// be outdated.
     Metadata(BTreeSet<TopicId>),
@@ -31,7 +47,7 @@ pub enum Request {
         partitions: Vec<PartitionId>,
     },
     UnregisterBroker(BrokerId),
-    /// Changes settings of topics and brokers. A broker accepts only its own settings, a controller accepts all.
+    /// Changes settings of topics and brokers. A broker accepts only its own settings.
     AlterSettings(NewSettings),
     /// Adds partitions with these replicas to a topic. Fails unless it has `existing` partitions.
     CreatePartitions {
@@ -52,7 +68,15 @@ pub type NewSettings = BTreeMap<SettingOwner, BTreeMap<String, Option<String>>>;
 impl Request {
     /// Returns whether the request can change Kafka.
     pub fn is_change(&self) -> bool {
-        !matches!(self, Self::Metadata(_) | Self::DescribeCluster | Self::ListReassignments)
+        matches!(
+            self,
+            Self::Reassign { .. }
+                | Self::ElectLeaders { .. }
+                | Self::UnregisterBroker(_)
+                | Self::AlterSettings(_)
+                | Self::CreatePartitions { .. }
+                | Self::CreateTopic { .. }
+        )
     }
 }
 
@@ -81,7 +105,13 @@ pub enum ElectionKind {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// The cluster as the broker sees it. Registrations have no epochs.
+    Pong(Pong),
+    Quorum(QuorumReading),
+    Offsets(OffsetsReading),
+    LogDirs(LogDirsReading),
+    BrokerSettings(BrokerSettings),
+    TopicSettings(TopicSettings),
+    /// The cluster as the broker sees it. It lacks `min.insync.replicas` and reassignments.
     Metadata(Arc<Topology>),
     Cluster {
         /// The registered brokers: `Active` or `Fenced`.
@@ -97,6 +127,14 @@ pub enum Reply {
     SettingResults(BTreeMap<SettingOwner, Option<ResponseError>>),
     TopicCreated(TopicId),
     Done,
+}
+
+/// See [`Fact::TopicSettings`](crate::model::observation::Fact).
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct TopicSettings {
+    pub effective: BTreeMap<TopicId, BTreeMap<String, String>>,
+    pub own: BTreeMap<TopicId, BTreeMap<String, String>>,
+    pub min_isr: BTreeMap<TopicId, u16>,
 }
 
 /// Returns whether an error code means that a permission or a login is missing.

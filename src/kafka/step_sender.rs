@@ -14,15 +14,17 @@ use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use kafka_protocol::ResponseError;
 
-use super::client::{CallError, Client};
+use super::client::Client;
 use super::is_denial;
+use super::network::{CallError, Cause, Network, Purpose};
 use super::peer_selector::{PeerSelector, candidate_brokers};
 use super::preflight::{
     PreflightResult, ReadyPartition, brokers_to_avoid, classify_moves, may_check_reassignments, step_status,
 };
 use super::request::{ElectionKind, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request};
 use super::timing::{
-    BROKERS_PER_QUERY, CONNECT_TIMEOUT, READ_BACK_RETRY_DELAY, RECHECK_TIMEOUT, REPAIR_TIMEOUT, REQUEST_TIMEOUT_MIN,
+    BROKERS_PER_QUERY, CONNECT_TIMEOUT, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT, RECHECK_TIMEOUT, RECONNECT_INTERVAL,
+    REPAIR_TIMEOUT, REQUEST_TIMEOUT_MIN,
 };
 use crate::model::ids::{BrokerId, PartitionId, Term, TopicId};
 use crate::model::plan::{Action, Move, Step};
@@ -68,11 +70,10 @@ impl ReadBackResult {
     }
 }
 
-#[derive(Debug)]
-pub struct StepSender<C: Client> {
-    client: C,
+pub struct StepSender<N: Network> {
+    client: Arc<Client<N>>,
     /// Chooses the broker for the next change.
-    selector: Mutex<PeerSelector<C::Peer>>,
+    selector: Mutex<PeerSelector<BrokerId>>,
 }
 
 /// The permission to send the requests of one step. Another node can become leader between them, so this is checked
@@ -85,37 +86,43 @@ pub(super) struct SendLease {
 
 /// Which brokers to ask during a step.
 #[derive(Debug)]
-pub(super) struct PeerPreference<P> {
+pub(super) struct PeerPreference {
     /// Brokers that lose leadership or replicas in this step. They are not asked.
     excluded: BTreeSet<BrokerId>,
     /// Those that have just answered. They are asked first, because a stopped process still accepts connections.
-    responsive: Vec<P>,
+    responsive: Vec<BrokerId>,
 }
 
-impl<C: Client> StepSender<C> {
-    pub fn new(client: C) -> Self {
+impl<N: Network> StepSender<N> {
+    pub fn new(client: Arc<Client<N>>) -> Self {
         Self { client, selector: Mutex::default() }
     }
 
-    pub fn client(&self) -> &C {
-        &self.client
+    /// Returns the known brokers except these.
+    fn brokers(&self, excluded: &BTreeSet<BrokerId>) -> Vec<BrokerId> {
+        self.client.brokers().into_iter().filter(|broker| !excluded.contains(broker)).collect()
     }
 
-    fn selector(&self) -> MutexGuard<'_, PeerSelector<C::Peer>> {
+    fn selector(&self) -> MutexGuard<'_, PeerSelector<BrokerId>> {
         // The selector stays valid if a task panics.
         self.selector.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens missing connections, so that the next step starts without delay.
-    pub async fn warm(&self) {
-        let brokers = self.client.brokers(&BTreeSet::new());
-        // A broker that cannot be reached now is tried again when it is needed.
-        join_all(brokers.iter().map(|peer| self.client.connect(peer, CONNECT_TIMEOUT))).await;
+    /// Opens missing connections every few seconds, so that the next step starts without delay. Never returns.
+    pub async fn keep_connected(&self) {
+        loop {
+            let brokers = self.client.brokers();
+            // A broker that cannot be reached now is tried again when it is needed.
+            join_all(brokers.iter().map(|broker| self.client.connection(*broker, Purpose::Steps, CONNECT_TIMEOUT)))
+                .await;
+            let pause = if brokers.is_empty() { self.client.intervals.ping } else { RECONNECT_INTERVAL };
+            self.client.network.sleep(pause).await;
+        }
     }
 
     /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after the term has ended.
     pub async fn apply(&self, step: &Step, term: Term, within: Duration) -> Result<StepStatus, ApplyError> {
-        let lease = SendLease { term, until: self.client.now().plus(within) };
+        let lease = SendLease { term, until: self.client.network.now().plus(within) };
         match &step.action {
             Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } => {
                 self.move_leaders(step, lease).await
@@ -127,14 +134,14 @@ impl<C: Client> StepSender<C> {
 
     /// Reads the topology from two brokers outside `excluded`. Delays an incomplete result, because the controller
     /// repeats the read-back at once.
-    pub async fn read_back(&self, excluded: &BTreeSet<BrokerId>, within: Duration) -> ReadBackResult {
+    pub async fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
         // If only one broker is left, its answer must be enough.
-        let topologies_wanted = self.client.brokers(excluded).len().clamp(1, 2);
-        let answers = self.read_metadata(excluded, &BTreeSet::new(), topologies_wanted, within).await;
+        let topologies_wanted = self.brokers(excluded).len().clamp(1, 2);
+        let answers = self.read_metadata(excluded, &BTreeSet::new(), topologies_wanted, READ_BACK_TIMEOUT).await;
         let topologies = answers.into_iter().map(|(_, topology)| Arc::unwrap_or_clone(topology)).collect();
         let result = ReadBackResult { topologies, topologies_wanted };
         if !result.is_complete() {
-            self.client.sleep(READ_BACK_RETRY_DELAY).await;
+            self.client.network.sleep(READ_BACK_RETRY_DELAY).await;
         }
         result
     }
@@ -185,7 +192,7 @@ impl<C: Client> StepSender<C> {
         (failed, moves): (BrokerId, &[Move]),
         ready: &mut Vec<ReadyPartition>,
         skipped: &mut Vec<(StepRefusal, PartitionId)>,
-        preference: &PeerPreference<C::Peer>,
+        preference: &PeerPreference,
         lease: SendLease,
     ) -> Result<(), ApplyError> {
         let reassignments = ready.iter().flat_map(|partition| partition.without(failed)).collect();
@@ -222,15 +229,15 @@ impl<C: Client> StepSender<C> {
     async fn cancel_removals(
         &self,
         named: &[ReadyPartition],
-        preference: &PeerPreference<C::Peer>,
+        preference: &PeerPreference,
         term: Term,
     ) -> Vec<(StepRefusal, PartitionId)> {
-        let lease = SendLease { term, until: self.client.now().plus(REPAIR_TIMEOUT) };
+        let lease = SendLease { term, until: self.client.network.now().plus(REPAIR_TIMEOUT) };
         let mut readers = PeerPreference { excluded: preference.excluded.clone(), responsive: Vec::new() };
         let ongoing = loop {
             match self.ongoing_reassignments(&mut readers, lease).await {
                 Ok(ongoing) => break ongoing,
-                Err(ApplyError::Unreachable(_)) => self.client.sleep(READ_BACK_RETRY_DELAY).await,
+                Err(ApplyError::Unreachable(_)) => self.client.network.sleep(READ_BACK_RETRY_DELAY).await,
                 Err(_) => return Vec::new(),
             }
         };
@@ -254,7 +261,7 @@ impl<C: Client> StepSender<C> {
         &self,
         ready: &mut Vec<ReadyPartition>,
         skipped: &mut Vec<(StepRefusal, PartitionId)>,
-        preference: &PeerPreference<C::Peer>,
+        preference: &PeerPreference,
         lease: SendLease,
     ) -> Result<(), ApplyError> {
         let unordered = ready.iter().filter(|partition| !partition.is_ordered);
@@ -280,7 +287,7 @@ impl<C: Client> StepSender<C> {
     pub(super) async fn reread_partitions(
         &self,
         topics: &BTreeSet<TopicId>,
-        preference: &mut PeerPreference<C::Peer>,
+        preference: &mut PeerPreference,
         lease: SendLease,
     ) -> Result<Arc<Topology>, ApplyError> {
         merge(&self.read_again(topics, preference, lease).await?)
@@ -290,19 +297,19 @@ impl<C: Client> StepSender<C> {
     async fn read_again(
         &self,
         topics: &BTreeSet<TopicId>,
-        preference: &mut PeerPreference<C::Peer>,
+        preference: &mut PeerPreference,
         lease: SendLease,
     ) -> Result<Vec<Arc<Topology>>, ApplyError> {
         let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
         // A broker that is cut off from the controllers returns old data. Ask two brokers and believe the newer answer.
         let answers = self.read_metadata(&preference.excluded, topics, BROKERS_PER_QUERY, within).await;
-        preference.responsive = answers.iter().map(|(peer, _)| peer.clone()).collect();
+        preference.responsive = answers.iter().map(|(peer, _)| *peer).collect();
         Ok(answers.into_iter().map(|(_, topology)| topology).collect())
     }
 
     pub(super) async fn ongoing_reassignments(
         &self,
-        preference: &mut PeerPreference<C::Peer>,
+        preference: &mut PeerPreference,
         lease: SendLease,
     ) -> Result<BTreeMap<PartitionId, OngoingReassignment>, ApplyError> {
         let read = |reply| match reply {
@@ -332,7 +339,7 @@ impl<C: Client> StepSender<C> {
             return Ok(step_status(&[], &[]));
         }
         preference.responsive.push(peer);
-        if self.client.is_alive(broker, self.remaining(lease)?.min(RECHECK_TIMEOUT)).await {
+        if self.client.open(broker, Purpose::SignOfLife, self.remaining(lease)?.min(RECHECK_TIMEOUT)).await.is_ok() {
             return Err(ApplyError::Stale(StepRefusal::BrokerRestarted));
         }
         let not_registered = StepRefusal::KafkaError(ResponseError::BrokerIdNotRegistered.code());
@@ -347,7 +354,7 @@ impl<C: Client> StepSender<C> {
     pub(super) async fn send_for_partitions(
         &self,
         request: Request,
-        preference: &PeerPreference<C::Peer>,
+        preference: &PeerPreference,
         lease: SendLease,
     ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
         match self.send(request, preference, lease).await? {
@@ -361,7 +368,7 @@ impl<C: Client> StepSender<C> {
     pub(super) async fn send(
         &self,
         request: Request,
-        preference: &PeerPreference<C::Peer>,
+        preference: &PeerPreference,
         lease: SendLease,
     ) -> Result<Reply, ApplyError> {
         self.send_to(self.peers_for_changes(preference), request, lease).await
@@ -370,43 +377,44 @@ impl<C: Client> StepSender<C> {
     /// Sends a change to the first of these brokers that accepts it.
     pub(super) async fn send_to(
         &self,
-        peers: Vec<C::Peer>,
+        peers: Vec<BrokerId>,
         request: Request,
         lease: SendLease,
     ) -> Result<Reply, ApplyError> {
         let mut last_error = "no broker is known".to_owned();
         for peer in peers {
             let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
-            if let Err(error) = self.client.connect(&peer, within).await {
-                last_error = error.to_string();
-                self.selector().timed_out(&peer);
-                continue;
-            }
+            let connection = match self.client.connection(peer, Purpose::Steps, within).await {
+                Ok(connection) => connection,
+                Err(error) => {
+                    last_error = error.message;
+                    self.selector().timed_out(&peer);
+                    continue;
+                }
+            };
             // Check the time limit and the Raft term again just before sending.
             let within = self.remaining(lease)?;
-            match self.client.call(&peer, request.clone(), within).await {
+            match self.client.network.call(&connection, request.clone(), within).await {
                 Ok(reply) => {
                     self.selector().succeeded(&peer);
                     return Ok(reply);
                 }
-                Err(CallError::NotSent(message)) => last_error = message,
-                Err(CallError::Refused {
-                    code: ResponseError::NotController | ResponseError::NotLeaderOrFollower,
+                Err(CallError { may_have_arrived: false, message, .. }) => last_error = message,
+                Err(CallError {
+                    cause: Cause::Kafka(ResponseError::NotController | ResponseError::NotLeaderOrFollower),
                     message,
+                    ..
                 }) => {
                     last_error = message;
                     self.selector().responded(&peer);
                 }
                 // If the request timed out inside Kafka, Kafka may still carry it out.
-                Err(
-                    CallError::Unanswered(message)
-                    | CallError::Refused { code: ResponseError::RequestTimedOut, message },
-                ) => {
+                Err(CallError { cause: Cause::Kafka(code), message, .. }) if code != ResponseError::RequestTimedOut => {
+                    return Err(ApplyError::Refused(refusal_from(code), message));
+                }
+                Err(CallError { message, .. }) => {
                     self.selector().timed_out(&peer);
                     return Err(ApplyError::Unanswered(message));
-                }
-                Err(CallError::Refused { code, message }) => {
-                    return Err(ApplyError::Refused(refusal_from(code), message));
                 }
             }
         }
@@ -414,8 +422,8 @@ impl<C: Client> StepSender<C> {
     }
 
     /// Returns the brokers in the order in which to try them.
-    pub(super) fn peers_for_changes(&self, preference: &PeerPreference<C::Peer>) -> Vec<C::Peer> {
-        self.selector().by_preference(self.client.brokers(&preference.excluded), &preference.responsive)
+    pub(super) fn peers_for_changes(&self, preference: &PeerPreference) -> Vec<BrokerId> {
+        self.selector().by_preference(self.brokers(&preference.excluded), &preference.responsive)
     }
 
     /// Asks all brokers that are not excluded at the same time. Returns the first `count` answers.
@@ -425,14 +433,14 @@ impl<C: Client> StepSender<C> {
         topics: &BTreeSet<TopicId>,
         count: usize,
         within: Duration,
-    ) -> Vec<(C::Peer, Arc<Topology>)> {
-        let ask = |peer: C::Peer| async move {
-            match self.ask(&peer, Request::Metadata(topics.clone()), within).await {
+    ) -> Vec<(BrokerId, Arc<Topology>)> {
+        let ask = |peer: BrokerId| async move {
+            match self.client.ask(peer, Purpose::Steps, Request::Metadata(topics.clone()), within).await {
                 Ok(Reply::Metadata(topology)) => Some((peer, topology)),
                 _ => None,
             }
         };
-        let mut requests: FuturesUnordered<_> = self.client.brokers(excluded).into_iter().map(ask).collect();
+        let mut requests: FuturesUnordered<_> = self.brokers(excluded).into_iter().map(ask).collect();
         let mut answers = Vec::new();
         while answers.len() < count
             && let Some(answer) = requests.next().await
@@ -446,39 +454,34 @@ impl<C: Client> StepSender<C> {
     /// answered.
     async fn ask_in_turn<T>(
         &self,
-        preference: &PeerPreference<C::Peer>,
+        preference: &PeerPreference,
         request: &Request,
         read: impl Fn(Reply) -> Option<T> + Send,
         lease: SendLease,
-    ) -> Result<(C::Peer, T), ApplyError> {
+    ) -> Result<(BrokerId, T), ApplyError> {
         let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
-        let brokers = self.client.brokers(&preference.excluded);
+        let brokers = self.brokers(&preference.excluded);
         for peer in candidate_brokers(brokers, 0, |peer| preference.responsive.contains(peer)) {
-            if let Some(found) = self.ask(&peer, request.clone(), within).await.ok().and_then(&read) {
+            if let Some(found) =
+                self.client.ask(peer, Purpose::Steps, request.clone(), within).await.ok().and_then(&read)
+            {
                 return Ok((peer, found));
             }
         }
         Err(ApplyError::Unreachable(format!("no broker answered {request:?} in time")))
     }
 
-    /// Connects if necessary and sends a request that changes nothing. The time limit applies to each of the two, so
-    /// that a slow network does not prevent every attempt after a lost connection.
-    async fn ask(&self, peer: &C::Peer, request: Request, within: Duration) -> Result<Reply, CallError> {
-        self.client.connect(peer, within).await?;
-        self.client.call(peer, request, within).await
-    }
-
     /// Returns the time limit for the next request, or an error if nothing may be sent any more.
     fn remaining(&self, lease: SendLease) -> Result<Duration, ApplyError> {
-        if !self.client.leads(lease.term) {
+        if !self.client.network.leads(lease.term) {
             return Err(ApplyError::Deposed(lease.term));
         }
-        let remaining = lease.until.since(self.client.now());
+        let remaining = lease.until.since(self.client.network.now());
         if remaining < REQUEST_TIMEOUT_MIN { Err(ApplyError::Expired) } else { Ok(remaining) }
     }
 }
 
-impl<P> PeerPreference<P> {
+impl PeerPreference {
     pub(super) fn any() -> Self {
         Self { excluded: BTreeSet::new(), responsive: Vec::new() }
     }

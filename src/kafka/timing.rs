@@ -113,7 +113,7 @@ impl TakeoverPause {
 pub const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long it waits for a connection then.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeout of a read-back.
 pub const READ_BACK_TIMEOUT: Duration = Duration::from_millis(800);

@@ -334,6 +334,7 @@ mod tests {
 
     fn view(in_sync: i32, not: i32) -> TopicView {
         let partition = |index: i32| PartitionView {
+            elr: Vec::new(),
             index,
             error: None,
             leader: Some(1),

@@ -266,6 +266,13 @@ macro_rules! serde_as_text {
 serde_as_text!(TopicId, PartitionId, Digest);
 schema_as!(String: TopicId, PartitionId, Digest);
 
+impl Listener {
+    /// Returns the listener that the settings name, which is the one of Kafka's clients.
+    pub fn clients() -> Self {
+        Self("clients".into())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,6 @@
     reason = "checks, injected bugs and timelines handle only a few of many variants"
 )]
 
-mod actuator_runner;
 pub mod bug_scan;
 pub mod checks;
 pub mod clock;
@@ -23,12 +22,11 @@ mod executor;
 pub mod inbox;
 pub mod injected_bug;
 pub mod kafka;
-mod kafka_client;
+mod kafka_runner;
 pub mod net;
+mod network;
 mod node;
 pub mod outage_meter;
-mod probe_client;
-mod probe_runner;
 mod process_context;
 mod process_input;
 pub mod random;

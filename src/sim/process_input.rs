@@ -26,12 +26,8 @@ pub(in crate::sim) enum ProcessInput {
     DiskDone(PersistToken, Duration),
     DiskFailed,
     KafkaEvent(Box<Delivery>),
-    /// A task of a probe has waited long enough.
-    ProbeTimer(u64),
-    /// The time limit of a call to Kafka by the actuator.
-    CallTimeout(u64),
-    /// The actuator opens missing connections.
-    WarmActuator,
+    /// A task of the code for Kafka has waited long enough.
+    KafkaTimer(u64),
     Reviewed(IncidentId, PlanDigest, Box<Review>),
     PauseFile(PauseFile),
     OperatorRequest(u64, Box<OperatorRequest>),

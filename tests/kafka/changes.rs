@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tanist::adapters::clock;
-use tanist::adapters::kafka::actuator::KafkaActuator;
-use tanist::adapters::kafka::client::ClientOptions;
 use tanist::adapters::kafka::wire::{
     Acks, Configured, Connection, Endpoint, Options, Rights, TopicPartition, TopicView,
 };
+use tanist::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe};
 use tanist::control::event::NodeRole;
 use tanist::lab::{BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
 use tanist::model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
@@ -31,7 +30,8 @@ const THROTTLED: [&str; 2] = ["leader.replication.throttled.replicas", "follower
 
 struct Testbed {
     cluster: Cluster,
-    actuator: KafkaActuator,
+    actuator: std::sync::Arc<KafkaActuator>,
+    _probe: KafkaProbe,
     _role: watch::Sender<NodeRole>,
 }
 
@@ -43,9 +43,10 @@ impl Testbed {
         let endpoint = |address: std::net::SocketAddr| Endpoint::new(address.ip().to_string(), address.port());
         let listener = Listener::Tanist(NodeId(1));
         let bootstrap = cluster.bootstrap(listener).into_iter().map(endpoint).collect();
-        let actuator = KafkaActuator::new(ClientOptions { bootstrap, connect: Options::new(Rights::ReadWrite) }, role);
-        actuator.warm().await;
-        Self { cluster, actuator, _role: sender }
+        let probe =
+            KafkaProbe::start(KafkaOptions { role, ..KafkaOptions::new(bootstrap, Options::new(Rights::ReadWrite)) });
+        probe.client.find_brokers().await.unwrap();
+        Self { cluster, actuator: probe.start_actuator(), _probe: probe, _role: sender }
     }
 
     /// Sends a step until a controller is reached.

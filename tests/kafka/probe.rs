@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::probe::{KafkaProbe, ProbeOptions};
 use tanist::adapters::kafka::wire::{
     Configured, Connection, ElectionKind, Endpoint, NewTopic, Options, Order, ReplicationFactorChange, Rights,
     TopicPartition,
 };
+use tanist::adapters::kafka::{KafkaOptions, KafkaProbe};
 use tanist::lab::{self, Cluster, ClusterOptions, Fault, Listener, NodeId};
 use tanist::model::ids::{self, BrokerId, ClusterId};
 use tanist::model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest};
@@ -98,9 +98,9 @@ fn leader(topology: &Topology, number: i32) -> Option<i32> {
 async fn probe_reports_healthy_cluster_and_faults() {
     let _turn = alone::alone();
     let cluster = Cluster::start(ClusterOptions::tuned()).await.unwrap();
-    let mut options = ProbeOptions::new(
+    let mut options = KafkaOptions::new(
         cluster.bootstrap(Listener::Tanist(NodeId(1))).into_iter().map(endpoint).collect(),
-        ids::Listener("TANIST1".into()),
+        Options::new(Rights::ReadOnly),
     );
     options.cluster = Some(ClusterId(cluster.cluster_id().to_owned()));
     options.intervals.new_connection = Duration::from_secs(1);
@@ -141,8 +141,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 Fact::Connection { broker, event: ConnectionEvent::Opened, .. } => {
                     missing.remove(&format!("opened {}", broker.0))
                 }
-                Fact::Ping { broker, outcome: PingOutcome::Answered { .. }, listener, .. } => {
-                    assert_eq!(&*listener.0, "TANIST1");
+                Fact::Ping { broker, outcome: PingOutcome::Answered { .. }, .. } => {
                     missing.remove(&format!("pinged {}", broker.0))
                 }
                 // Broker 3 leads all partitions.

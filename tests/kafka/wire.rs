@@ -195,8 +195,8 @@ async fn topic_is_created_with_given_replicas(kafka: &KafkaConnections) {
     })
     .await;
     let eligible = body(kafka.any().eligibility(&[TOPIC.to_owned()], WITHIN).await);
-    assert_eq!(eligible.topics[0].partitions.len(), 3);
-    assert!(eligible.topics[0].partitions.iter().all(|p| p.isr.len() == 3 && p.elr.is_empty()));
+    assert_eq!(eligible[0].partitions.len(), 3);
+    assert!(eligible[0].partitions.iter().all(|p| p.isr.len() == 3 && p.elr.is_empty()));
     let repeated = body(kafka.any().create_topics(&[new_topic()], WITHIN).await);
     assert_eq!(repeated[0].error, Some(ResponseError::TopicAlreadyExists));
 }
@@ -488,10 +488,10 @@ async fn dead_broker_can_be_unregistered(cluster: &Cluster, kafka: &KafkaConnect
     assert_eq!(cluster.brokers().len(), 3);
     let eligible = eventually("broker 3 is in no ISR", || async {
         let eligible = body(kafka.any().eligibility(&[TOPIC.to_owned()], WITHIN).await);
-        eligible.topics[0].partitions.iter().all(|p| !p.isr.contains(&3)).then_some(eligible)
+        eligible[0].partitions.iter().all(|p| !p.isr.contains(&3)).then_some(eligible)
     })
     .await;
-    assert!(eligible.topics[0].partitions.iter().all(|p| p.offline.contains(&3)));
+    assert!(eligible[0].partitions.iter().all(|p| p.offline.contains(&3)));
 }
 
 async fn topic_can_be_deleted(kafka: &KafkaConnections) {

@@ -55,10 +55,9 @@ const IMPURE: &[&str] = &[
 
 /// Pure files and folders that may use an impure word, with the reason.
 const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
-    ("kafka/", &["async", "await"], "waits only for the trait `Client`, so the simulator can run this code"),
-    ("sim/kafka_client.rs", &["async", "await"], "implements the trait `Client` in simulated time"),
-    ("sim/probe_client.rs", &["async", "await"], "implements the trait `ProbeClient` in simulated time"),
-    ("sim/actuator_runner.rs", &["async", "await"], "runs asynchronous code of `kafka` in simulated time"),
+    ("kafka/", &["async", "await"], "waits only for the trait `Network`, so the simulator can run this code"),
+    ("sim/network.rs", &["async", "await"], "implements the trait `Network` in simulated time"),
+    ("sim/kafka_runner.rs", &["async", "await"], "runs asynchronous code of `kafka` in simulated time"),
     ("model/places.rs", &["std::net"], "addresses only tell the machines apart"),
     ("model/canonical_json/encode.rs", &["f32", "f64"], "serde requires the methods; they return an error"),
     ("model/canonical_json/key.rs", &["f32", "f64"], "serde requires the methods; they return an error"),

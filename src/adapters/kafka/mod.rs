@@ -1,14 +1,100 @@
-//! Access to Kafka: the wire protocol, the client for the code in [`crate::kafka`], and the probe.
+//! Access to Kafka over TCP: the wire protocol, and the network for the code in [`crate::kafka`].
 
-pub mod actuator;
-pub mod client;
-pub mod probe;
+mod requests;
+mod tcp;
+#[cfg(test)]
+mod tests {
+    mod probe;
+    mod steps;
+}
 mod topology;
 pub mod wire;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
-/// Ignores poisoning, because the data stays valid if a task panics.
-fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
-    lock.lock().unwrap_or_else(PoisonError::into_inner)
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+pub use self::tcp::TcpNetwork;
+use self::wire::{Endpoint, Options};
+use crate::kafka::timing::PollIntervals;
+use crate::kafka::{ApplyError, Client, Network, ReadBackResult, StepSender};
+use crate::model::ids::{BrokerId, ClusterId, Listener, Term};
+use crate::model::observation::{Observation, ProbeRequest};
+use crate::model::plan::Step;
+use crate::model::record::StepStatus;
+use crate::model::trio::NodeRole;
+use crate::ports::{Actuator, Probe};
+
+/// Limits the queue of observations. A large cluster fills it in some seconds.
+const OBSERVATIONS_MAX: usize = 1_024;
+
+pub struct KafkaOptions {
+    /// The first brokers to connect to.
+    pub bootstrap: Vec<Endpoint>,
+    /// How connections are opened. The rights apply only to the steps of plans; probes can never change Kafka.
+    pub connect: Options,
+    /// The ID of the cluster. If it is not set, the first cluster that answers is accepted.
+    pub cluster: Option<ClusterId>,
+    pub intervals: PollIntervals,
+    /// This node's role in the trio. Only a leader sends steps.
+    pub role: watch::Receiver<NodeRole>,
+}
+
+impl KafkaOptions {
+    /// Returns the options of a node that does not lead.
+    pub fn new(bootstrap: Vec<Endpoint>, connect: Options) -> Self {
+        let role = watch::channel(NodeRole::Leaderless(Term(0))).1;
+        Self { bootstrap, connect, cluster: None, intervals: PollIntervals::default(), role }
+    }
+}
+
+/// Observes one Kafka cluster. Dropping it stops its tasks.
+pub struct KafkaProbe {
+    pub client: Arc<Client<TcpNetwork>>,
+    observations: mpsc::Receiver<Observation>,
+    _tasks: DropGuard,
+}
+
+pub type KafkaActuator = StepSender<TcpNetwork>;
+
+impl KafkaProbe {
+    /// Starts to observe. Call this within a tokio runtime.
+    pub fn start(options: KafkaOptions) -> Self {
+        let ((sender, observations), stop) = (mpsc::channel(OBSERVATIONS_MAX), CancellationToken::new());
+        let intervals = options.intervals;
+        let client = Client::new(TcpNetwork::new(options, sender, stop.clone()), intervals, Listener::clients());
+        client.start_probes();
+        Self { client, observations, _tasks: stop.drop_guard() }
+    }
+
+    /// Returns an actuator for the brokers that this probe finds, and keeps its connections open.
+    pub fn start_actuator(&self) -> Arc<KafkaActuator> {
+        let actuator = Arc::new(StepSender::new(Arc::clone(&self.client)));
+        let connected = Arc::clone(&actuator);
+        self.client.network.spawn(Box::pin(async move { connected.keep_connected().await }));
+        actuator
+    }
+}
+
+impl Probe for KafkaProbe {
+    fn request(&self, request: ProbeRequest) {
+        self.client.probe_now(request);
+    }
+
+    async fn next(&mut self) -> Option<Observation> {
+        self.observations.recv().await
+    }
+}
+
+impl Actuator for KafkaActuator {
+    async fn apply(&self, step: &Step, term: Term, within: Duration) -> Result<StepStatus, ApplyError> {
+        Self::apply(self, step, term, within).await
+    }
+
+    async fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
+        Self::read_back(self, excluded).await
+    }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::wire::{ClusterView, PartitionEligibility, TopicEligibility};
+use super::wire::{ClusterView, PartitionView, TopicView};
 use crate::model::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
 use crate::model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
-/// Returns a topology without registrations. The answers do not say which partitions are being reassigned.
-pub(super) fn to_model(cluster_id: String, topics: impl IntoIterator<Item = TopicEligibility>) -> Topology {
-    let mut topology = Topology { cluster: ClusterId(cluster_id), ..Topology::default() };
+/// The answers do not say which partitions are being reassigned. Without `cluster`, the topology has no brokers.
+pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) -> Topology {
+    let mut topology = Topology::default();
     for topic in topics.into_iter().filter(|topic| topic.error.is_none()) {
         let id = TopicId(*topic.id.as_bytes());
         topology.topics.insert(id, Topic { name: topic.name, internal: topic.internal, min_isr: None });
@@ -16,10 +16,14 @@ pub(super) fn to_model(cluster_id: String, topics: impl IntoIterator<Item = Topi
             topology.partitions.insert(PartitionId { topic: id, number: partition.index }, to_partition(partition));
         }
     }
+    if let Some(cluster) = cluster {
+        (topology.cluster, topology.brokers) = (ClusterId(cluster.cluster_id.clone()), registrations(cluster));
+        topology.add_unlisted_brokers(cluster.includes_fenced);
+    }
     topology
 }
 
-fn to_partition(view: PartitionEligibility) -> Partition {
+fn to_partition(view: PartitionView) -> Partition {
     let set = |ids: Vec<i32>| ids.into_iter().map(BrokerId).collect();
     Partition {
         leader: view.leader.map(BrokerId),
@@ -54,7 +58,7 @@ mod tests {
             |&(id, fenced): &(i32, bool)| RegisteredBroker { id, endpoint: endpoint.clone(), rack: None, fenced };
         let nodes = nodes.iter().map(node).collect();
         let cluster = ClusterView { cluster_id: "c".to_owned(), controller: None, nodes, includes_fenced };
-        let partition = PartitionEligibility {
+        let partition = PartitionView {
             index: 0,
             error: None,
             leader: Some(1),
@@ -62,19 +66,16 @@ mod tests {
             replicas: vec![1, 2, 3],
             isr: vec![1],
             elr: vec![],
-            last_known_elr: vec![],
             offline: vec![],
         };
-        let topic = TopicEligibility {
+        let topic = TopicView {
             name: "t".to_owned(),
             id: Uuid::from_u128(1),
             internal: false,
             error: None,
             partitions: vec![partition],
         };
-        let mut topology = to_model("c".to_owned(), [topic]);
-        topology.brokers = registrations(&cluster);
-        topology.add_unlisted_brokers(includes_fenced);
+        let topology = to_model(Some(&cluster), vec![topic]);
         topology.brokers.iter().map(|(id, registration)| (id.0, registration.state)).collect()
     }
 

@@ -3,91 +3,60 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::{ProbeClient, report_error, wait_for_next, within};
 use crate::kafka::timing::HEDGE_AFTER;
+use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use crate::model::ids::BrokerId;
-use crate::model::observation::{Fact, ProbeError, ProbeKind, QuorumReading};
+use crate::model::observation::{Fact, ProbeError, ProbeKind};
 
-#[derive(Debug)]
-pub struct MetadataLagProbe<C> {
-    client: Arc<C>,
-    next_broker: AtomicUsize,
-}
+/// After this time, a broker is asked in spite of its rate limit. Without a reading for 2 s, a node believes that it cannot
+/// reach the controller, and sends no failover.
+const READING_GAP_MAX: Duration = Duration::from_millis(700);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Urgency {
-    /// A regular poll, which must respect the rate limits of brokers.
-    Routine,
-    /// A requested probe, which is sent at once.
-    Now,
-}
-
-impl<C: ProbeClient> MetadataLagProbe<C> {
-    pub fn new(client: Arc<C>) -> Self {
-        Self { client, next_broker: AtomicUsize::new(0) }
-    }
-
-    /// Reads the positions regularly.
-    pub async fn watch(self: Arc<Self>) {
-        loop {
-            let began = self.client.now();
-            self.probe(&BTreeSet::new(), Urgency::Routine).await;
-            wait_for_next(&*self.client, began, self.client.state().intervals.quorum).await;
-        }
-    }
-
-    /// Reads the positions once, through brokers that are not excluded, and reports them.
-    pub async fn probe(&self, excluded: &BTreeSet<BrokerId>, urgency: Urgency) {
-        let brokers = self.client.state().candidate_brokers(0, &BTreeSet::new());
-        if brokers.is_empty() {
-            // Without known brokers, the answer could not be assigned to them.
-            return;
-        }
-        match self.ask_brokers(excluded, urgency).await {
-            Ok(mut reading) => {
-                // A combined node is a voter and a broker. A standby controller can be an observer without being a broker.
-                reading.log_ends.retain(|id, _| brokers.contains(id));
-                self.client.report(Fact::Quorum(reading)).await;
+impl<N: Network> Client<N> {
+    /// Reads the positions regularly, through one broker after the other.
+    pub(super) async fn watch_metadata_lag(self: Arc<Self>) {
+        let mut asked_at = self.network.now();
+        for offset in 0.. {
+            let began = self.network.now();
+            let mut brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
+            let is_free = |broker: &BrokerId| self.known.is_free(*broker, began);
+            let is_overdue = READING_GAP_MAX <= began.since(asked_at) && !brokers.is_empty();
+            if let Some(first) = brokers.iter().position(is_free).or(is_overdue.then_some(0)) {
+                brokers.swap(0, first);
+                asked_at = began;
+                self.probe_metadata_lag(brokers).await;
             }
-            Err(Some(error)) => report_error(&*self.client, None, ProbeKind::Quorum, error).await,
-            // The rate limits do not allow another request yet.
-            Err(None) => {}
+            self.wait_for_next(began, self.intervals.quorum).await;
         }
     }
 
-    /// Asks one broker. If it is slow, also asks the next one. Returns no error if no broker may be asked now.
-    async fn ask_brokers(
-        &self,
-        excluded: &BTreeSet<BrokerId>,
-        urgency: Urgency,
-    ) -> Result<QuorumReading, Option<ProbeError>> {
-        let (client, offset) = (&*self.client, self.next_broker.fetch_add(1, Ordering::Relaxed));
-        let brokers = client.state().candidate_brokers(offset, excluded);
-        let mut last_error = if brokers.is_empty() { Some(ProbeError::NoAnswer) } else { None };
-        let mut remaining = brokers.into_iter().filter(|broker| {
-            if urgency == Urgency::Now {
-                client.state().count_request(*broker, client.now());
-            }
-            urgency == Urgency::Now || client.state().may_ask(*broker, client.now())
-        });
-        let mut answers = FuturesUnordered::new();
+    /// Asks the first of these brokers. If it is slow, also asks the next one.
+    pub(super) async fn probe_metadata_lag(&self, brokers: Vec<BrokerId>) {
+        let (mut remaining, mut replies, mut error) =
+            (brokers.into_iter(), FuturesUnordered::new(), ProbeError::NoAnswer);
         loop {
-            let broker = remaining.next();
-            let more = broker.is_some();
-            answers.extend(broker.map(|broker| client.read_quorum(broker)));
-            let wait: Duration = if more { HEDGE_AFTER } else { client.state().intervals.request_timeout };
-            match within(client, wait, answers.next()).await {
-                Some(Some(Ok(reading))) => return Ok(reading),
-                Some(Some(Err(error))) => last_error = Some(error),
-                Some(None) if !more => return Err(last_error),
-                None if !more => return Err(Some(ProbeError::NoAnswer)),
-                Some(None) | None => {}
+            if let Some(broker) = remaining.next() {
+                self.known.count_request(broker, self.network.now());
+                replies.push(self.probe(broker, Purpose::MetadataLag, Request::Quorum));
+            }
+            let is_last = remaining.len() == 0;
+            let reply =
+                if is_last { Some(replies.next().await) } else { self.within(HEDGE_AFTER, replies.next()).await };
+            match reply {
+                Some(Some(Ok(Reply::Quorum(mut reading)))) => {
+                    // A combined node is a voter and a broker. A standby controller can be an observer without being a broker.
+                    let brokers = self.known.brokers();
+                    reading.log_ends.retain(|id, _| brokers.contains(id));
+                    return self.network.report(Fact::Quorum(reading)).await;
+                }
+                Some(Some(other)) => error = other.err().unwrap_or(ProbeError::Malformed),
+                Some(None) => return self.report_error(None, ProbeKind::Quorum, error).await,
+                None => {}
             }
         }
     }

@@ -4,99 +4,89 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
-
-use super::{ProbeClient, ReplicaOffsets, report_error, wait_for_next, wait_for_takeover};
 use crate::kafka::rate_limiter::DEFERRED_RETRY_AFTER;
+use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use crate::model::ids::{BrokerId, PartitionId};
-use crate::model::observation::{Fact, OffsetsReading, ProbeError, ProbeKind};
+use crate::model::observation::{Fact, ProbeError, ProbeKind};
 use crate::model::topology::Partition;
 
 const TOPOLOGY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-async fn wait_for_topology<C: ProbeClient>(client: &C) {
-    while client.state().topology().is_none() {
-        client.sleep(TOPOLOGY_CHECK_INTERVAL).await;
-    }
-}
-
-/// Reads the log ends of all replicas of a broker regularly, until it leaves the cluster.
-pub async fn watch_log_ends<C: ProbeClient>(client: Arc<C>, broker: BrokerId) {
-    wait_for_topology(&*client).await;
-    while client.state().is_known(broker) {
-        wait_for_takeover(&*client).await;
-        while client.state().is_known(broker) && !client.state().may_ask(broker, client.now()) {
-            client.sleep(DEFERRED_RETRY_AFTER.max(client.state().takeover_remaining(client.now()))).await;
+impl<N: Network> Client<N> {
+    async fn wait_for_topology(&self) {
+        while self.known.topology().is_none() {
+            self.network.sleep(TOPOLOGY_CHECK_INTERVAL).await;
         }
-        let began = client.now();
-        if let Some(topology) = client.state().topology() {
-            let that = |matches: fn(&Partition, BrokerId) -> bool| {
-                let partitions = topology.partitions.iter().filter(|(_, partition)| matches(partition, broker));
-                partitions.map(|(id, _)| *id).collect()
+    }
+
+    /// Reads the log ends of all replicas of a broker regularly.
+    pub(super) async fn watch_log_ends(self: Arc<Self>, broker: BrokerId) {
+        self.wait_for_topology().await;
+        loop {
+            self.wait_for_takeover().await;
+            while !self.known.may_ask(broker, self.network.now()) {
+                self.network.sleep(DEFERRED_RETRY_AFTER.max(self.known.takeover_remaining(self.network.now()))).await;
+            }
+            let began = self.network.now();
+            let partitions_where = |matches: &(dyn Fn(&Partition) -> bool + Sync)| {
+                let topology = self.known.topology().unwrap_or_default();
+                topology.partitions.iter().filter(|(_, partition)| matches(partition)).map(|(id, _)| *id).collect()
             };
-            let hosted = that(|partition, broker| partition.replicas.contains(&broker));
-            let led = that(|partition, broker| partition.leader == Some(broker));
-            drop(topology);
-            read_offsets(&*client, broker, hosted, led).await;
-        }
-        wait_for_next(&*client, began, client.state().intervals.offsets).await;
-    }
-}
-
-/// Reads the log ends of these partitions once, from all brokers that are not excluded. Reads all partitions if
-/// `partitions` is empty.
-pub async fn probe_log_ends<C: ProbeClient>(
-    client: Arc<C>,
-    excluded: BTreeSet<BrokerId>,
-    partitions: BTreeSet<PartitionId>,
-) {
-    let Some(topology) = client.state().topology() else { return };
-    let mut hosted = topology.partitions_by_broker(&partitions);
-    let mut tasks = Vec::new();
-    for broker in client.state().candidate_brokers(0, &excluded) {
-        let Some(partitions) = hosted.remove(&broker) else { continue };
-        client.state().count_request(broker, client.now());
-        let client = Arc::clone(&client);
-        tasks.push(async move { read_offsets(&*client, broker, partitions, Vec::new()).await }.boxed());
-    }
-    client.run_together(tasks).await;
-}
-
-async fn read_offsets<C: ProbeClient>(client: &C, broker: BrokerId, hosted: Vec<PartitionId>, led: Vec<PartitionId>) {
-    let sent_at = client.now();
-    match client.read_offsets(broker, hosted, led).await {
-        Ok(ReplicaOffsets { log_ends, high_watermarks }) => {
-            let reading = OffsetsReading { broker, sent_at, log_ends, high_watermarks };
-            client.report(Fact::Offsets(reading)).await;
-        }
-        Err(error) => report_error(client, Some(broker), ProbeKind::Offsets, error).await,
-    }
-}
-
-/// Reads the log directories and the settings of a broker regularly, until it leaves the cluster.
-pub async fn watch_log_dirs<C: ProbeClient>(client: Arc<C>, broker: BrokerId) {
-    wait_for_topology(&*client).await;
-    while client.state().is_known(broker) {
-        wait_for_takeover(&*client).await;
-        let may_ask = client.state().may_ask(broker, client.now());
-        let error = if may_ask { read_log_dirs(&*client, broker).await.err() } else { Some(ProbeError::NotTried) };
-        // Without an answer, a change of these settings only warns that it cannot be undone exactly.
-        if error.is_none()
-            && let Ok(settings) = client.read_broker_settings(broker).await
-        {
-            client.report(Fact::BrokerSettings { broker, settings: Arc::new(settings) }).await;
-        }
-        client.sleep(client.state().intervals.next_log_dirs(error)).await;
-    }
-}
-
-async fn read_log_dirs<C: ProbeClient>(client: &C, broker: BrokerId) -> Result<(), ProbeError> {
-    match client.read_log_dirs(broker).await {
-        Ok(reading) => client.report(Fact::LogDirs(reading)).await,
-        Err(error) => {
-            report_error(client, Some(broker), ProbeKind::LogDirs, error).await;
-            return Err(error);
+            let hosted = partitions_where(&|partition| partition.replicas.contains(&broker));
+            let led = partitions_where(&|partition| partition.leader == Some(broker));
+            self.read_offsets(broker, hosted, led).await;
+            self.wait_for_next(began, self.intervals.offsets).await;
         }
     }
-    Ok(())
+
+    /// Reads the log ends of these partitions once, from all brokers that are not excluded. Reads all partitions if
+    /// `partitions` is empty.
+    pub(super) fn probe_log_ends(self: &Arc<Self>, excluded: &BTreeSet<BrokerId>, partitions: &BTreeSet<PartitionId>) {
+        let mut hosted = self.known.topology().unwrap_or_default().partitions_by_broker(partitions);
+        for broker in self.known.candidate_brokers(0, excluded) {
+            let Some(partitions) = hosted.remove(&broker) else { continue };
+            self.known.count_request(broker, self.network.now());
+            self.spawn(async move |client| client.read_offsets(broker, partitions, Vec::new()).await);
+        }
+    }
+
+    async fn read_offsets(&self, broker: BrokerId, hosted: Vec<PartitionId>, led: Vec<PartitionId>) {
+        match self.probe(broker, Purpose::Offsets, Request::Offsets { hosted, led }).await {
+            Ok(Reply::Offsets(reading)) => self.network.report(Fact::Offsets(reading)).await,
+            other => {
+                self.report_error(Some(broker), ProbeKind::Offsets, other.err().unwrap_or(ProbeError::Malformed)).await
+            }
+        }
+    }
+
+    /// Reads the log directories and the settings of a broker regularly.
+    pub(super) async fn watch_log_dirs(self: Arc<Self>, broker: BrokerId) {
+        self.wait_for_topology().await;
+        loop {
+            self.wait_for_takeover().await;
+            let may_ask = self.known.may_ask(broker, self.network.now());
+            let error = if may_ask { self.read_log_dirs(broker).await } else { Some(ProbeError::NotTried) };
+            // Without an answer, a change of these settings only warns that it cannot be undone exactly.
+            if error.is_none()
+                && let Ok(Reply::BrokerSettings(settings)) =
+                    self.probe(broker, Purpose::LogDirs, Request::BrokerSettings).await
+            {
+                self.network.report(Fact::BrokerSettings { broker, settings: Arc::new(settings) }).await;
+            }
+            self.network.sleep(self.intervals.next_log_dirs(error)).await;
+        }
+    }
+
+    /// Returns the error that it has reported, if any.
+    async fn read_log_dirs(&self, broker: BrokerId) -> Option<ProbeError> {
+        let error = match self.probe(broker, Purpose::LogDirs, Request::LogDirs).await {
+            Ok(Reply::LogDirs(reading)) => {
+                self.network.report(Fact::LogDirs(reading)).await;
+                return None;
+            }
+            other => other.err().unwrap_or(ProbeError::Malformed),
+        };
+        self.report_error(Some(broker), ProbeKind::LogDirs, error).await;
+        Some(error)
+    }
 }

@@ -6,143 +6,152 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::{MetadataView, ProbeClient, ProbeState, report_error, wait_for_next, within};
 use crate::kafka::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
+use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use crate::model::ids::{BrokerId, TopicId};
 use crate::model::observation::{Fact, ProbeError, ProbeKind, TopologyReading};
-use crate::model::topology::Topology;
+use crate::model::topology::{Topology, has_same_brokers};
 
-/// Reads the topology regularly.
-pub async fn watch_topology<C: ProbeClient>(client: Arc<C>) {
-    let state = client.state();
-    for offset in 1.. {
-        probe_topology(&*client, offset, &BTreeSet::new()).await;
-        let partitions = state.topology().map_or(0, |topology| topology.partitions.len());
-        client.sleep(state.intervals.next_metadata(partitions)).await;
-    }
-}
-
-/// Reads the topology once, from brokers that are not excluded.
-pub async fn probe_topology<C: ProbeClient>(client: &C, offset: usize, excluded: &BTreeSet<BrokerId>) {
-    if client.state().candidate_brokers(offset, excluded).is_empty()
-        && let Err(error) = client.find_first_brokers().await
-    {
-        return report_error(client, None, ProbeKind::Metadata, error).await;
-    }
-    let mut brokers = client.state().candidate_brokers(offset, excluded);
-    brokers.truncate(BROKERS_PER_QUERY);
-    let sent_at = client.now();
-    let read = |broker| async move { client.read_metadata(broker).await.map(|view| (broker, view)) };
-    let mut answers: FuturesUnordered<_> = brokers.into_iter().map(read).collect();
-    let (mut views, mut last_error) = (Vec::new(), ProbeError::NoAnswer);
-    loop {
-        // After the first answer, wait only briefly for the second one.
-        let limit = if views.is_empty() { client.state().intervals.request_timeout } else { SECOND_REPLY_WITHIN };
-        match within(client, limit, answers.next()).await {
-            Some(Some(Ok(view))) => views.push(view),
-            Some(Some(Err(error))) => last_error = error,
-            Some(None) | None => break,
+impl<N: Network> Client<N> {
+    /// Reads the topology regularly.
+    pub(super) async fn watch_topology(self: Arc<Self>) {
+        for offset in 1.. {
+            // If no broker answers, they may all have new addresses.
+            let is_lost = !self.known.brokers().into_iter().any(|broker| self.known.answers(broker));
+            let found = if is_lost { self.find_brokers().await } else { Ok(()) };
+            let brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
+            match found {
+                Err(error) if brokers.is_empty() => self.report_error(None, ProbeKind::Metadata, error).await,
+                _ => Arc::clone(&self).probe_topology(brokers).await,
+            }
+            let partitions = self.known.topology().map_or(0, |topology| topology.partitions.len());
+            self.network.sleep(self.intervals.next_metadata(partitions)).await;
         }
     }
-    let Some(topology) = merge(client.state(), &views) else {
-        return report_error(client, None, ProbeKind::Metadata, last_error).await;
-    };
-    client.learn_topology(&topology);
-    let sources = views.iter().map(|(from, _)| *from).collect();
-    client.report(Fact::Topology(TopologyReading { topology, sources, sent_at })).await;
-}
 
-/// Returns the merged topology with data that the answers do not contain, or `None` if there are no answers.
-fn merge(state: &ProbeState, views: &[(BrokerId, MetadataView)]) -> Option<Arc<Topology>> {
-    let mut merged = Topology::merge_answers(views.iter().map(|(_, view)| Arc::clone(&view.topology)))?;
-    let (min_isr, reassigning) = (state.min_isr(), state.reassigning());
-    // Copy the topology only if something is missing.
-    let is_complete = merged.topics.iter().all(|(id, topic)| topic.min_isr == min_isr.get(id).copied())
-        && merged.partitions.iter().all(|(id, partition)| {
-            partition.reassigning == reassigning.contains(id)
-                && partition.replicas.iter().all(|broker| merged.brokers.contains_key(broker))
-        });
-    if !is_complete {
-        let topology = Arc::make_mut(&mut merged);
-        topology.add_unlisted_brokers(views.iter().any(|(_, view)| view.includes_fenced));
-        for (id, topic) in &mut topology.topics {
-            topic.min_isr = min_isr.get(id).copied();
-        }
-        for (id, partition) in &mut topology.partitions {
-            partition.reassigning = reassigning.contains(id);
-        }
-    }
-    Some(merged)
-}
-
-/// Reads reassignments and the settings of topics regularly. Reads the settings of new topics soon.
-pub async fn watch_reassignments_and_settings<C: ProbeClient>(client: Arc<C>) {
-    let state = client.state();
-    let (mut offset, mut last) = (0_usize, None);
-    loop {
-        let began = client.now();
-        let new_topics = topics_without_settings(state);
-        let due = last.is_none_or(|last| state.intervals.background <= began.since(last));
-        let is_wanted = state.topology().is_some() && (due || !new_topics.is_empty());
-        if is_wanted && state.takeover_remaining(began).is_zero() {
-            offset = offset.wrapping_add(1);
-            if let Some(broker) = state.candidate_brokers(offset, &BTreeSet::new()).first().copied() {
-                if due {
-                    read_reassignments(&*client, broker).await;
-                    last = Some(began);
+    /// Reads the topology once, from the first of these brokers.
+    pub(super) async fn probe_topology(self: Arc<Self>, brokers: Vec<BrokerId>) {
+        self.watch_new_brokers();
+        let (client, sent_at) = (&*self, self.network.now());
+        let read = |broker| async move {
+            // Kafka needs two requests for it.
+            (0..2).for_each(|_| client.known.count_request(broker, sent_at));
+            (broker, client.probe(broker, Purpose::Topology, Request::Topology).await)
+        };
+        let mut replies: FuturesUnordered<_> = brokers.into_iter().take(BROKERS_PER_QUERY).map(read).collect();
+        let (mut sources, mut views, mut error) = (BTreeSet::new(), Vec::new(), ProbeError::NoAnswer);
+        loop {
+            // After the first answer, wait only briefly for the second one.
+            let limit = if views.is_empty() { self.intervals.request_timeout } else { SECOND_REPLY_WITHIN };
+            match self.within(limit, replies.next()).await.flatten() {
+                Some((broker, Ok(Reply::Metadata(view)))) => {
+                    sources.insert(broker);
+                    views.push(view);
                 }
-                if state.may_ask(broker, client.now()) {
-                    let topics = if due { all_topics(state) } else { new_topics };
-                    read_topic_settings(&*client, broker, topics).await;
-                }
+                Some((_, other)) => error = other.err().unwrap_or(ProbeError::Malformed),
+                None => break,
             }
         }
-        wait_for_next(&*client, began, state.intervals.metadata).await;
+        let Some(topology) = Topology::merge_answers(views).map(|merged| self.complete(merged)) else {
+            return self.report_error(None, ProbeKind::Metadata, error).await;
+        };
+        self.learn_topology(&topology);
+        self.watch_new_brokers();
+        self.network.report(Fact::Topology(TopologyReading { topology, sources, sent_at })).await;
+    }
+
+    /// Adds `min.insync.replicas` and the reassignments. Copies the topology only if something is missing.
+    fn complete(&self, mut topology: Arc<Topology>) -> Arc<Topology> {
+        let (min_isr, reassigning) = (self.known.min_isr(), self.known.reassigning());
+        let is_complete =
+            topology.topics.iter().all(|(id, topic)| topic.min_isr.is_some() || !min_isr.contains_key(id))
+                && topology.partitions.iter().all(|(id, partition)| partition.reassigning == reassigning.contains(id));
+        if !is_complete {
+            let topology = Arc::make_mut(&mut topology);
+            for (id, topic) in &mut topology.topics {
+                topic.min_isr = topic.min_isr.or(min_isr.get(id).copied());
+            }
+            for (id, partition) in &mut topology.partitions {
+                partition.reassigning = reassigning.contains(id);
+            }
+        }
+        topology
+    }
+
+    /// Reads reassignments and the settings of topics regularly. Reads the settings of new topics soon, and the
+    /// reassignments as soon as a partition has other replicas.
+    pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
+        let (mut all_read_at, mut listed_for) = (None, Arc::<Topology>::default());
+        for offset in 1.. {
+            let began = self.network.now();
+            if let Some(topology) = self.known.topology()
+                && let Some(broker) = self.known.candidate_brokers(offset, &BTreeSet::new()).first().copied()
+                && self.known.takeover_remaining(began).is_zero()
+            {
+                let is_due = all_read_at.is_none_or(|at| self.intervals.background <= began.since(at));
+                let may_differ = !self.known.reassigning().is_empty() || has_other_replicas(&listed_for, &topology);
+                if !(is_due || may_differ) || self.read_reassignments(broker).await {
+                    listed_for = Arc::clone(&topology);
+                }
+                let min_isr = self.known.min_isr();
+                let wanted: BTreeSet<_> =
+                    topology.topics.keys().filter(|id| is_due || !min_isr.contains_key(id)).copied().collect();
+                if !wanted.is_empty() && self.known.may_ask(broker, self.network.now()) {
+                    self.read_topic_settings(broker, wanted, &topology).await;
+                }
+                if is_due {
+                    all_read_at = Some(began);
+                }
+            }
+            self.wait_for_next(began, self.intervals.metadata).await;
+        }
+    }
+
+    /// Asks the first of these brokers for the reassignments in progress, until one of them has answered.
+    pub(super) async fn probe_reassignments(self: Arc<Self>, brokers: Vec<BrokerId>) {
+        let brokers = brokers.into_iter().take(BROKERS_PER_QUERY);
+        let mut answers: FuturesUnordered<_> = brokers.map(|broker| self.read_reassignments(broker)).collect();
+        while answers.next().await.is_some_and(|answered| !answered) {}
+    }
+
+    /// Reads the reassignments in progress from one broker. Returns whether it has answered.
+    async fn read_reassignments(&self, broker: BrokerId) -> bool {
+        let sent_at = self.network.now();
+        self.known.count_request(broker, sent_at);
+        match self.probe(broker, Purpose::Background, Request::ListReassignments).await {
+            Ok(Reply::Reassignments(partitions)) => {
+                self.known.learn_reassigning(partitions.keys().copied().collect());
+                self.network.report(Fact::Reassignments { sent_at, partitions }).await;
+                true
+            }
+            other => {
+                self.report_error(Some(broker), ProbeKind::Reassignments, other.err().unwrap_or(ProbeError::Malformed))
+                    .await;
+                false
+            }
+        }
+    }
+
+    async fn read_topic_settings(&self, broker: BrokerId, topics: BTreeSet<TopicId>, topology: &Topology) {
+        // Without an answer, another broker is asked for the missing values in a later round.
+        let Ok(Reply::TopicSettings(settings)) =
+            self.probe(broker, Purpose::Background, Request::TopicSettings(topics)).await
+        else {
+            return;
+        };
+        let mut min_isr = (*self.known.min_isr()).clone();
+        min_isr.retain(|id, _| topology.topics.contains_key(id));
+        min_isr.extend(settings.min_isr);
+        self.known.learn_min_isr(min_isr);
+        self.network
+            .report(Fact::TopicSettings { effective: Arc::new(settings.effective), own: Arc::new(settings.own) })
+            .await;
     }
 }
 
-/// Asks two brokers for the reassignments in progress until one of them has answered.
-pub async fn probe_reassignments<C: ProbeClient>(client: &C, offset: usize, excluded: &BTreeSet<BrokerId>) {
-    let brokers = client.state().candidate_brokers(offset, excluded).into_iter().take(BROKERS_PER_QUERY);
-    let mut answers: FuturesUnordered<_> = brokers.map(|broker| read_reassignments(client, broker)).collect();
-    while answers.next().await.is_some_and(|answered| !answered) {}
-}
-
-/// Reads the reassignments in progress from one broker. Returns whether it has answered.
-async fn read_reassignments<C: ProbeClient>(client: &C, broker: BrokerId) -> bool {
-    client.state().count_request(broker, client.now());
-    let sent_at = client.now();
-    match client.read_reassignments(broker).await {
-        Ok(partitions) => {
-            client.state().learn_reassigning(partitions.keys().copied().collect());
-            client.report(Fact::Reassignments { sent_at, partitions }).await;
-            true
-        }
-        Err(error) => {
-            report_error(client, Some(broker), ProbeKind::Reassignments, error).await;
-            false
-        }
-    }
-}
-
-async fn read_topic_settings<C: ProbeClient>(client: &C, broker: BrokerId, topics: BTreeSet<TopicId>) {
-    // Without an answer, another broker is asked for the missing values in a later round.
-    let Ok(settings) = client.read_topic_settings(broker, topics).await else { return };
-    let existing = all_topics(client.state());
-    let mut min_isr = (*client.state().min_isr()).clone();
-    min_isr.retain(|id, _| existing.contains(id));
-    min_isr.extend(settings.min_isr);
-    client.state().learn_min_isr(min_isr);
-    let (effective, own) = (Arc::new(settings.effective), Arc::new(settings.own));
-    client.report(Fact::TopicSettings { effective, own }).await;
-}
-
-fn all_topics(state: &ProbeState) -> BTreeSet<TopicId> {
-    state.topology().iter().flat_map(|topology| topology.topics.keys().copied()).collect()
-}
-
-fn topics_without_settings(state: &ProbeState) -> BTreeSet<TopicId> {
-    let (known, mut topics) = (state.min_isr(), all_topics(state));
-    topics.retain(|id| !known.contains_key(id));
-    topics
+/// Returns whether partitions were added or deleted, or whether one of them has other replicas.
+fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
+    let mut pairs = before.partitions.values().zip(now.partitions.values());
+    before.partitions.len() != now.partitions.len()
+        || pairs.any(|(old, new)| !has_same_brokers(&old.replicas, &new.replicas))
 }

@@ -16,13 +16,9 @@ const ELECTION_TIME_MAX: Duration = Duration::from_secs(3);
 /// How long a replaced leader may act as leader before it hears of its successor.
 const TWO_LEADERS_MAX: Duration = Duration::from_secs(5);
 
-/// Pending probe requests for each broker and controller: a few connections and some extra probes. A process also
+/// Pending requests for each broker: a few connections and some extra probes. A process also
 /// receives at most this many inputs per broker in a second.
-const PROBE_REQUESTS_MAX_PER_BROKER: usize = 60;
-
-/// Pending actuator requests for each broker: each of three operations (one of its own, two of earlier leaders) may ask
-/// every broker.
-const ACTUATOR_REQUESTS_MAX_PER_BROKER: usize = 4;
+const REQUESTS_MAX_PER_BROKER: usize = 60;
 
 /// Requests on a connection without answers: a plan is read back every 100 ms for 5 s, and an incident may have several
 /// plans and failbacks.
@@ -153,7 +149,7 @@ impl Checks {
             return 0;
         }
         let seconds = usize::try_from(waited.as_secs()).unwrap_or(usize::MAX).saturating_add(1);
-        brokers.saturating_mul(PROBE_REQUESTS_MAX_PER_BROKER).saturating_mul(seconds)
+        brokers.saturating_mul(REQUESTS_MAX_PER_BROKER).saturating_mul(seconds)
     }
 
     /// Checks that two healthy nodes that reach each other have a leader in time, and not two for long.
@@ -201,8 +197,7 @@ fn sizes(process: &Process, brokers: usize) -> Vec<(&'static str, usize, usize)>
     let unsnapped = usize::try_from(peer.last_index.0.saturating_sub(peer.snapshot.0)).unwrap_or(usize::MAX);
     let each = |most: usize| brokers.saturating_mul(most);
     vec![
-        ("pending probe requests", process.probe.pending_requests(), each(PROBE_REQUESTS_MAX_PER_BROKER)),
-        ("pending actuator requests", process.actuator.pending_requests(), each(ACTUATOR_REQUESTS_MAX_PER_BROKER)),
+        ("pending requests to Kafka", process.kafka.pending_requests(), each(REQUESTS_MAX_PER_BROKER)),
         (
             "readings of the metadata lag",
             process.controller.broker_tracker().quorum_reading_count(),

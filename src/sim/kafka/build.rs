@@ -67,7 +67,6 @@ impl Kafka {
             open_sockets: BTreeMap::new(),
             last_socket: 0,
             consumers: SeparateSockets::for_consumers(seed),
-            connection_checks: SeparateSockets::for_connection_checks(seed),
             network_paths: BTreeMap::new(),
             postponed: BTreeMap::new(),
             availability_version: 0,

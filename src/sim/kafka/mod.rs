@@ -99,7 +99,6 @@ pub struct Kafka {
     open_sockets: BTreeMap<ConnectionId, Socket>,
     last_socket: u64,
     consumers: separate_sockets::SeparateSockets,
-    connection_checks: separate_sockets::SeparateSockets,
     network_paths: BTreeMap<NetworkPath, PathState>,
     /// Events that were due while their process was stopped. They happen when the process continues.
     postponed: BTreeMap<Endpoint, Vec<ModelEvent>>,

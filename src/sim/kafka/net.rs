@@ -321,6 +321,7 @@ impl ClusterRequest {
             | Self::DescribeQuorum
             | Self::ListOffsets(_)
             | Self::DescribeLogDirs
+            | Self::DescribeConfigs
             | Self::Fetch(_)
             | Self::FindLeader(_) => false,
         }

@@ -44,11 +44,6 @@ pub struct ConnectionId {
     pub index: u8,
 }
 
-impl ConnectionId {
-    /// The index of connections that a node opens only to check whether it can.
-    pub const CHECK: u8 = 9;
-}
-
 /// Identifies a connect or a request, so that the client can match the events that follow. It is never
 /// reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,6 +90,8 @@ pub enum ClusterRequest {
     /// of them. Also returns the high watermarks of the partitions that the broker leads, as replica ID -1 does.
     ListOffsets(Vec<PartitionId>),
     DescribeLogDirs,
+    /// The throttles of the broker and of all topics, and `min.insync.replicas`.
+    DescribeConfigs,
     CreateTopic(NewTopic),
     DeleteTopic(TopicId),
     /// `BrokerHeartbeat` with `WantFence`, sent in a broker's name to a controller. Fails if `epoch` is not the
@@ -148,6 +145,11 @@ pub enum Answer {
         high_watermarks: BTreeMap<PartitionId, Offset>,
     },
     LogDirs(LogDirs),
+    Configs {
+        broker_throttles: BTreeMap<String, String>,
+        topic_throttles: BTreeMap<TopicId, BTreeMap<String, String>>,
+        min_isr: BTreeMap<TopicId, u16>,
+    },
     TopicCreated(TopicId),
     Produced {
         offset: Offset,
@@ -196,14 +198,12 @@ pub struct FetchPosition {
     pub fetched_ago: Duration,
 }
 
-/// The contents of a broker's only log directory. Also contains the throttles, for which the real probe asks right after.
+/// The contents of a broker's only log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirs {
     /// See [`LogDirState`](crate::model::observation::LogDirState). The simulation never cordons a directory.
     pub cordoned: Option<bool>,
     pub replica_bytes: BTreeMap<PartitionId, u64>,
-    pub broker_throttles: BTreeMap<String, String>,
-    pub topic_throttles: BTreeMap<TopicId, BTreeMap<String, String>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -79,6 +79,11 @@ impl Kafka {
                 self.answer(socket, answer, timing::LOCAL_WORK);
             }
             ClusterRequest::DescribeLogDirs => self.log_dirs(socket, id),
+            ClusterRequest::DescribeConfigs => {
+                let ((broker_throttles, topic_throttles), view) = (self.throttles(id), self.topology_seen_by(id));
+                let min_isr = view.topics.iter().filter_map(|(id, topic)| Some((*id, topic.min_isr?))).collect();
+                self.answer(socket, Answer::Configs { broker_throttles, topic_throttles, min_isr }, timing::LOCAL_WORK);
+            }
             ClusterRequest::Produce { .. } => self.produce(socket, id),
             ClusterRequest::Fetch(fetch_request) => {
                 let answer = self.fetch(id, fetch_request);
@@ -116,6 +121,7 @@ impl Kafka {
             ClusterRequest::Shared(Request::Metadata(_))
             | ClusterRequest::ListOffsets(_)
             | ClusterRequest::DescribeLogDirs
+            | ClusterRequest::DescribeConfigs
             | ClusterRequest::Produce { .. }
             | ClusterRequest::Fetch(_)
             | ClusterRequest::FindLeader(_) => self.close_by_server(socket, timing::ONE_WAY),
@@ -211,9 +217,8 @@ impl Kafka {
         if self.brokers.get(&id).is_some_and(|broker| broker.disk == DiskState::Blocked) {
             return self.wait_for_disk(socket, id);
         }
-        let (broker_throttles, topic_throttles) = self.throttles(id);
         let cordoned = (Version::V4_3 <= self.version).then_some(false);
-        let mut dirs = LogDirs { cordoned, replica_bytes: BTreeMap::new(), broker_throttles, topic_throttles };
+        let mut dirs = LogDirs { cordoned, replica_bytes: BTreeMap::new() };
         for index in self.hosted(id) {
             self.append_writes_until_now(index);
             let Some(partition) = self.partition(index) else { continue };

@@ -16,11 +16,10 @@ use crate::model::ids::{BrokerId, Listener, NodeId};
 use crate::model::time::Timestamp;
 use crate::monitor::{Monitor, SharedMonitor};
 
-use super::actuator_runner::ActuatorRunner;
 use super::clock::Clock;
 use super::disk::{Disk, SyncDurability};
 use super::injected_bug::InjectedBug;
-use super::probe_runner::{ProbeOptions, ProbeRunner};
+use super::kafka_runner::KafkaRunner;
 use super::process_context::ProcessContext;
 use super::process_input::ProcessInput;
 use super::reviewer::SimulatedReviewer;
@@ -28,9 +27,6 @@ use super::sim_rng::SimRng;
 use bug_injector::BugInjector;
 pub(in crate::sim) use process::Process;
 use process::ProcessParts;
-
-/// The name of the client listener. The real probe uses the same name.
-const CLIENT_LISTENER: &str = "clients";
 
 /// Election timeout of the bug `SlowElections`, in Raft ticks.
 const SLOW_ELECTION_TICKS: usize = 80;
@@ -129,12 +125,12 @@ impl Machine {
         self.stalled_writes.clear();
         self.exit_reason = None;
         self.busy_until = Timestamp(0);
+        let intervals = PollIntervals { ping_timeout: setup.policy.detect.timeout_max(), ..PollIntervals::default() };
         let parts = ProcessParts {
             peer,
             raft_tick,
             controller: Controller::new(self.controller_options(setup), State::default()),
-            probe: ProbeRunner::start(&probe_options(setup), context),
-            actuator: ActuatorRunner::new(setup.brokers.clone(), setup.injected),
+            kafka: KafkaRunner::new(setup.brokers.clone(), intervals, setup.injected),
             voters: setup.voters.clone(),
             bug_injector: BugInjector::new(setup.injected, self.id, setup.voters.clone()),
         };
@@ -153,7 +149,7 @@ impl Machine {
             voters: setup.voters.clone(),
             policy: bug_injector::adjust_policy(setup.injected, setup.policy.clone()),
             replicas_min: 3,
-            listener: Listener(CLIENT_LISTENER.into()),
+            listener: Listener::clients(),
             colocated_brokers: BTreeSet::new(),
             llm_review: match setup.reviewer {
                 SimulatedReviewer::Off => LlmReview::Off,
@@ -179,13 +175,5 @@ impl Machine {
     /// Returns whether the process runs, its disk is healthy and it is not slow.
     pub(in crate::sim) fn is_healthy(&self) -> bool {
         self.is_running() && self.disk.fault.is_none() && self.processing_delay.is_zero()
-    }
-}
-
-fn probe_options(setup: &NodeSetup) -> ProbeOptions {
-    ProbeOptions {
-        listener: Listener(CLIENT_LISTENER.into()),
-        bootstrap: setup.brokers.clone(),
-        poll_intervals: PollIntervals { ping_timeout: setup.policy.detect.timeout_max(), ..PollIntervals::default() },
     }
 }

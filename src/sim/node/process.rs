@@ -19,10 +19,7 @@ use crate::model::operator::view::StatusView;
 use crate::model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use crate::model::time::Timestamp;
 use crate::monitor::{AnswerSettings, SharedMonitor};
-use crate::sim::actuator_runner::ActuatorRunner;
-use crate::sim::kafka::protocol::Delivery;
-use crate::sim::kafka_client::REQUEST_CONNECTION;
-use crate::sim::probe_runner::ProbeRunner;
+use crate::sim::kafka_runner::KafkaRunner;
 use crate::sim::process_context::ProcessContext;
 use crate::sim::process_input::{CheckEvent, Frame, ProcessInput, ProcessOutput};
 
@@ -41,8 +38,7 @@ pub(in crate::sim) struct ProcessParts {
     pub(in crate::sim) peer: Peer,
     pub(in crate::sim) raft_tick: Duration,
     pub(in crate::sim) controller: Controller,
-    pub(in crate::sim) probe: ProbeRunner,
-    pub(in crate::sim) actuator: ActuatorRunner,
+    pub(in crate::sim) kafka: KafkaRunner,
     pub(in crate::sim) voters: BTreeSet<NodeId>,
     pub(super) bug_injector: BugInjector,
 }
@@ -50,8 +46,7 @@ pub(in crate::sim) struct ProcessParts {
 pub(in crate::sim) struct Process {
     pub(in crate::sim) peer: Peer,
     pub(in crate::sim) controller: Controller,
-    pub(in crate::sim) probe: ProbeRunner,
-    pub(in crate::sim) actuator: ActuatorRunner,
+    pub(in crate::sim) kafka: KafkaRunner,
     bug_injector: BugInjector,
     queue: VecDeque<QueuedInput>,
     /// Identifies people by the tickets of their requests.
@@ -86,8 +81,7 @@ impl Process {
         let mut process = Self {
             peer: parts.peer,
             controller: parts.controller,
-            probe: parts.probe,
-            actuator: parts.actuator,
+            kafka: parts.kafka,
             bug_injector: parts.bug_injector,
             queue: VecDeque::new(),
             router: Router::default(),
@@ -104,7 +98,7 @@ impl Process {
         context.schedule(process.raft_tick, ProcessInput::RaftTick);
         context.schedule(TICK_INTERVAL, ProcessInput::ControllerTick);
         context.schedule(CHECKPOINT_INTERVAL, ProcessInput::Checkpoint);
-        process.actuator.warm(context);
+        process.kafka.start(context);
         process.apply_raft_outputs(context, first);
         process.drain_queue(context);
         process
@@ -130,10 +124,8 @@ impl Process {
                 self.queue.push_back(QueuedInput::Raft(Input::Persisted(token)));
             }
             ProcessInput::DiskFailed => self.exit_reason = Some("the Raft log cannot be written".to_owned()),
-            ProcessInput::KafkaEvent(delivery) => self.on_kafka_event(context, *delivery),
-            ProcessInput::ProbeTimer(timer) => self.probe.on_timer(context, timer),
-            ProcessInput::CallTimeout(call) => self.actuator.on_timeout(context, call),
-            ProcessInput::WarmActuator => self.actuator.warm(context),
+            ProcessInput::KafkaEvent(delivery) => self.kafka.on_kafka_event(context, *delivery),
+            ProcessInput::KafkaTimer(timer) => self.kafka.on_timer(context, timer),
             ProcessInput::Reviewed(incident, plan, review) => {
                 self.queue.push_back(QueuedInput::Controller(Event::Reviewed { incident, plan, review }));
             }
@@ -174,7 +166,7 @@ impl Process {
         let now = context.now();
         let timings = self.local_timing.record_tick(now);
         context.schedule(TICK_INTERVAL, ProcessInput::ControllerTick);
-        self.probe.expire_requests(context);
+        self.kafka.expire_calls(context);
         self.queue.push_back(QueuedInput::Controller(Event::Observed(Observation {
             at: now,
             fact: Fact::LocalHealth(timings),
@@ -182,14 +174,9 @@ impl Process {
         self.queue.push_back(QueuedInput::Controller(Event::Tick));
     }
 
-    fn on_kafka_event(&mut self, context: &mut ProcessContext<'_>, delivery: Delivery) {
-        if delivery.connection.index < REQUEST_CONNECTION {
-            return self.probe.on_kafka_event(context, delivery);
-        }
-        if delivery.was_misdirected() {
-            context.notify_checks(CheckEvent::RequestNotProcessed(delivery.call));
-        }
-        self.actuator.on_kafka_event(context, delivery);
+    fn probe_now(&mut self, context: &mut ProcessContext<'_>, request: ProbeRequest) {
+        self.kafka.client.probe_now(request);
+        self.kafka.run(context);
     }
 
     fn drain_queue(&mut self, context: &mut ProcessContext<'_>) {
@@ -201,7 +188,7 @@ impl Process {
                 self.monitor.iter().for_each(|monitor| monitor.with(|monitor| monitor.note(&observation)));
                 self.queue.push_back(QueuedInput::Controller(Event::Observed(observation)));
             }
-            for done in self.actuator.take_results() {
+            for done in self.kafka.take_results() {
                 if let Event::StepFinished { operation, result } = &done {
                     context.notify_checks(CheckEvent::StepFinished(*operation, Box::new(result.status.clone())));
                 }
@@ -285,7 +272,7 @@ impl Process {
     fn step_controller(&mut self, context: &mut ProcessContext<'_>, event: Event) {
         if let Event::Role(role) = &event {
             context.notify_checks(CheckEvent::RoleChanged(*role));
-            self.actuator.set_role(*role);
+            self.kafka.set_role(*role);
             self.router.set_role(*role);
             if let Some(state) = self.bug_injector.forget_state(*role, self.controller.state()) {
                 let effects = self.controller.install_state(state);
@@ -312,7 +299,7 @@ impl Process {
                     self.monitor.iter().for_each(|monitor| monitor.with(|monitor| monitor.note_record(&kept.record)));
                     context.notify_checks(CheckEvent::RecordCommitted(kept));
                 }
-                Effect::Probe(request) => self.probe.probe_now(context, request),
+                Effect::Probe(request) => self.probe_now(context, request),
                 Effect::Send { to, message } => {
                     if let PeerMessage::Report(report) = &message {
                         self.queue
@@ -322,11 +309,11 @@ impl Process {
                 }
                 Effect::Apply { operation, step, term, within } => {
                     context.notify_checks(CheckEvent::StepStarted { operation, step: step.clone(), term, within });
-                    self.actuator.apply(context, operation, *step, (term, within));
+                    self.kafka.apply(context, operation, *step, (term, within));
                 }
                 // A plan is ready at once, because a simulated process needs no time.
                 Effect::Plan(job) => self.queue.push_back(QueuedInput::Controller(job.run())),
-                Effect::ReadBack { operation, excluded } => self.actuator.read_back(context, operation, excluded),
+                Effect::ReadBack { operation, excluded } => self.kafka.read_back(context, operation, excluded),
                 Effect::TransferLeadership { to } => {
                     self.queue.push_back(QueuedInput::Raft(Input::TransferLeadership { to }))
                 }
@@ -366,7 +353,7 @@ impl Process {
                 context.outputs.push(ProcessOutput::Send(to, Frame::NonRaft(Box::new(message))));
             }
             Routed::Answer { client, answer } => context.outputs.push(ProcessOutput::Answer(client, answer)),
-            Routed::Ping(broker) => self.probe.probe_now(context, ProbeRequest::Ping(broker)),
+            Routed::Ping(broker) => self.probe_now(context, ProbeRequest::Ping(broker)),
             // Simulated alerts have no receivers.
             Routed::SentAlerts(_) => {}
         }

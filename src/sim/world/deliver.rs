@@ -198,12 +198,10 @@ fn input_kind(what: &ProcessInput) -> u64 {
         ProcessInput::DiskDone(..) => 6,
         ProcessInput::DiskFailed => 7,
         ProcessInput::KafkaEvent(_) => 8,
-        ProcessInput::ProbeTimer(_) => 9,
-        ProcessInput::CallTimeout(_) => 10,
+        ProcessInput::KafkaTimer(_) => 9,
         ProcessInput::Reviewed(..) => 11,
         ProcessInput::PauseFile(_) => 12,
         ProcessInput::OperatorRequest(..) => 13,
         ProcessInput::Checkpoint => 14,
-        ProcessInput::WarmActuator => 15,
     }
 }

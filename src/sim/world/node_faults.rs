@@ -15,9 +15,6 @@ use crate::sim::process_input::ProcessInput;
 
 use super::{ScheduledInput, World};
 
-/// Upper limit of connections between a process and a broker or controller.
-const CONNECTIONS_PER_ENDPOINT: u8 = 12;
-
 /// How soon the other nodes notice that a process has ended, because its connections are reset.
 const RESET_DELAY: Duration = Duration::from_micros(400);
 
@@ -83,7 +80,7 @@ impl World {
         self.inbox.on_process_exit(id);
         let brokers = self.setup.brokers.iter().map(|broker| Endpoint::Broker(*broker));
         for to in brokers {
-            for connection in 0..CONNECTIONS_PER_ENDPOINT {
+            for connection in 0..=u8::MAX {
                 self.kafka.close(self.now, ConnectionId { client: Client::Node(id), endpoint: to, index: connection });
             }
         }

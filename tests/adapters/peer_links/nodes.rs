@@ -46,7 +46,7 @@ impl Actuator for NoKafka {
         Err(ApplyError::Unreachable("this test has no Kafka cluster".to_owned()))
     }
 
-    async fn read_back(&self, _excluded: &BTreeSet<BrokerId>, _within: Duration) -> ReadBackResult {
+    async fn read_back(&self, _excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
         ReadBackResult { topologies: Vec::new(), topologies_wanted: 2 }
     }
 }
@@ -83,7 +83,7 @@ impl Node {
                 voters,
                 policy: Policy::default(),
                 replicas_min: 3,
-                listener: Listener("clients".into()),
+                listener: Listener::clients(),
                 colocated_brokers: BTreeSet::new(),
                 llm_review: LlmReview::Off,
                 pause_file: PauseFile::Absent,

@@ -194,7 +194,7 @@ impl Connection {
         &self.greeting
     }
 
-    pub fn closed(&self) -> impl Future<Output = Closed> + Send + 'static {
+    pub fn closed(&self) -> impl Future<Output = Closed> + Send + use<> {
         let mut closed = self.closed.clone();
         async move {
             // The task always publishes the reason, unless it was aborted because this connection was dropped.

@@ -68,7 +68,6 @@ pub use records::{Batch, Record, batches};
 pub use security::{HostNameCheck, LoginError, SaslOptions, Security, SecurityOptions, TlsOptions};
 pub use tls::certificate_file_expiry;
 pub use token::{ClientEncoding, TokenOptions};
-pub use topics::{Eligibility, PartitionEligibility, TopicEligibility};
 pub use topology::{BrokerNode, PartitionView, TopicFilter, TopicView, Topology};
 pub use transport::Endpoint;
 pub use versions::{ApiRange, Features};

@@ -7,87 +7,36 @@ use std::time::Duration;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, ResponseError, TopicPartition, TopicView, WireError};
+use super::{Answer, Api, Connection, PartitionView, ResponseError, TopicPartition, TopicView, WireError};
 
 /// Number of partitions in one answer. This is also the broker's default limit.
 const PARTITIONS_PER_PAGE: i32 = 2_000;
 /// Limits the number of pages. They can contain two million partitions, Kafka's own goal for a cluster.
 const PAGES_MAX: usize = 1_000;
 
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Eligibility {
-    pub topics: Vec<TopicEligibility>,
-}
-
-/// A topic that spans several pages occurs once per page.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TopicEligibility {
-    pub name: String,
-    pub id: Uuid,
-    /// Whether Kafka itself uses the topic.
-    pub internal: bool,
-    pub error: Option<ResponseError>,
-    pub partitions: Vec<PartitionEligibility>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PartitionEligibility {
-    pub index: i32,
-    /// Such as `LEADER_NOT_AVAILABLE`.
-    pub error: Option<ResponseError>,
-    pub leader: Option<i32>,
-    pub leader_epoch: Option<i32>,
-    /// The preferred leader comes first.
-    pub replicas: Vec<i32>,
-    pub isr: Vec<i32>,
-    /// Replicas outside the ISR that can become leader without data loss.
-    pub elr: Vec<i32>,
-    /// The replicas that were eligible before an unclean shutdown.
-    pub last_known_elr: Vec<i32>,
-    pub offline: Vec<i32>,
-}
-
-impl From<TopicView> for TopicEligibility {
-    fn from(topic: TopicView) -> Self {
-        let partitions = topic.partitions.into_iter().map(|partition| PartitionEligibility {
-            index: partition.index,
-            error: partition.error,
-            leader: partition.leader,
-            leader_epoch: partition.leader_epoch,
-            replicas: partition.replicas,
-            isr: partition.isr,
-            elr: Vec::new(),
-            last_known_elr: Vec::new(),
-            offline: partition.offline,
-        });
-        let partitions = partitions.collect();
-        Self { name: topic.name, id: topic.id, internal: topic.internal, error: topic.error, partitions }
-    }
-}
-
 #[derive(Debug)]
 pub(super) struct Page {
-    pub(super) topics: Vec<TopicEligibility>,
+    pub(super) topics: Vec<TopicView>,
     pub(super) next: Option<TopicPartition>,
 }
 
 impl Connection {
-    /// Reads the partitions of these topics, or of all topics if `names` is empty.
-    pub async fn eligibility(&self, names: &[String], within: Duration) -> Result<Answer<Eligibility>, WireError> {
+    /// Reads the partitions of these topics, or of all topics if `names` is empty. A topic that spans several pages occurs
+    /// once per page.
+    pub async fn eligibility(&self, names: &[String], within: Duration) -> Result<Answer<Vec<TopicView>>, WireError> {
         let first = self.eligibility_page(names, None, within).await?;
         let mut cursor = first.body.next.clone();
-        let mut result = first.map(|page| Eligibility { topics: page.topics });
+        let mut result = first.map(|page| page.topics);
         for _ in 0..PAGES_MAX {
             let Some(position) = cursor.take() else { return Ok(result) };
             let remaining = within.saturating_sub(result.asked_at.elapsed());
             let page = self.eligibility_page(names, Some(&position), remaining).await?;
             result.round_trip = result.round_trip.saturating_add(page.round_trip);
             result.throttled_for = result.throttled_for.max(page.throttled_for);
-            result.body.topics.extend(page.body.topics);
+            result.body.extend(page.body.topics);
             cursor = page.body.next;
             if cursor.as_ref().is_some_and(|next| next <= &position) {
                 break;
@@ -130,7 +79,7 @@ pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<Page>
     Ok(Decoded::of(throttle_ms, Page { topics, next }))
 }
 
-fn topic(reader: &mut Reader) -> Result<TopicEligibility, Malformed> {
+fn topic(reader: &mut Reader) -> Result<TopicView, Malformed> {
     let error = ResponseError::try_from_code(reader.i16()?);
     let name = reader.string()?;
     let id = reader.uuid()?;
@@ -138,10 +87,10 @@ fn topic(reader: &mut Reader) -> Result<TopicEligibility, Malformed> {
     let partitions = reader.array(20, partition)?;
     let _authorized_operations = reader.i32()?;
     reader.tags()?;
-    Ok(TopicEligibility { name, id, internal, error, partitions })
+    Ok(TopicView { name, id, internal, error, partitions })
 }
 
-fn partition(reader: &mut Reader) -> Result<PartitionEligibility, Malformed> {
+fn partition(reader: &mut Reader) -> Result<PartitionView, Malformed> {
     let error = ResponseError::try_from_code(reader.i16()?);
     let index = reader.i32()?;
     let leader = reader.node_id_or_none()?;
@@ -149,8 +98,8 @@ fn partition(reader: &mut Reader) -> Result<PartitionEligibility, Malformed> {
     let replicas = reader.node_ids()?;
     let isr = reader.node_ids()?;
     let elr = reader.nullable_node_ids()?;
-    let last_known_elr = reader.nullable_node_ids()?;
+    let _last_known_elr = reader.nullable_node_ids()?;
     let offline = reader.node_ids()?;
     reader.tags()?;
-    Ok(PartitionEligibility { index, error, leader, leader_epoch, replicas, isr, elr, last_known_elr, offline })
+    Ok(PartitionView { index, error, leader, leader_epoch, replicas, isr, elr, offline })
 }

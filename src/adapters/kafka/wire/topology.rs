@@ -64,6 +64,8 @@ pub struct PartitionView {
     pub replicas: Vec<i32>,
     /// The last known ISR, if there is no leader.
     pub isr: Vec<i32>,
+    /// Replicas outside the ISR that can become leader without data loss. Only `DescribeTopicPartitions` lists them.
+    pub elr: Vec<i32>,
     /// Replicas on fenced or unregistered brokers, or in failed directories.
     pub offline: Vec<i32>,
 }
@@ -163,5 +165,5 @@ fn partition(reader: &mut Reader) -> Result<PartitionView, Malformed> {
     let isr = reader.node_ids()?;
     let offline = reader.node_ids()?;
     reader.tags()?;
-    Ok(PartitionView { index, error, leader, leader_epoch, replicas, isr, offline })
+    Ok(PartitionView { index, error, leader, leader_epoch, replicas, isr, elr: Vec::new(), offline })
 }

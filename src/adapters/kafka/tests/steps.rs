@@ -5,11 +5,21 @@ use kafka_protocol::protocol::{Encodable, StrBytes};
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use super::*;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use super::probe::describe_cluster;
 use crate::adapters::kafka::wire::fake_broker::{FakeBroker, ReceivedRequest};
-use crate::adapters::kafka::wire::{Api, Options, Rights};
-use crate::model::ids::{LeaderEpoch, PartitionId, TopicId};
-use crate::model::plan::{Action, Move, Precondition, StepCondition};
+use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
+use crate::adapters::kafka::{KafkaOptions, TcpNetwork};
+use crate::kafka::timing::PollIntervals;
+use crate::kafka::{ApplyError, Client, StepSender};
+use crate::model::ids::{BrokerId, LeaderEpoch, Listener, PartitionId, Term, TopicId};
+use crate::model::plan::{Action, Move, Precondition, Step, StepCondition};
+use crate::model::record::StepStatus;
+use crate::model::trio::NodeRole;
 
 const TERM: Term = Term(3);
 
@@ -50,11 +60,20 @@ fn answer(request: &ReceivedRequest, body: &impl Encodable) -> Vec<u8> {
 async fn apply_with_role_change(first: NodeRole, then: NodeRole) -> (Vec<i16>, Result<StepStatus, ApplyError>) {
     let (roles, role) = watch::channel(first);
     let (keys, mut received) = mpsc::unbounded_channel();
+    let address = Arc::new(OnceLock::<Endpoint>::new());
+    let own_address = Arc::clone(&address);
     let broker = FakeBroker::start(move |mut peer| {
-        let (roles, keys) = (roles.clone(), keys.clone());
+        let (roles, keys, address) = (roles.clone(), keys.clone(), own_address.get().unwrap().clone());
         async move {
             peer.negotiate().await;
             while let Some(request) = peer.request().await {
+                if request.key == Api::DescribeCluster.key() {
+                    // The header and the throttle time. The fake broker stands for b1 and b2.
+                    let mut body = bytes::BytesMut::from(&[0_u8; 5][..]);
+                    describe_cluster(&mut body, &[address.clone(), address.clone()]);
+                    peer.answer(request.correlation, &body).await;
+                    continue;
+                }
                 keys.send(request.key).unwrap();
                 let body = if request.key == Api::Metadata.key() {
                     answer(&request, &metadata())
@@ -69,8 +88,13 @@ async fn apply_with_role_change(first: NodeRole, then: NodeRole) -> (Vec<i16>, R
         }
     })
     .await;
-    let connect = Options::new(Rights::ReadWrite);
-    let actuator = KafkaActuator::new(ClientOptions { bootstrap: vec![broker.endpoint.clone()], connect }, role);
+    address.set(broker.endpoint.clone()).unwrap();
+    let options =
+        KafkaOptions { role, ..KafkaOptions::new(vec![broker.endpoint.clone()], Options::new(Rights::ReadWrite)) };
+    let network = TcpNetwork::new(options, mpsc::channel(1).0, CancellationToken::new());
+    let client = Client::new(network, PollIntervals::default(), Listener::clients());
+    client.find_brokers().await.unwrap();
+    let actuator = StepSender::new(client);
     let partition_move = Move {
         partitions: [PartitionId { topic: TopicId([1; 16]), number: 0 }].into_iter().collect(),
         leader: Some(BrokerId(1)),

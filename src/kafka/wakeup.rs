@@ -8,25 +8,25 @@ use futures::task::AtomicWaker;
 
 /// Only one task at a time may wait for it.
 #[derive(Debug, Default)]
-pub struct Wakeup {
+pub(super) struct Wakeup {
     is_wanted: AtomicBool,
     waker: AtomicWaker,
 }
 
 impl Wakeup {
     /// Wakes the task, or lets it continue at once when it waits the next time.
-    pub fn notify(&self) {
+    pub(super) fn notify(&self) {
         self.is_wanted.store(true, Ordering::Release);
         self.waker.wake();
     }
 
     /// Does not wake the task for earlier calls of [`Self::notify`].
-    pub fn forget(&self) {
+    pub(super) fn forget(&self) {
         self.is_wanted.store(false, Ordering::Release);
     }
 
     /// Waits for [`Self::notify`]. Returns at once if that was called before.
-    pub async fn notified(&self) {
+    pub(super) async fn notified(&self) {
         poll_fn(|context| {
             self.waker.register(context.waker());
             if self.is_wanted.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }

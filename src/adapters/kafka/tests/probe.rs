@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::{BufMut, BytesMut};
 use tokio::sync::watch;
 
-use super::{KafkaProbe, ProbeOptions};
 use crate::adapters::kafka::wire::fake_broker::{FakeBroker, Peer, all_versions};
-use crate::adapters::kafka::wire::{Api, Endpoint};
-use crate::model::ids::{BrokerId, ClusterId, Listener};
+use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
+use crate::adapters::kafka::{KafkaOptions, KafkaProbe};
+use crate::model::ids::{BrokerId, ClusterId};
 use crate::model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeKind, ProbeRequest};
 use crate::model::time::Timestamp;
 use crate::ports::Probe;
@@ -63,7 +63,7 @@ impl Fakes {
 
     fn probe(&self) -> Watch {
         let bootstrap = self.addresses.lock().unwrap().clone();
-        Watch::start(ProbeOptions::new(bootstrap, Listener("CLIENT".into())))
+        Watch::start(KafkaOptions::new(bootstrap, Options::new(Rights::ReadOnly)))
     }
 
     fn set(&self, broker: usize, mode: Mode) {
@@ -138,7 +138,7 @@ fn body(key: i16, mode: Mode, brokers: &[Endpoint]) -> Vec<u8> {
     body.to_vec()
 }
 
-fn describe_cluster(body: &mut BytesMut, brokers: &[Endpoint]) {
+pub(super) fn describe_cluster(body: &mut BytesMut, brokers: &[Endpoint]) {
     // No error, no message, brokers' endpoints, cluster "c", no controller.
     body.put_slice(&[0, 0, 0, 1, 2, b'c']);
     body.put_i32(-1);
@@ -183,7 +183,7 @@ struct Watch {
 }
 
 impl Watch {
-    fn start(options: ProbeOptions) -> Self {
+    fn start(options: KafkaOptions) -> Self {
         Self { probe: KafkaProbe::start(options), observations: Vec::new() }
     }
 
@@ -260,10 +260,10 @@ async fn broker_that_has_left_the_cluster_is_forgotten() {
     let running = fakes.addresses.lock().unwrap().pop().unwrap();
     watch.until(|observation| matches!(observation.fact, Fact::Topology(_)).then_some(())).await;
     watch.until(|observation| matches!(observation.fact, Fact::Topology(_)).then_some(())).await;
-    assert_eq!(watch.probe.addresses().get()[&BrokerId(3)], (running.host, running.port));
+    assert_eq!(watch.probe.client.network.addresses()[&BrokerId(3)], running);
     fakes.kill(3);
-    let addresses = watch.probe.addresses();
-    watch.until(|_| (addresses.get().len() == 2).then_some(())).await;
+    let client = Arc::clone(&watch.probe.client);
+    watch.until(|_| (client.brokers().len() == 2).then_some(())).await;
     watch.observations.clear();
     let now = crate::adapters::clock::timestamp();
     watch.until(|observation| (Duration::from_secs(1) <= observation.at.since(now)).then_some(())).await;
@@ -330,7 +330,7 @@ async fn throttled_ping_is_not_reported_as_answered() {
 async fn topology_of_another_cluster_is_ignored() {
     let fakes = Fakes::start(1).await;
     let bootstrap = fakes.addresses.lock().unwrap().clone();
-    let mut options = ProbeOptions::new(bootstrap, Listener("CLIENT".into()));
+    let mut options = KafkaOptions::new(bootstrap, Options::new(Rights::ReadOnly));
     options.cluster = Some(ClusterId("another".to_owned()));
     let mut watch = Watch::start(options);
     for _ in 0..2 {
@@ -345,7 +345,7 @@ async fn topology_of_another_cluster_is_ignored() {
 #[tokio::test]
 async fn requested_probe_is_sent_at_once() {
     let fakes = Fakes::start(1).await;
-    let mut options = ProbeOptions::new(fakes.addresses.lock().unwrap().clone(), Listener("CLIENT".into()));
+    let mut options = KafkaOptions::new(fakes.addresses.lock().unwrap().clone(), Options::new(Rights::ReadOnly));
     options.intervals.quorum = PATIENCE;
     options.intervals.ping = Duration::from_secs(5);
     let mut watch = Watch::start(options);

@@ -6,10 +6,10 @@ mod changes;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::ActuatorRunner;
+use super::KafkaRunner;
 use crate::control::event::{Event, NodeRole, OperationId};
 use crate::kafka::preflight::step_status;
-use crate::kafka::timing::{READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT};
+use crate::kafka::timing::{PollIntervals, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT};
 use crate::model::ids::{BrokerId, NodeId, PartitionId, Term};
 use crate::model::plan::{Action, Move, Precondition, Step, StepCondition};
 use crate::model::record::{NotSentReason, StepRefusal, StepStatus};
@@ -34,7 +34,7 @@ const VALID_FOR: Duration = Duration::from_millis(800);
 struct ActuatorTest {
     kafka: Kafka,
     now: Timestamp,
-    actuator: ActuatorRunner,
+    actuator: KafkaRunner,
     coming: Vec<Delivery>,
     timers: Vec<(Timestamp, u64)>,
     sent: Vec<Request>,
@@ -49,16 +49,19 @@ impl ActuatorTest {
     fn with(version: Version, bug: InjectedBug) -> Self {
         let plan = ClusterSpec::usual(version, 4).with_topic("orders", 4, 3);
         let brokers = plan.brokers.iter().map(|broker| broker.id).collect();
-        let actuator = ActuatorRunner::new(brokers, bug);
+        let actuator = KafkaRunner::new(brokers, PollIntervals::default(), bug);
         actuator.set_role(NodeRole::Leader(TERM));
         let (kafka, now) = (Kafka::new(&plan, 1), plan.start);
         let mut bench =
             Self { kafka, now, actuator, coming: Vec::new(), timers: Vec::new(), sent: Vec::new(), operations: 0 };
+        let client = std::sync::Arc::clone(&bench.actuator.client);
+        bench.actuator.tasks.spawn(0, async move { client.find_brokers().await.ok().and(None) });
+        bench.give(KafkaRunner::run);
         bench.run(30);
         bench
     }
 
-    fn give(&mut self, action: impl FnOnce(&mut ActuatorRunner, &mut ProcessContext<'_>)) {
+    fn give(&mut self, action: impl FnOnce(&mut KafkaRunner, &mut ProcessContext<'_>)) {
         let mut out = Vec::new();
         {
             let mut context = ProcessContext {
@@ -73,7 +76,7 @@ impl ActuatorTest {
         }
         for one in out {
             match one {
-                ProcessOutput::Schedule(at, ProcessInput::CallTimeout(call)) => self.timers.push((at, call)),
+                ProcessOutput::Schedule(at, ProcessInput::KafkaTimer(call)) => self.timers.push((at, call)),
                 ProcessOutput::CheckEvent(CheckEvent::ChangeRequestSent { request, .. }) => self.sent.push(*request),
                 other => panic!("{other:?}"),
             }
@@ -99,7 +102,7 @@ impl ActuatorTest {
                 self.give(|actuator, context| actuator.on_kafka_event(context, delivery));
             } else if let Some(place) = self.timers.iter().position(|(at, _)| *at <= self.now) {
                 let (_, call) = self.timers.remove(place);
-                self.give(|actuator, context| actuator.on_timeout(context, call));
+                self.give(|actuator, context| actuator.on_timer(context, call));
             }
         }
         self.now = end;

@@ -1,0 +1,201 @@
+//! The network of a real node: TCP connections to the brokers, tokio's timers and tokio's tasks.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::KafkaOptions;
+use super::requests::{Directory, Exchange};
+use super::wire::{Answer, CloseReason, Connection, Endpoint, Obstacle, Options, Rights, Sent, WireError};
+use crate::adapters::clock;
+use crate::adapters::vital::vital;
+use crate::kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
+use crate::model::ids::{BrokerId, Term};
+use crate::model::observation::{Fact, Observation, ProbeError};
+use crate::model::time::Timestamp;
+use crate::model::trio::NodeRole;
+
+#[derive(Debug)]
+pub struct TcpNetwork {
+    bootstrap: Vec<Endpoint>,
+    /// The rights change with the mode.
+    connect: Mutex<Options>,
+    directory: Arc<Mutex<Directory>>,
+    role: watch::Receiver<NodeRole>,
+    observations: mpsc::Sender<Observation>,
+    stop: CancellationToken,
+}
+
+#[derive(Debug)]
+pub struct TcpConnection {
+    peer: Peer,
+    purpose: Purpose,
+    /// `None` after a request without an answer.
+    open: Arc<Mutex<Option<Arc<Connection>>>>,
+}
+
+impl TcpNetwork {
+    pub(super) fn new(options: KafkaOptions, observations: mpsc::Sender<Observation>, stop: CancellationToken) -> Self {
+        let KafkaOptions { bootstrap, connect, cluster, role, .. } = options;
+        let directory = Arc::new(Mutex::new(Directory::new(cluster)));
+        Self { bootstrap, connect: Mutex::new(connect), directory, role, observations, stop }
+    }
+
+    /// Changes whether steps may change Kafka. Connections with other rights are not used again.
+    pub fn set_rights(&self, rights: Rights) {
+        lock(&self.connect).rights = rights;
+    }
+
+    /// Returns the address of each broker that a reply has named.
+    pub fn addresses(&self) -> BTreeMap<BrokerId, Endpoint> {
+        lock(&self.directory).brokers.clone()
+    }
+
+    fn address(&self, peer: Peer) -> Option<Endpoint> {
+        match peer {
+            Peer::Broker(id) => lock(&self.directory).brokers.get(&id).cloned(),
+            Peer::Bootstrap(index) => self.bootstrap.get(index).cloned(),
+        }
+    }
+
+    fn rights(&self, purpose: Purpose) -> Rights {
+        if purpose == Purpose::Steps { lock(&self.connect).rights } else { Rights::ReadOnly }
+    }
+
+    /// Returns the connection, unless it has failed or the address or the rights have changed.
+    fn current(&self, connection: &TcpConnection) -> Option<Arc<Connection>> {
+        let open = lock(&connection.open).clone()?;
+        let is_current = self.address(connection.peer).as_ref() == Some(open.peer())
+            && open.rights() == self.rights(connection.purpose);
+        is_current.then_some(open)
+    }
+}
+
+impl Network for TcpNetwork {
+    type Connection = TcpConnection;
+
+    fn bootstrap_count(&self) -> usize {
+        self.bootstrap.len()
+    }
+
+    fn has_address(&self, broker: BrokerId) -> bool {
+        self.address(Peer::Broker(broker)).is_some()
+    }
+
+    async fn connect(
+        &self,
+        peer: Peer,
+        purpose: Purpose,
+        within: Duration,
+    ) -> Result<(TcpConnection, Pong), CallError> {
+        let unknown =
+            || CallError::not_sent(Cause::Other(ProbeError::NoRoute), format!("no address is known for {peer:?}"));
+        let (address, rights) = (self.address(peer).ok_or_else(unknown)?, self.rights(purpose));
+        let options = Options { rights, connect_within: within, ..lock(&self.connect).clone() };
+        let opened = Connection::open(&address, &options).await;
+        let open = opened.map_err(|error| CallError { may_have_arrived: false, ..error.into() })?;
+        let greeting = pong(open.greeting());
+        Ok((TcpConnection { peer, purpose, open: Arc::new(Mutex::new(Some(Arc::new(open)))) }, greeting))
+    }
+
+    async fn call(&self, connection: &TcpConnection, request: Request, within: Duration) -> Result<Reply, CallError> {
+        let closed = || CallError::not_sent(Cause::Closed, "the connection was closed".to_owned());
+        let open = self.current(connection).ok_or_else(closed)?;
+        let exchange = Exchange { open, peer: connection.peer, directory: Arc::clone(&self.directory), within };
+        // Whoever sends a ping owns the connection, and closes it.
+        if request == Request::Ping {
+            return exchange.send(request).await;
+        }
+        let slot = Arc::clone(&connection.open);
+        // The task closes a connection that hangs, even if the caller does not need this reply any more.
+        let task = tokio::spawn(vital(async move {
+            let reply = exchange.send(request).await;
+            if reply
+                .as_ref()
+                .is_err_and(|error| !matches!(error.cause, Cause::Kafka(_) | Cause::Other(ProbeError::Unsupported)))
+            {
+                *lock(&slot) = None;
+            }
+            reply
+        }));
+        task.await.unwrap_or_else(|error| Err(CallError::sent(Cause::Closed, error.to_string())))
+    }
+
+    fn is_open(&self, connection: &TcpConnection) -> bool {
+        self.current(connection).is_some_and(|open| open.closed_already().is_none())
+    }
+
+    async fn closed(&self, connection: &TcpConnection) -> Cause {
+        let Some(closed) = self.current(connection).map(|open| open.closed()) else { return Cause::Closed };
+        closed_because(closed.await.reason)
+    }
+
+    fn now(&self) -> Timestamp {
+        clock::timestamp()
+    }
+
+    async fn sleep(&self, span: Duration) {
+        tokio::time::sleep(span).await;
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        tokio::spawn(vital(self.stop.clone().run_until_cancelled_owned(task)));
+    }
+
+    /// Waits while the queue is full.
+    async fn report(&self, fact: Fact) {
+        // The receiver is only closed while the probe is being dropped.
+        let _ = self.observations.send(Observation { at: clock::timestamp(), fact }).await;
+    }
+
+    fn leads(&self, term: Term) -> bool {
+        *self.role.borrow() == NodeRole::Leader(term)
+    }
+}
+
+/// Ignores poisoning, because the data stays valid if a task panics.
+pub(super) fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
+    lock.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(super) fn pong<T>(answer: &Answer<T>) -> Pong {
+    let sent_at = clock::timestamp_of(answer.asked_at);
+    Pong { sent_at, round_trip: answer.round_trip, throttled_for: answer.throttled_for }
+}
+
+fn closed_because(reason: CloseReason) -> Cause {
+    match reason {
+        // This node could not log in again, so it closed the connection itself.
+        CloseReason::LoginFailed(failure) => Cause::Other(ProbeError::LoginFailed(failure)),
+        _ => Cause::Closed,
+    }
+}
+
+impl From<WireError> for CallError {
+    fn from(error: WireError) -> Self {
+        let cause = match &error {
+            WireError::Unreachable { why: Obstacle::Refused, .. } => Cause::ConnectionRefused,
+            WireError::Unreachable { why: Obstacle::NoAddress, .. } => Cause::Other(ProbeError::NoRoute),
+            // `HostUnreachable` means that the broker's own host does not answer.
+            WireError::Unreachable { why: Obstacle::Network(kind), .. } if *kind != ErrorKind::HostUnreachable => {
+                Cause::Other(ProbeError::NoRoute)
+            }
+            WireError::Unreachable { .. } => Cause::ConnectTimedOut,
+            WireError::Unanswered { within, .. } => Cause::NoAnswer(*within),
+            WireError::Closed { reason, .. } => closed_because(*reason),
+            WireError::Denied { code, .. } | WireError::Refused { code, .. } => Cause::Kafka(*code),
+            WireError::ConnectionCapped { .. } => Cause::Other(ProbeError::ConnectionLimit),
+            WireError::LoginFailed { error, .. } => Cause::Other(ProbeError::LoginFailed(error.failure)),
+            WireError::Unsupported { .. } | WireError::Unsendable { .. } | WireError::ReadOnly { .. } => {
+                Cause::Other(ProbeError::Unsupported)
+            }
+            WireError::Malformed { .. } => Cause::Other(ProbeError::Malformed),
+        };
+        Self { cause, may_have_arrived: error.sent() == Sent::Maybe, message: error.to_string() }
+    }
+}
