@@ -241,9 +241,11 @@ impl<N: Network> StepSender<N> {
                 Err(_) => return Vec::new(),
             }
         };
-        // A reassignment that adds replicas belongs to somebody else.
-        let only_removes =
-            |reassignment: &OngoingReassignment| reassignment.adding.is_empty() && !reassignment.removing.is_empty();
+        // A reassignment that adds replicas belongs to somebody else. But if it began just before Tanist's request, Kafka now
+        // adds and removes the same replicas, which never ends.
+        let only_removes = |OngoingReassignment { adding, removing, .. }: &OngoingReassignment| {
+            !removing.is_empty() && adding.iter().all(|broker| removing.contains(broker))
+        };
         let removing: Vec<PartitionId> =
             named.iter().map(|partition| partition.id).filter(|id| ongoing.get(id).is_some_and(only_removes)).collect();
         if !removing.is_empty() {
