@@ -22,7 +22,7 @@ setup: ## installs what the tests need
 test check: export RUSTC_WORKSPACE_WRAPPER := clippy-driver
 test check: export CLIPPY_ARGS := --deny=warnings
 # Compiles the program and all tests at once, which keeps all cores busy. Later steps only run them.
-COMPILE_TESTS := cargo test --locked --features lab --tests --bench core --bench balance --no-run
+COMPILE_TESTS := cargo test --locked --workspace --tests --bench core --bench balance --no-run
 
 test: setup ## runs every check and test, with a few cases on real Kafka clusters
 	cargo fmt --all --check
@@ -30,35 +30,35 @@ test: setup ## runs every check and test, with a few cases on real Kafka cluster
 	@mkdir -p $(TARGET)/tmp && : >$(SKIPPED)
 	$(MAKE) --no-print-directory scenarios SKIP=long
 	tests/setup/random_worlds.py $(TARGET)/debug/tanist 200 1
-	cargo test --locked --features lab --no-fail-fast
+	cargo test --locked --workspace --no-fail-fast
 	@sort $(SKIPPED) | uniq -c | sed 's/^/skipped on this machine: /'
 
 check: ## checks format, lints, unit tests and scenarios; needs no cluster
 	cargo fmt --all --check
 	$(COMPILE_TESTS)
-	cargo test --locked --features lab --lib
-	cargo test --locked --features lab --test logic layers
+	cargo test --locked --workspace --lib
+	cargo test --locked --workspace --test logic layers
 	$(MAKE) --no-print-directory scenarios
 
 soak: setup deny ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours
 	$(MAKE) --no-print-directory simulate
-	cargo test --locked --features soak --no-fail-fast
+	cargo test --locked --workspace --features soak --no-fail-fast
 	@sort $(SKIPPED) | uniq -c | sed 's/^/skipped on this machine: /'
 
 demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keeps them running, SECURE=1 uses TLS and SCRAM, LLM=off asks no model)
 	@LLM=$(LLM) tests/setup/setup.sh demo
 	@echo "Building Tanist. The first build takes about 6 minutes on two cores."
-	cargo build --locked --features lab
+	cargo build --locked --workspace
 	$(TARGET)/debug/tanist-lab demo $(if $(filter-out 0,$(KEEP)),--keep) $(if $(filter-out 0,$(SECURE)),--secure) $(if $(LLM),--llm $(LLM))
 
 bless: ## writes the expected output of tests and scenarios; read the diff before you commit it
-	UPDATE_EXPECT=1 cargo test --locked --features lab --lib
-	cargo build --locked --features lab
+	UPDATE_EXPECT=1 cargo test --locked --workspace --lib
+	cargo build --locked --workspace
 	find simulations -name '*.scn' -print0 | xargs -0 -P "$$(nproc)" -n 1 $(TARGET)/debug/tanist simulate --rewrite
 	@git diff --stat
 
 scenarios: ## plays all scenarios and compares the output with the files (SKIP=long leaves out simulations/long)
-	cargo build --locked --features lab
+	cargo build --locked --workspace
 	find simulations -name '*.scn' $(if $(SKIP),-not -path '*/$(SKIP)/*') -print0 | \
 		xargs -0 -P "$$(nproc)" -n 1 $(TARGET)/debug/tanist simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
 
@@ -69,7 +69,7 @@ injected-bugs: release ## finds out which check reports which injected bug, and 
 	$(TARGET)/release/tanist simulate --injected-bugs simulations --seeds $(or $(SEEDS),40) --report docs/injected-bugs.md
 
 differential: setup ## records how real Kafka 4.4.0, 4.3.1, 4.1.0 and 3.9.1 behave, for the simulated one; can be continued
-	cargo build --locked --features lab
+	cargo build --locked --workspace
 	$(TARGET)/debug/tanist-lab differential --kafka 4.4.0,4.3.1,4.1.0,3.9.1 --record tests/fixtures/kafka_behaviour
 
 deny: ## checks licences and sources of the dependencies
@@ -81,7 +81,7 @@ bench: ## measures the decision code and the optimiser (minutes)
 
 bench-failover bench-node: release ## measures failovers (hours) and the cost of a node
 	@tests/setup/setup.sh demo
-	cargo build --locked --release --features lab
+	cargo build --locked --release --workspace
 	$(LAB) $@
 
 bench-sim: release ## measures the simulator (minutes)

@@ -30,6 +30,8 @@ tar -C "$dist" --sort=name --mtime=@0 --owner=0 --group=0 --numeric-owner -czf "
 say "list of contents (CycloneDX)"
 cargo cyclonedx --quiet --format json --override-filename tanist-sbom
 mv tanist-sbom.json "$dist/$name.cdx.json"
+# It also writes a list for each other crate of the workspace.
+rm -f {crates/*,simulations,tests/lab}/tanist-sbom.json
 
 say "Debian package"
 # cargo-deb reads the files from there.

@@ -43,9 +43,9 @@ use crate::api::exit::{CommandError, ExitStatus};
 use crate::api::query::{ApiEndpoint, OutputStyle, run_query};
 use crate::api::terminal;
 use crate::config::{self, Settings};
-use crate::model::checkup::ModeSource;
-use crate::model::ids::ClusterId;
-use crate::render;
+use tanist_model::checkup::ModeSource;
+use tanist_model::ids::ClusterId;
+use tanist_text::render;
 
 /// The file in the data directory with the ID of the Kafka cluster that this node belongs to.
 const CLUSTER_FILE: &str = "cluster-id";

@@ -6,14 +6,14 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::time::Duration;
 
-pub use crate::control::event::PeerMessage;
-use crate::control::event::{NodeRole, ReadBackResult};
-pub use crate::kafka::ApplyError;
-use crate::model::ids::{BrokerId, NodeId, RaftIndex, Term};
-use crate::model::observation::{Observation, ProbeRequest};
-use crate::model::plan::Step;
-use crate::model::record::StepStatus;
-use crate::model::review::{Review, ReviewBrief};
+pub use tanist_core::control::event::PeerMessage;
+use tanist_core::control::event::{NodeRole, ReadBackResult};
+pub use tanist_core::kafka::ApplyError;
+use tanist_model::ids::{BrokerId, NodeId, RaftIndex, Term};
+use tanist_model::observation::{Observation, ProbeRequest};
+use tanist_model::plan::Step;
+use tanist_model::record::StepStatus;
+use tanist_model::review::{Review, ReviewBrief};
 
 /// Reads from Kafka and never changes anything.
 ///

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tanist::decide::balance::{BalanceInput, BrokerCapacity, PlacedPartition};
-use tanist::model::ids::{BrokerId, PartitionId, Rack, TopicId};
+use tanist_core::decide::balance::{BalanceInput, BrokerCapacity, PlacedPartition};
+use tanist_model::ids::{BrokerId, PartitionId, Rack, TopicId};
 
 pub(crate) struct ClusterSpec {
     pub(crate) brokers: u64,

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tanist::decide::balance::{
+use tanist_core::decide::balance::{
     Balance, BalanceInput, BalanceLimits, GoalProgress, PlacedPartition, ReplicaMove, balance_leaders,
 };
-use tanist::model::ids::{BrokerId, Rack, TopicId};
+use tanist_model::ids::{BrokerId, Rack, TopicId};
 
 use super::clusters::Numbers;
 

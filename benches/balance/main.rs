@@ -15,12 +15,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use nix::time::{ClockId, clock_gettime};
-use tanist::decide::balance::{
+use tanist_core::decide::balance::{
     Balance, BalanceInput, BalanceLimits, Goal, PlacedPartition, balance_leaders, balance_replicas,
 };
-use tanist::decide::change::{advise, plan_change};
-use tanist::decide::policy::Policy;
-use tanist::model::change::{BalanceGoal, ChangeRefusal, ChangeRequest};
+use tanist_core::decide::change::{advise, plan_change};
+use tanist_core::decide::policy::Policy;
+use tanist_model::change::{BalanceGoal, ChangeRefusal, ChangeRequest};
 
 use self::clusters::{ClusterSpec, Layout, Traffic, generate};
 use self::readings::readings;

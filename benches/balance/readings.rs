@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tanist::decide::balance::{BalanceInput, BrokerCapacity};
-use tanist::decide::readings::Readings;
-use tanist::model::ids::{BrokerId, LeaderEpoch, PartitionId};
-use tanist::model::observation::{Fact, LogDirsReading, Observation, TopologyReading};
-use tanist::model::time::Timestamp;
-use tanist::model::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_core::decide::balance::{BalanceInput, BrokerCapacity};
+use tanist_core::decide::readings::Readings;
+use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId};
+use tanist_model::observation::{Fact, LogDirsReading, Observation, TopologyReading};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 const SECOND: Timestamp = Timestamp(1_000_000);
 

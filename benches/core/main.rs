@@ -13,22 +13,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
-use tanist::decide::assemble::{SnapshotInputs, assemble};
-use tanist::decide::evaluate::evaluate;
-use tanist::decide::policy::Policy;
-use tanist::decide::tracker::BrokerTracker;
-use tanist::model::ids::{
+use tanist_core::decide::assemble::{SnapshotInputs, assemble};
+use tanist_core::decide::evaluate::evaluate;
+use tanist_core::decide::policy::Policy;
+use tanist_core::decide::tracker::BrokerTracker;
+use tanist_model::ids::{
     BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, TopicId,
 };
-use tanist::model::observation::{
+use tanist_model::observation::{
     BrokerObservation, Fact, LogEnd, MetadataLag, MetadataLagState, Observation, OffsetsReading, QuorumReading,
     Reachability, Report, TopologyReading,
 };
-use tanist::model::record::Inaction;
-use tanist::model::ruling::Ruling;
-use tanist::model::snapshot::ActiveConstraints;
-use tanist::model::time::{LogTime, Timestamp};
-use tanist::model::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::record::Inaction;
+use tanist_model::ruling::Ruling;
+use tanist_model::snapshot::ActiveConstraints;
+use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 const BROKERS: i32 = 9;
 const NOW: Timestamp = Timestamp(60_000_000);
@@ -118,7 +118,7 @@ fn report() -> Report {
             lagged_since_unreachable: false,
             caught_up_records: 0,
         },
-        client_traffic: tanist::model::observation::ClientTraffic::Unknown,
+        client_traffic: tanist_model::observation::ClientTraffic::Unknown,
         new_connection_error: None,
         long_pauses: 0,
         slow_answers: None,

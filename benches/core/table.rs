@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde::Serialize;
-use tanist::decide::policy::{Mode, Policy};
+use tanist_core::decide::policy::{Mode, Policy};
 
 use super::{LAYOUTS, PARTITION_COUNTS, ReplicaLayout, cpu_time, decide, topology, tracker};
 

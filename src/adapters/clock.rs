@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use nix::time::{ClockId, clock_gettime};
 
-use crate::model::time::Timestamp;
+use tanist_model::time::Timestamp;
 
 /// Returns the current time of the process's monotonic clock.
 #[expect(clippy::disallowed_methods, reason = "one function has to read the clock; all other code calls this one")]

@@ -13,9 +13,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::http::Client;
 use super::people::{People, create_token, digest};
-use crate::model::change::ChangeId;
-use crate::model::ids::{Person, RequestId};
-use crate::model::operator::{OperatorRequest, RequestBody, RequestRefusal, UserRole};
+use tanist_model::change::ChangeId;
+use tanist_model::ids::{Person, RequestId};
+use tanist_model::operator::{OperatorRequest, RequestBody, RequestRefusal, UserRole};
 
 /// The cookie with the session of somebody who has signed in.
 pub(super) const SESSION_COOKIE: &str = "tanist-session";
@@ -221,7 +221,7 @@ pub(super) fn is_this_machine(host: &str) -> bool {
 mod tests {
     use super::*;
     use crate::api::people::tests::one_person;
-    use crate::model::tanist_setting::ChangedSettings;
+    use tanist_model::tanist_setting::ChangedSettings;
 
     fn client(address: &str, is_encrypted: bool) -> Client {
         Client { address: address.parse().unwrap(), is_encrypted, person: None }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use super::cli::Query;
-use crate::decide::change::read_reassignment;
-use crate::model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount, TopicProfile};
-use crate::model::ids::BrokerId;
-use crate::model::operator::{Reason, RequestBody, TopicName};
-use crate::model::tanist_setting::TANIST_SETTINGS;
-use crate::model::topic_setting::parse_bytes;
+use tanist_core::decide::change::read_reassignment;
+use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount, TopicProfile};
+use tanist_model::ids::BrokerId;
+use tanist_model::operator::{Reason, RequestBody, TopicName};
+use tanist_model::tanist_setting::TANIST_SETTINGS;
+use tanist_model::topic_setting::parse_bytes;
 
 #[derive(Debug, Args)]
 pub(super) struct ChangeArguments {
@@ -259,7 +259,7 @@ pub(super) fn size(text: &str) -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::render::request_command;
+    use tanist_text::render::request_command;
 
     #[test]
     fn sizes_have_units() {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::change::advice::Remedy;
-use crate::model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn, Sentence};
-use crate::model::operator::{OperatorResponse, RequestBody};
-use crate::model::review::NoReview;
-use crate::render::{escape, model_turn, request_command};
+use tanist_model::change::advice::Remedy;
+use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn, Sentence};
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::review::NoReview;
+use tanist_text::render::{escape, model_turn, request_command};
 
 use super::cli::{OutputFormat, read_request};
 use super::client::AskError;
@@ -290,15 +290,49 @@ mod tests {
     use std::collections::VecDeque;
 
     use super::*;
-    use crate::chat::tests::commands_of_known_sentences;
-    use crate::model::change::ChangeCommand;
-    use crate::model::operator::chat::ToolCall;
-    use crate::render::Style;
+    use tanist_model::change::ChangeCommand;
+    use tanist_model::ids::Rack;
+    use tanist_model::operator::chat::ToolCall;
+    use tanist_model::operator::chat::{Focus, Meaning};
+    use tanist_text::chat::{Context, Names, known_sentences, understand};
+    use tanist_text::render::Style;
 
     #[test]
     fn every_known_sentence_has_a_valid_command() {
-        for command in commands_of_known_sentences() {
-            read_request(&command).unwrap_or_else(|error| panic!("{command}: {error}"));
+        let examples = [
+            ("{topic}", "orders"),
+            ("{partition}", "orders-3"),
+            ("{broker}", "b3"),
+            ("{rack}", "rack b"),
+            ("{old_number}", "2"),
+            ("{number}", "4"),
+            ("{old_period}", "3 days"),
+            ("{period}", "2 days"),
+            ("{size}", "5 MB"),
+            ("{time}", "03:12"),
+            ("{setting}", "retention.ms"),
+            ("{value}", "zstd"),
+            ("{change}", "chg-31"),
+            ("{incident}", "inc-17"),
+            ("{new}", "refunds"),
+        ];
+        let names = Names { topics: ["orders".to_owned()].into(), racks: [Rack("b".to_owned())].into() };
+        let context =
+            Context { names: &names, focus: &Focus::default(), now: jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0) };
+        for (sentence, run) in known_sentences() {
+            let typed = examples.iter().fold(sentence.to_owned(), |text, (slot, example)| text.replace(slot, example));
+            let commands = match (understand(&typed.parse().unwrap(), context).meaning, run) {
+                (Meaning::Command(command), Some(run)) => {
+                    let verb = run.split(['{', '=']).next().unwrap().trim_end();
+                    assert!(command.starts_with(&format!("tanist {verb}")), "{typed}: {command} instead of {run}");
+                    vec![command]
+                }
+                (Meaning::Unclear(open), None) => open.choices,
+                (found, run) => panic!("{typed}: {found:?} instead of {run:?}"),
+            };
+            for command in commands {
+                read_request(&command).unwrap_or_else(|error| panic!("{command}: {error}"));
+            }
         }
     }
 

@@ -15,18 +15,18 @@ use super::people::{PersonName, role_request, token_request};
 use super::simulate::{SimulateArguments, Simulation};
 use super::since::Since;
 use super::tls::TlsFiles;
-use crate::model::change::{ChangeCommand, ChangeId};
-use crate::model::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
-use crate::model::maintenance::MAINTENANCE_MAX;
-use crate::model::notification::AlertLevel;
-use crate::model::operator::capacity::Traffic;
-use crate::model::operator::chat::Sentence;
-use crate::model::operator::event::{EventFilter, PastPartition};
-use crate::model::operator::question::{Detail, Moment, NamedPartition, QuestionError, WhyQuestion};
-use crate::model::operator::replication::{PartitionPage, PartitionProblem, PartitionQuery};
-use crate::model::operator::restart_check::{Interruption, RestartCheck};
-use crate::model::operator::risk::FailureTarget;
-use crate::model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserRole};
+use tanist_model::change::{ChangeCommand, ChangeId};
+use tanist_model::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
+use tanist_model::maintenance::MAINTENANCE_MAX;
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::capacity::Traffic;
+use tanist_model::operator::chat::Sentence;
+use tanist_model::operator::event::{EventFilter, PastPartition};
+use tanist_model::operator::question::{Detail, Moment, NamedPartition, QuestionError, WhyQuestion};
+use tanist_model::operator::replication::{PartitionPage, PartitionProblem, PartitionQuery};
+use tanist_model::operator::restart_check::{Interruption, RestartCheck};
+use tanist_model::operator::risk::FailureTarget;
+use tanist_model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserRole};
 
 /// One list has at most this many records.
 const LIST_RECORDS_MAX: u32 = 200;
@@ -837,7 +837,7 @@ impl AuditArguments {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::change::ChangeRequest;
+    use tanist_model::change::ChangeRequest;
 
     #[test]
     fn arguments_are_valid_for_clap() {

@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use super::commands::{self, Envelope};
 use super::tls::{self, TlsError, TlsFiles};
-use crate::model::ids::RequestId;
-use crate::model::operator::{OPERATOR_VERSION, OperatorResponse, RequestBody};
+use tanist_model::ids::RequestId;
+use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse, RequestBody};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How much longer than the trio the client waits. The server waits 3 s longer, and its answer should arrive first.
@@ -83,7 +83,8 @@ pub async fn send(
         return serde_json::from_slice(&json).map_err(unreadable);
     }
     let problem: Value = serde_json::from_slice(&json).unwrap_or_default();
-    let why = problem.get("detail").and_then(Value::as_str).map_or_else(|| status.to_string(), crate::render::escape);
+    let why =
+        problem.get("detail").and_then(Value::as_str).map_or_else(|| status.to_string(), tanist_text::render::escape);
     let address = address.clone();
     Err(if status.is_server_error() {
         AskError::Unanswered { address, why }

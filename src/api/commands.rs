@@ -19,8 +19,8 @@ use super::access::Visitor;
 use super::page::site::Answer;
 use super::rest::{problem, refuse_unless_json};
 use super::routes::Sender;
-use crate::model::ids::RequestId;
-use crate::model::operator::{OPERATOR_VERSION, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::ids::RequestId;
+use tanist_model::operator::{OPERATOR_VERSION, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
 
 pub(super) const PATH: &str = "/api/command-line";
 

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::process::ExitCode;
 
-use crate::model::change::ChangeStatus;
-use crate::model::operator::chat::{Meaning, ModelTurn};
-use crate::model::operator::event::PastState;
-use crate::model::operator::view::Quorum;
-use crate::model::operator::{AnswerFound, OperatorResponse, RequestRefusal};
+use tanist_model::change::ChangeStatus;
+use tanist_model::operator::chat::{Meaning, ModelTurn};
+use tanist_model::operator::event::PastState;
+use tanist_model::operator::view::Quorum;
+use tanist_model::operator::{AnswerFound, OperatorResponse, RequestRefusal};
 
 use super::client::AskError;
 
@@ -158,7 +158,7 @@ impl ExitStatus {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ids::{Digest, NodeId, Term};
+    use tanist_model::ids::{Digest, NodeId, Term};
 
     #[test]
     fn exit_status_matches_the_answer_of_the_node() {

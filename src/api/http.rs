@@ -32,8 +32,8 @@ use tower::ServiceExt as _;
 
 use super::metrics::TextFormat;
 use super::tls::{Acceptors, certificate_name};
-use crate::model::ids::Person;
-use crate::model::places::Places;
+use tanist_model::ids::Person;
+use tanist_model::places::Places;
 
 /// Otherwise anybody could use up the node's file descriptors, which it needs for Kafka.
 const CONNECTIONS_MAX: usize = 256;

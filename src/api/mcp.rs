@@ -24,10 +24,10 @@ use super::chat::Respondent;
 use super::exit::ExitStatus;
 use super::page::site::Site;
 use super::query::{ApiEndpoint, Session};
-use crate::model::operator::chat::ToolCall;
-use crate::model::operator::{OperatorResponse, RequestBody};
-use crate::render::{self, Style};
 pub(super) use http::router;
+use tanist_model::operator::chat::ToolCall;
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::{self, Style};
 use tool_names::name_tools;
 
 const INSTRUCTIONS: &str = "\

@@ -15,14 +15,14 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use strum::VariantArray;
 
-use crate::model::finding::FindingKind;
-use crate::model::ids::BrokerId;
-use crate::model::login::LoginProblems;
-use crate::model::observation::LogDirState;
-use crate::model::operator::replication::BrokerReplicasView;
-use crate::model::operator::view::{IncidentState, PlanState, StatusView};
-use crate::model::record::Inaction;
-use crate::monitor::{BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics};
+use tanist_core::monitor::{BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics};
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::BrokerId;
+use tanist_model::login::LoginProblems;
+use tanist_model::observation::LogDirState;
+use tanist_model::operator::replication::BrokerReplicasView;
+use tanist_model::operator::view::{IncidentState, PlanState, StatusView};
+use tanist_model::record::Inaction;
 
 /// Each node sends a report every 250 ms.
 const NODE_SILENCE_MAX: Duration = Duration::from_secs(2);

@@ -10,13 +10,13 @@ use ring::rand::{SecureRandom, SystemRandom};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
-use crate::model::change::{ChangeCommand, ChangeId, ChangeRequest};
-use crate::model::ids::Person;
-use crate::model::operator::{RequestBody, UserRole};
-use crate::model::people::{
+use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
+use tanist_model::ids::Person;
+use tanist_model::operator::{RequestBody, UserRole};
+use tanist_model::people::{
     DIGEST_PREFIX, NAME_CHARS_MAX, PeopleView, PersonSetting, PersonView, RoleSource, is_valid_name,
 };
-use crate::model::tanist_setting::{ChangedSetting, ChangedSettings};
+use tanist_model::tanist_setting::{ChangedSetting, ChangedSettings};
 
 /// Tokens begin with this, so that people and tools recognise them.
 const PREFIX: &str = "tanist_";
@@ -146,7 +146,7 @@ fn set(setting: &PersonSetting, value: Option<String>) -> RequestBody {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::model::ids::IncidentId;
+    use tanist_model::ids::IncidentId;
 
     fn changed(setting: &PersonSetting, value: &str) -> (String, ChangedSetting) {
         let by = Person("root".to_owned());

@@ -8,15 +8,15 @@ use anyhow::Context as _;
 use serde_json::json;
 use tokio::time::MissedTickBehavior;
 
-use crate::decide::change::write_reassignment;
-use crate::model::change::{ChangeCommand, ChangeStatus};
-use crate::model::ids::{Person, RecordIndex, RequestId};
-use crate::model::operator::replication::{PartitionPage, PartitionQuery, PartitionView};
-use crate::model::operator::restart_check::{RestartCheck, RestartObjection};
-use crate::model::operator::view::StatusView;
-use crate::model::operator::{OperatorResponse, RequestBody, RequestRefusal};
-use crate::model::topology::Topology;
-use crate::render::{self, Style};
+use tanist_core::decide::change::write_reassignment;
+use tanist_model::change::{ChangeCommand, ChangeStatus};
+use tanist_model::ids::{Person, RecordIndex, RequestId};
+use tanist_model::operator::replication::{PartitionPage, PartitionQuery, PartitionView};
+use tanist_model::operator::restart_check::{RestartCheck, RestartObjection};
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::topology::Topology;
+use tanist_text::render::{self, Style};
 
 use super::chat::{Prompt, Respondent, ask, chat};
 use super::cli::{ListAmount, Listing, OutputFormat, Query};
@@ -354,17 +354,17 @@ mod tests {
 
     use super::*;
     use crate::api::socket::tests::serve_in;
-    use crate::chat::{Context, Names, understand};
-    use crate::model::change::advice::{Advice, AdviceView, Goal, Problem, Remedy};
-    use crate::model::change::{
+    use tanist_model::change::advice::{Advice, AdviceView, Goal, Problem, Remedy};
+    use tanist_model::change::{
         BalanceGoal, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
         ChangeWait,
     };
-    use crate::model::ids::{BrokerId, PartitionId, Person, TopicId};
-    use crate::model::operator::OperatorRequest;
-    use crate::model::operator::replication::{PartitionCounts, PartitionProblem, PartitionsView};
-    use crate::model::operator::restart_check::{Interruption, RestartCheckView};
-    use crate::model::plan::Risk;
+    use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
+    use tanist_model::operator::OperatorRequest;
+    use tanist_model::operator::replication::{PartitionCounts, PartitionProblem, PartitionsView};
+    use tanist_model::operator::restart_check::{Interruption, RestartCheckView};
+    use tanist_model::plan::Risk;
+    use tanist_text::chat::{Context, Names, understand};
 
     /// Starts a node that answers with `answer`. It stops with the test's runtime.
     async fn node(answer: impl Fn(OperatorRequest) -> OperatorResponse + Send + Sync + 'static) -> tempfile::TempDir {

@@ -25,9 +25,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::page::site::Site;
 use super::routes::Sender;
-use crate::model::ids::{RecordIndex, RequestId};
-use crate::model::operator::{AuditEntry, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal, UserRole};
-use crate::render::{self, Style};
+use tanist_model::ids::{RecordIndex, RequestId};
+use tanist_model::operator::{AuditEntry, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal, UserRole};
+use tanist_text::render::{self, Style};
 
 /// How often a stream looks for new records.
 const RECORDS_INTERVAL: Duration = Duration::from_secs(1);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 
 use super::demo::DemoOptions;
-use crate::sim::injected_bug::InjectedBug;
-use crate::sim::random::RandomWorld;
+use tanist_sim::injected_bug::InjectedBug;
+use tanist_sim::random::RandomWorld;
 
 /// A failed run becomes a scenario, which may last 1000 days. This limit leaves time before and after the faults.
 const SIMULATED_HOURS_MAX: u64 = 23_990;

@@ -3,8 +3,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::model::operator::question::{Moment, QuestionError};
-use crate::render::moment_ms;
+use tanist_model::operator::question::{Moment, QuestionError};
+use tanist_text::render::moment_ms;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Since(pub(super) Duration);

@@ -18,9 +18,9 @@ use super::access::Visitor;
 use super::commands;
 use super::page::site::Answer;
 use super::people::People;
-use crate::model::ids::Person;
-use crate::model::operator::UserRole;
-use crate::model::people::is_valid_name;
+use tanist_model::ids::Person;
+use tanist_model::operator::UserRole;
+use tanist_model::people::is_valid_name;
 
 #[derive(Debug, thiserror::Error)]
 pub enum SocketError {
@@ -108,7 +108,7 @@ pub(crate) mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::model::operator::{OperatorRequest, OperatorResponse};
+    use tanist_model::operator::{OperatorRequest, OperatorResponse};
 
     /// Answers at the socket `s` in `folder` until the test ends.
     pub(crate) async fn serve_in<Response: Future<Output = OperatorResponse> + Send + 'static>(

@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal;
 
-use crate::render::{Colour, Style};
+use tanist_text::render::{Colour, Style};
 
 /// The width if standard output is not a terminal, in columns. A table fits into it, and so does an email.
 const DEFAULT_WIDTH_COLUMNS: u16 = 110;

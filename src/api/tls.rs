@@ -11,8 +11,8 @@ use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use crate::model::ids::Person;
-use crate::model::people::is_valid_name;
+use tanist_model::ids::Person;
+use tanist_model::people::is_valid_name;
 
 /// Returns the acceptor for the next connection, with the newest certificate.
 pub type Acceptors = Box<dyn Fn() -> TlsAcceptor + Send + Sync>;

@@ -17,11 +17,11 @@ use crate::api::exit::{CommandError, ExitStatus};
 use crate::api::terminal;
 use crate::config::Settings;
 use crate::config::sections::AlertsSection;
-use crate::model::maintenance::Maintenances;
-use crate::model::notification::{AlertLevel, Notification};
-use crate::model::operator::{OperatorResponse, SampleResult};
-use crate::model::sent_alert::SentAlerts;
 use crate::ports::PeerMessage;
+use tanist_model::maintenance::Maintenances;
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::operator::{OperatorResponse, SampleResult};
+use tanist_model::sent_alert::SentAlerts;
 
 const PEER_MESSAGES_MAX: usize = 16;
 

@@ -13,8 +13,8 @@ use crate::adapters::clock;
 use crate::adapters::peers::tls::certificate_name;
 use crate::api::cli::OutputFormat;
 use crate::api::exit::ExitStatus;
-use crate::model::ids::NodeId;
-use crate::render;
+use tanist_model::ids::NodeId;
+use tanist_text::render;
 
 const AUTHORITY: &str = "ca.crt";
 const AUTHORITY_KEY: &str = "ca.key";

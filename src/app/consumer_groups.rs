@@ -9,8 +9,8 @@ use futures::future::{FutureExt as _, join_all, select_ok};
 
 use super::kafka_access::KafkaAccess;
 use crate::adapters::kafka::wire::{BrokerNode, Connection, TopicFilter, WireError};
-use crate::model::ids::BrokerId;
-use crate::model::operator::incident::ConsumerGroupsView;
+use tanist_model::ids::BrokerId;
+use tanist_model::operator::incident::ConsumerGroupsView;
 
 /// For the list of brokers, and again for their groups. Web pages wait for the answer.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -21,7 +21,7 @@ use crate::api::http::{HttpServer, PageUnavailable};
 use crate::api::page::demo::{DemoPage, router};
 use crate::api::people::People;
 use crate::api::terminal;
-use crate::sim::demo::{Demo, DemoReply, DemoView};
+use tanist_sim::demo::{Demo, DemoReply, DemoView};
 
 /// How often the simulation catches up with the clock.
 const TICK_INTERVAL: Duration = Duration::from_millis(10);

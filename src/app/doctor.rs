@@ -14,13 +14,13 @@ use crate::api::exit::{CommandError, ExitStatus};
 use crate::api::query::{ApiEndpoint, ask_status};
 use crate::api::terminal;
 use crate::config::Settings;
-use crate::decide::policy::Mode;
-use crate::kafka::ReplicationFactorChange;
-use crate::model::acl::{AclResource, FirstAcl};
-use crate::model::change::advice::KafkaTimeout;
-use crate::model::checkup::{Ability, Access, Checkup, CheckupSettings, DEFAULT_SESSION_TIMEOUT, ModeSource};
-use crate::model::operator::OperatorResponse;
-use crate::render;
+use tanist_core::decide::policy::Mode;
+use tanist_core::kafka::ReplicationFactorChange;
+use tanist_model::acl::{AclResource, FirstAcl};
+use tanist_model::change::advice::KafkaTimeout;
+use tanist_model::checkup::{Ability, Access, Checkup, CheckupSettings, DEFAULT_SESSION_TIMEOUT, ModeSource};
+use tanist_model::operator::OperatorResponse;
+use tanist_text::render;
 
 use super::kafka_access::{KafkaAccess, principal};
 

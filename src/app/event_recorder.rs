@@ -8,16 +8,16 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::node_clock::NodeClock;
 use crate::adapters::clock;
 use crate::adapters::store::events::EventFiles;
-use crate::decide::policy::Mode;
-use crate::model::change::advice::Advice;
-use crate::model::operator::event::{
+use tanist_core::decide::policy::Mode;
+use tanist_core::monitor::SharedMonitor;
+use tanist_core::monitor::events::{ClusterState, changes, past_state, select};
+use tanist_core::monitor::pauses::PauseHistory;
+use tanist_model::change::advice::Advice;
+use tanist_model::operator::event::{
     ClusterChange, ClusterEvent, EventFilter, EventsView, PastPartition, PastPartitionView, PastState,
 };
-use crate::model::operator::{OperatorResponse, RequestRefusal};
-use crate::monitor::SharedMonitor;
-use crate::monitor::events::{ClusterState, changes, past_state, select};
-use crate::monitor::pauses::PauseHistory;
-use crate::render::moment_ms;
+use tanist_model::operator::{OperatorResponse, RequestRefusal};
+use tanist_text::render::moment_ms;
 
 /// Changes that are undone within this time may not be recorded.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);

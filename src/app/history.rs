@@ -15,13 +15,13 @@ use crate::adapters::peers::PeerFrame;
 use crate::adapters::store::audit::{
     AuditQuery, AuditStore, IndexKeys, NewRecord, OpenedStore, PageLimit, StoreCondition,
 };
-use crate::consensus::wire::{HistoryChunk, HistoryRequest};
-use crate::control::event::CommittedRecord;
 use crate::driver::HistoryUpdate;
-use crate::model::canonical_json::from_canonical_bytes;
-use crate::model::chain::{ChainHead, ChainedRecord};
-use crate::model::ids::{NodeId, RaftIndex, RecordIndex};
-use crate::model::record::Record;
+use tanist_core::consensus::wire::{HistoryChunk, HistoryRequest};
+use tanist_core::control::event::CommittedRecord;
+use tanist_model::canonical_json::from_canonical_bytes;
+use tanist_model::chain::{ChainHead, ChainedRecord};
+use tanist_model::ids::{NodeId, RaftIndex, RecordIndex};
+use tanist_model::record::Record;
 
 /// How often the audit log is synced to disk. After each sync, Raft can drop the log entries that it covers.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);

@@ -15,12 +15,12 @@ use super::alerts::receiver_problems;
 use super::permissions::PermissionProblem;
 use crate::adapters::ledger::LedgerHandle;
 use crate::adapters::store::audit::{AuditError, AuditQuery, AuditStore, PageLimit, RecordFilter};
-use crate::consensus::Members;
-use crate::model::canonical_json::from_canonical_bytes;
-use crate::model::chain::export::{ExportHeader, to_line};
-use crate::model::chain::{ChainHead, ChainedRecord};
-use crate::model::ids::{ClusterId, IncidentId, NodeId, RecordIndex};
-use crate::model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_core::consensus::Members;
+use tanist_model::canonical_json::from_canonical_bytes;
+use tanist_model::chain::export::{ExportHeader, to_line};
+use tanist_model::chain::{ChainHead, ChainedRecord};
+use tanist_model::ids::{ClusterId, IncidentId, NodeId, RecordIndex};
+use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody, RequestRefusal};
 
 /// How many of the newest records are always read. In a calm cluster this is about a day.
 const RECENT_RECORDS_MAX: usize = 500;

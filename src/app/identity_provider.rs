@@ -18,7 +18,7 @@ use crate::adapters::http_client::http_client;
 use crate::api::access::{IdentityProvider, SignIn, SignInSecrets};
 use crate::config::Settings;
 use crate::config::sections::PersonClaim;
-use crate::model::ids::Person;
+use tanist_model::ids::Person;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -12,7 +12,7 @@ use crate::api::cli::{ExistingFiles, OutputFormat};
 use crate::api::exit::{CommandError, ExitStatus};
 use crate::config::import::{Imported, NewFile, Sources, import};
 use crate::config::{self, Loaded};
-use crate::render;
+use tanist_text::render;
 
 /// In bytes. Truststores with all public authorities have about 200 KiB.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;

@@ -13,9 +13,9 @@ use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use crate::api::cli::OutputFormat;
 use crate::api::exit::{CommandError, ExitStatus};
 use crate::config::Settings;
-use crate::consensus::{Members, RecoveredState};
-use crate::model::ids::ClusterId;
-use crate::render;
+use tanist_core::consensus::{Members, RecoveredState};
+use tanist_model::ids::ClusterId;
+use tanist_text::render;
 
 use super::kafka_access::KafkaAccess;
 use super::{CLUSTER_FILE, node, raft_dir};

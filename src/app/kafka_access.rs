@@ -16,9 +16,9 @@ use crate::adapters::kafka::wire::{
 };
 use crate::config::sections::{ListenerSecurity, SecurityProtocol};
 use crate::config::{HostPort, Settings};
-use crate::model::login::{CertificateExpiry, LoginProblems, SaslMechanism};
-use crate::monitor::risks::expiring_certificates;
-use crate::render::risk_text;
+use tanist_core::monitor::risks::expiring_certificates;
+use tanist_model::login::{CertificateExpiry, LoginProblems, SaslMechanism};
+use tanist_text::render::risk_text;
 
 const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

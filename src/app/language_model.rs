@@ -8,9 +8,9 @@ use tokio::sync::watch;
 
 use crate::adapters::language_model::{LanguageModel, ModelOptions};
 use crate::config::sections::LlmSection;
-use crate::model::review::{NoReview, PlannedChange, RequestedChange, ReviewAnswer, ReviewBrief, Statement};
 use crate::ports::Reviewer as _;
-use crate::render::no_review;
+use tanist_model::review::{NoReview, PlannedChange, RequestedChange, ReviewAnswer, ReviewBrief, Statement};
+use tanist_text::render::no_review;
 
 /// How long the check may take, and when it is repeated if it fails. The server may start after this node.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -5,9 +5,9 @@ use tokio::task::JoinHandle;
 
 use crate::adapters::clock;
 use crate::driver::HistoryUpdate;
-use crate::model::observation::{Observation, ProbeRequest};
-use crate::monitor::SharedMonitor;
 use crate::ports::Probe;
+use tanist_core::monitor::SharedMonitor;
+use tanist_model::observation::{Observation, ProbeRequest};
 
 /// If the monitor falls behind by more than this, it misses observations.
 const OBSERVATIONS_MAX: usize = 1_024;

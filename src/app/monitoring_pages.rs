@@ -9,12 +9,12 @@ use super::request_handler::RequestHandler;
 use crate::api::http::{MonitoringPage, PageUnavailable};
 use crate::api::metrics::{Metrics, TextFormat};
 use crate::config::sections::TopicMetricNames;
-use crate::model::ids::{BrokerId, Person, RequestId};
-use crate::model::operator::view::StatusView;
-use crate::model::operator::{OperatorRequest, OperatorResponse, RequestBody};
-use crate::model::snapshot::MissingData;
-use crate::monitor::AnswerSettings;
 use bytes::Bytes;
+use tanist_core::monitor::AnswerSettings;
+use tanist_model::ids::{BrokerId, Person, RequestId};
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
+use tanist_model::snapshot::MissingData;
 
 /// The event loop mostly answers within a millisecond.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);

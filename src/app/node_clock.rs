@@ -4,8 +4,8 @@ use jiff::civil::DateTime;
 use tokio::sync::watch;
 
 use crate::adapters::clock;
-use crate::control::Now;
-use crate::model::time::Timestamp;
+use tanist_core::control::Now;
+use tanist_model::time::Timestamp;
 
 #[derive(Debug, Clone)]
 pub(super) enum NodeClock {

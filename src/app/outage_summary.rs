@@ -6,9 +6,9 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, Table};
 use serde_json::{Value, json};
 
-use crate::decide::policy::Mode;
-use crate::sim::outage_meter::{Outage, OutageSummary};
-use crate::sim::scenario::Comparison;
+use tanist_core::decide::policy::Mode;
+use tanist_sim::outage_meter::{Outage, OutageSummary};
+use tanist_sim::scenario::Comparison;
 
 /// Name, value with Tanist, value with Kafka alone, difference.
 type SummaryRow = [String; 4];
@@ -193,7 +193,7 @@ fn grouped(number: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sim::scenario::WorldSettings;
+    use tanist_sim::scenario::WorldSettings;
 
     fn outage_of(partitions: u64, longest_ms: u64, together_ms: u64, lasting: u64) -> Outage {
         let (longest, together) = (Duration::from_millis(longest_ms), Duration::from_millis(together_ms));

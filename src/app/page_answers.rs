@@ -8,9 +8,9 @@ use tokio::sync::Mutex;
 
 use super::recent::Recent;
 use super::request_handler::RequestHandler;
-use crate::model::change::ChangeCommand;
-use crate::model::ids::{BrokerId, IncidentId};
-use crate::model::operator::{AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRule, UserRole};
+use tanist_model::change::ChangeCommand;
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRule, UserRole};
 
 const REUSE_FOR: Duration = Duration::from_millis(900);
 

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use super::kafka_access::KafkaAccess;
 use crate::adapters::kafka::wire::{Allowed, Connection, Endpoint, Endpoints, Operation, Options, WireError};
 use crate::config::Settings;
-use crate::decide::policy::Mode;
+use tanist_core::decide::policy::Mode;
 
 /// Permissions rarely change. After a change, `tanist status` is up to date within a minute.
 const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(60);

@@ -18,27 +18,27 @@ use crate::adapters::store::audit::AuditError;
 use crate::adapters::store::events::EventFiles;
 use crate::api::mcp::chat_tools;
 use crate::api::people::People;
-use crate::chat::{Context, Names, understand};
 use crate::config::sections::AlertsSection;
-use crate::decide::policy::Mode;
 use crate::driver::PendingRequest;
-use crate::model::change::ChangeCommand;
-use crate::model::checkup::{CheckupSettings, ModeSource};
-use crate::model::ids::IncidentId;
-use crate::model::observation::ProbeError;
-use crate::model::operator::chat::{Focus, ModelTurn, Sentence};
-use crate::model::operator::event::{PastPartition, PastState};
-use crate::model::operator::impact::Impact;
-use crate::model::operator::incident::affected_topics;
-use crate::model::operator::question::WhyQuestion;
-use crate::model::operator::view::{PlanSummary, PlanView, StatusView};
-use crate::model::operator::{
+use tanist_core::decide::policy::Mode;
+use tanist_core::monitor::risks::expiring_certificates;
+use tanist_core::monitor::{AnswerSettings, SharedMonitor};
+use tanist_model::change::ChangeCommand;
+use tanist_model::checkup::{CheckupSettings, ModeSource};
+use tanist_model::ids::IncidentId;
+use tanist_model::observation::ProbeError;
+use tanist_model::operator::chat::{Focus, ModelTurn, Sentence};
+use tanist_model::operator::event::{PastPartition, PastState};
+use tanist_model::operator::impact::Impact;
+use tanist_model::operator::incident::affected_topics;
+use tanist_model::operator::question::WhyQuestion;
+use tanist_model::operator::view::{PlanSummary, PlanView, StatusView};
+use tanist_model::operator::{
     AnswerFound, AnsweredBy, NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
 };
-use crate::model::time::Timestamp;
-use crate::monitor::risks::expiring_certificates;
-use crate::monitor::{AnswerSettings, SharedMonitor};
-use crate::render::{add_leadership, consumer_groups, past_partition};
+use tanist_model::time::Timestamp;
+use tanist_text::chat::{Context, Names, understand};
+use tanist_text::render::{add_leadership, consumer_groups, past_partition};
 
 /// Limit for the answer of the leader's monitor, which needs a few milliseconds.
 const LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);

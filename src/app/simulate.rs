@@ -13,10 +13,10 @@ use crate::adapters::clock;
 use crate::api::cli::OutputFormat;
 use crate::api::exit::{CommandError, ExitStatus};
 use crate::api::simulate::{ScenarioOutput, Simulation};
-use crate::sim::bug_scan::{BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page};
-use crate::sim::injected_bug::InjectedBug;
-use crate::sim::random::{RandomRun, RandomWorld, shrink};
-use crate::sim::scenario::{Comparison, RecordedRun, ScenarioResult, replay, replay_measured, text_of};
+use tanist_sim::bug_scan::{BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page};
+use tanist_sim::injected_bug::InjectedBug;
+use tanist_sim::random::{RandomRun, RandomWorld, shrink};
+use tanist_sim::scenario::{Comparison, RecordedRun, ScenarioResult, replay, replay_measured, text_of};
 
 /// A long run reports its progress once per simulated hour.
 const SECONDS_PER_HOUR: u64 = 3600;

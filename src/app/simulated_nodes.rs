@@ -32,14 +32,14 @@ use crate::api::page::site::SiteOptions;
 use crate::api::people::People;
 use crate::api::socket::SocketServer;
 use crate::config::{self, Settings};
-use crate::control::Now;
 use crate::driver::{self, PendingRequest};
-use crate::model::canonical_json::to_canonical_bytes;
-use crate::model::chain::{ChainHead, ChainedRecord};
-use crate::model::ids::{ClusterId, NodeId, Person};
-use crate::model::operator::{OperatorResponse, UserRole};
-use crate::model::tanist_setting::ChangedSettings;
-use crate::sim::demo::{Demo, NODES};
+use tanist_core::control::Now;
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::chain::{ChainHead, ChainedRecord};
+use tanist_model::ids::{ClusterId, NodeId, Person};
+use tanist_model::operator::{OperatorResponse, UserRole};
+use tanist_model::tanist_setting::ChangedSettings;
+use tanist_sim::demo::{Demo, NODES};
 
 const QUEUED_REQUESTS_MAX: usize = 64;
 

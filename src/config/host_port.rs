@@ -7,7 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use crate::model::setting::SettingValue;
+use tanist_model::setting::{ListItem, SettingValue};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -72,12 +72,12 @@ impl From<HostPort> for String {
 }
 
 /// Like Kafka, one string with commas between the addresses.
-impl SettingValue for Vec<HostPort> {
-    fn to_file(&self) -> Json {
-        self.iter().map(HostPort::to_string).collect::<Vec<_>>().join(",").into()
+impl ListItem for HostPort {
+    fn list_to_file(list: &[Self]) -> Json {
+        list.iter().map(HostPort::to_string).collect::<Vec<_>>().join(",").into()
     }
 
-    fn from_file(written: Json) -> Result<Self, String> {
+    fn list_from_file(written: Json) -> Result<Vec<Self>, String> {
         String::from_file(written)?.split(',').map(str::parse).collect()
     }
 }

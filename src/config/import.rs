@@ -7,8 +7,8 @@ mod properties;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use crate::model::login::SaslMechanism;
-use crate::model::setting::{Presence, SettingValue as _};
+use tanist_model::login::SaslMechanism;
+use tanist_model::setting::{Presence, SettingValue as _};
 
 use super::HostPort;
 use super::print::toml_text;

@@ -1,6 +1,6 @@
 //! The settings of a node: a TOML file, overridden by variables such as `TANIST__ACT__MODE`.
 //!
-//! [`sections`] and [`crate::decide::policy`] define the settings.
+//! [`sections`] and [`tanist_core::decide::policy`] define the settings.
 
 mod host_port;
 pub mod import;
@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-use crate::model::setting::Presence;
-use crate::model::similar::similar;
+use tanist_model::setting::Presence;
+use tanist_model::similar::similar;
 
 pub use host_port::HostPort;
 pub use print::{print, to_json, values};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use crate::model::setting::{Presence, Setting};
+use tanist_model::setting::{Presence, Setting};
 
 use super::sections::Settings;
 

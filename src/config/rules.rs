@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use http::Uri;
 
-use crate::model::ids::NodeId;
-use crate::model::login::SaslMechanism;
+use tanist_model::ids::NodeId;
+use tanist_model::login::SaslMechanism;
 
 use super::host_port::HostPort;
 use super::sections::{ListenerSecurity, Settings};

@@ -6,15 +6,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
 
-use crate::decide::policy::Policy;
-use crate::model::ids::{BrokerId, ClusterId, NodeId, Person};
-use crate::model::login::SaslMechanism;
-use crate::model::notification::AlertLevel;
-use crate::model::operator::UserRole;
-use crate::model::setting::{Bytes, Presence, Setting, SettingValue, settings};
-use crate::monitor::AnswerSettings;
+use tanist_core::decide::policy::Policy;
+use tanist_core::monitor::AnswerSettings;
+use tanist_model::ids::{BrokerId, ClusterId, NodeId, Person};
+use tanist_model::login::SaslMechanism;
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::UserRole;
+use tanist_model::setting::{Bytes, ListItem, Presence, Setting, SettingValue, settings};
 
 use super::host_port::HostPort;
 
@@ -55,25 +54,9 @@ pub enum TopicMetricNames {
 }
 
 impl SettingValue for TopicMetricNames {}
-impl SettingValue for AlertLevel {}
-impl SettingValue for ClusterId {}
-impl SettingValue for NodeId {}
-impl SettingValue for SaslMechanism {}
 impl SettingValue for SecurityProtocol {}
 impl SettingValue for PersonClaim {}
-impl SettingValue for SocketAddr {}
-impl SettingValue for Vec<Peer> {}
-
-impl SettingValue for PathBuf {
-    /// Refuses a URL in place of the file that should contain it. The URL can be a secret, and `config print` would show
-    /// it.
-    fn from_file(written: Json) -> Result<Self, String> {
-        match String::from_file(written)? {
-            text if text.contains("://") => Err("expected the path of a file, not a URL".to_owned()),
-            text => Ok(text.into()),
-        }
-    }
-}
+impl ListItem for Peer {}
 
 /// The protocol of a listener, with Kafka's names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -3,9 +3,9 @@
 use expect_test::{Expect, expect, expect_file};
 
 use super::*;
-use crate::decide::policy::Mode;
-use crate::model::ids::{ClusterId, NodeId};
-use crate::model::setting::Permille;
+use tanist_core::decide::policy::Mode;
+use tanist_model::ids::{ClusterId, NodeId};
+use tanist_model::setting::Permille;
 
 use super::sections::SecurityProtocol;
 

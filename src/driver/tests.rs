@@ -5,17 +5,17 @@ use std::collections::BTreeSet;
 use nix::time::{ClockId, clock_gettime};
 
 use super::*;
-use crate::control::event::{OperationId, PauseFile, ReadBackResult};
-use crate::control::{ControllerOptions, LlmReview};
-use crate::decide::policy::Policy;
-use crate::model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
-use crate::model::chain::chunk::to_entries;
-use crate::model::ids::{BrokerId, Digest, Listener, RaftIndex, Term};
-use crate::model::plan::Step;
-use crate::model::record::{Body, RECORD_VERSION, StepStatus};
-use crate::model::review::{Review, ReviewBrief};
-use crate::model::time::{LogTime, Timestamp};
 use crate::ports::{ApplyError, PeerMessage};
+use tanist_core::control::event::{OperationId, PauseFile, ReadBackResult};
+use tanist_core::control::{ControllerOptions, LlmReview};
+use tanist_core::decide::policy::Policy;
+use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::chain::chunk::to_entries;
+use tanist_model::ids::{BrokerId, Digest, Listener, RaftIndex, Term};
+use tanist_model::plan::Step;
+use tanist_model::record::{Body, RECORD_VERSION, StepStatus};
+use tanist_model::review::{Review, ReviewBrief};
+use tanist_model::time::{LogTime, Timestamp};
 
 /// Has no events, and panics if it is asked to do something.
 struct Broken;

@@ -9,13 +9,13 @@ use tanist::adapters::kafka::wire::{
     Acks, Configured, Connection, Endpoint, Options, Rights, TopicPartition, TopicView,
 };
 use tanist::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe};
-use tanist::control::event::NodeRole;
-use tanist::lab::{BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
-use tanist::model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
-use tanist::model::ids::{PartitionId, Term, TopicId};
-use tanist::model::plan::{Action, Step, StepCondition};
-use tanist::model::record::{StepRefusal, StepStatus};
-use tanist::ports::{Actuator, ApplyError};
+use tanist::ports::ApplyError;
+use tanist_core::control::event::NodeRole;
+use tanist_lab::{BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
+use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
+use tanist_model::ids::{PartitionId, Term, TopicId};
+use tanist_model::plan::{Action, Step, StepCondition};
+use tanist_model::record::{StepRefusal, StepStatus};
 use tokio::sync::watch;
 
 use crate::alone;

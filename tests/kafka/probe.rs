@@ -10,12 +10,12 @@ use tanist::adapters::kafka::wire::{
     TopicPartition,
 };
 use tanist::adapters::kafka::{KafkaOptions, KafkaProbe};
-use tanist::lab::{self, Cluster, ClusterOptions, Fault, Listener, NodeId};
-use tanist::model::ids::{self, BrokerId, ClusterId};
-use tanist::model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest};
-use tanist::model::time::Timestamp;
-use tanist::model::topology::{BrokerState, Topology};
 use tanist::ports::Probe;
+use tanist_lab::{self, Cluster, ClusterOptions, Fault, Listener, NodeId};
+use tanist_model::ids::{self, BrokerId, ClusterId};
+use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Topology};
 
 use crate::alone;
 
@@ -342,7 +342,7 @@ async fn killed_controller_is_replaced(watch: &mut Watch) {
             Some((reading.controller, reading.controller_epoch))
         })
         .await;
-    watch.cluster.inject(&Fault::at(lab::FaultKind::Kill, active)).unwrap();
+    watch.cluster.inject(&Fault::at(tanist_lab::FaultKind::Kill, active)).unwrap();
     let killed = clock::timestamp();
     let next = watch
         .until("another controller is active", |observation| {

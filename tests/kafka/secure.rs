@@ -15,11 +15,11 @@ use tanist::adapters::kafka::wire::{
     TopicFilter, WireError,
 };
 #[cfg(feature = "soak")]
-use tanist::lab::trio::{NODE_IDS, Trio, TrioOptions};
-use tanist::lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, Login, NodeId, secrets};
+use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
+use tanist_lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, Login, NodeId, secrets};
 #[cfg(feature = "soak")]
-use tanist::lab::{BrokerId, Fault, TopicPlan};
-use tanist::model::login::{LoginFailure, SaslMechanism};
+use tanist_lab::{BrokerId, Fault, TopicPlan};
+use tanist_model::login::{LoginFailure, SaslMechanism};
 use tokio::task::JoinHandle;
 
 use crate::acls;

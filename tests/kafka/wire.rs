@@ -16,8 +16,8 @@ use tanist::adapters::kafka::wire::{
     METADATA_TOPIC_ID, NewTopic, Operation, Options, Order, PartitionView, ReplicaSide, ReplicationFactorChange,
     ResponseError, Rights, TopicFilter, TopicPartition, TopicView, WireError, batches,
 };
-use tanist::lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId};
-use tanist::model::topic_setting::TOPIC_SETTINGS;
+use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId};
+use tanist_model::topic_setting::TOPIC_SETTINGS;
 
 use crate::alone;
 

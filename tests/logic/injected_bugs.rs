@@ -6,9 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use expect_test::expect_file;
-use tanist::sim::bug_scan::{BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page};
-use tanist::sim::checks::INVARIANTS;
-use tanist::sim::injected_bug::InjectedBug;
+use tanist_sim::bug_scan::{BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page};
+use tanist_sim::checks::INVARIANTS;
+use tanist_sim::injected_bug::InjectedBug;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -1,35 +1,24 @@
-//! Checks the layers of `src/`: a module uses only lower layers, and the pure layers use nothing that would make a
+//! Checks the layers inside of the crates: a module uses only lower layers, and the pure crates use nothing that would make a
 //! decision depend on more than its arguments. Comments and string literals do not count.
 
 use std::path::{Path, PathBuf};
 
-/// The layer of each module in `src/`. A module uses strictly lower layers and itself.
+/// The modules of the core and of the program, with their layers. A module uses strictly lower layers and itself.
 const LAYERS: &[(&str, u8)] = &[
-    ("model", 0),
-    ("decide", 1),
-    ("render", 1),
-    ("kafka", 1),
-    ("control", 2),
-    ("consensus", 2),
-    ("monitor", 2),
-    ("chat", 2),
-    ("sim", 3),
-    ("ports", 3),
-    ("driver", 4),
-    ("adapters", 4),
-    ("lab", 5),
-    ("config", 6),
-    ("api", 6),
-    ("app", 7),
-    ("main", 8),
+    ("crates/core/src/decide", 1),
+    ("crates/core/src/kafka", 1),
+    ("crates/core/src/control", 2),
+    ("crates/core/src/consensus", 2),
+    ("crates/core/src/monitor", 2),
+    ("src/ports", 1),
+    ("src/driver", 2),
+    ("src/adapters", 2),
+    ("src/config", 1),
+    ("src/api", 1),
+    ("src/app", 3),
 ];
 
-/// Modules that must not use another one although it is in a lower layer: (user, used).
-const FORBIDDEN: &[(&str, &str)] =
-    &[("config", "adapters"), ("api", "adapters"), ("config", "lab"), ("api", "lab"), ("app", "lab"), ("main", "lab")];
-
-/// Layers below this one are pure.
-const FIRST_IMPURE_LAYER: u8 = 4;
+const PURE_CRATES: &[&str] = &["crates/model/src", "crates/text/src", "crates/core/src", "simulations/src"];
 
 /// What pure code must not contain.
 const IMPURE: &[&str] = &[
@@ -55,25 +44,26 @@ const IMPURE: &[&str] = &[
 
 /// Pure files and folders that may use an impure word, with the reason.
 const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
-    ("kafka/", &["async", "await"], "waits only for the trait `Network`, so the simulator can run this code"),
-    ("sim/network.rs", &["async", "await"], "implements the trait `Network` in simulated time"),
-    ("sim/kafka_runner.rs", &["async", "await"], "runs asynchronous code of `kafka` in simulated time"),
-    ("model/places.rs", &["std::net"], "addresses only tell the machines apart"),
-    ("model/canonical_json/encode.rs", &["f32", "f64"], "serde requires the methods; they return an error"),
-    ("model/canonical_json/key.rs", &["f32", "f64"], "serde requires the methods; they return an error"),
+    (
+        "crates/core/src/kafka/",
+        &["async", "await"],
+        "waits only for the trait `Network`, so the simulator can run this code",
+    ),
+    ("simulations/src/network.rs", &["async", "await"], "implements the trait `Network` in simulated time"),
+    ("simulations/src/kafka_runner.rs", &["async", "await"], "runs asynchronous code of `kafka` in simulated time"),
+    ("crates/model/src/places.rs", &["std::net"], "addresses only tell the machines apart"),
+    ("crates/model/src/setting.rs", &["std::net"], "settings contain addresses"),
+    ("crates/model/src/canonical_json/", &["f32", "f64"], "serde requires the methods; they return an error"),
 ];
 
 #[test]
 fn modules_use_only_lower_layers() {
-    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut found = Vec::new();
-    for file in rust_files(&src) {
-        let name = file.strip_prefix(&src).unwrap().display().to_string();
-        // `lib.rs` declares all modules.
-        if name != "lib.rs" {
-            let text = std::fs::read_to_string(&file).unwrap();
-            found.extend(violations(&name, &text).into_iter().map(|what| format!("{name}: {what}")));
-        }
+    for file in PURE_CRATES.iter().chain(&["src"]).flat_map(|folder| rust_files(&root.join(folder))) {
+        let name = file.strip_prefix(root).unwrap().display().to_string();
+        let text = std::fs::read_to_string(&file).unwrap();
+        found.extend(violations(&name, &text).into_iter().map(|what| format!("{name}: {what}")));
     }
     assert!(found.is_empty(), "{} violations:\n{}", found.len(), found.join("\n"));
 }
@@ -81,43 +71,49 @@ fn modules_use_only_lower_layers() {
 #[test]
 fn forbidden_imports_are_reported() {
     let check = |name: &str, text: &str, expected: &[&str]| assert_eq!(violations(name, text), expected, "{text}");
-    check("decide/plan.rs", "use crate::{model::Plan, control::Controller};", &["decide must not use control"]);
-    check("config/mod.rs", "use crate::adapters::clock;", &["config must not use adapters"]);
-    check("new/mod.rs", "", &["new is in no layer: add it to LAYERS in tests/logic/layers.rs"]);
-    check("sim/mod.rs", "fn now() -> std::time::Instant {}", &["`Instant` in a pure layer"]);
-    check("model/time.rs", "// An Instant of tokio\nconst TEXT: &str = \"HashMap\";", &[]);
-    check("decide/score.rs", "fn score() {}\n#[cfg(test)]\nmod tests { use std::fs; }", &[]);
-    check("driver.rs", "use crate::control::Controller;\nasync fn run() {}", &[]);
+    check(
+        "crates/core/src/decide/plan.rs",
+        "use crate::{decide::Plan, control::Controller};",
+        &["must not use control"],
+    );
+    check("src/config/mod.rs", "use crate::adapters::clock;", &["must not use adapters"]);
+    check("src/new/mod.rs", "", &["is in no layer: add it to LAYERS in tests/logic/layers.rs"]);
+    check("simulations/src/lib.rs", "fn now() -> std::time::Instant {}", &["`Instant` in a pure crate"]);
+    check("crates/model/src/time.rs", "// An Instant of tokio\nconst TEXT: &str = \"HashMap\";", &[]);
+    check("crates/core/src/decide/score.rs", "fn score() {}\n#[cfg(test)]\nmod tests { use std::fs; }", &[]);
+    check("src/driver.rs", "use crate::ports::Ledger;\nasync fn run() {}", &[]);
 }
 
-/// Returns the rules that a file of `src/` breaks.
+/// Returns the rules that a file breaks. `name` is its path in the repository.
 fn violations(name: &str, text: &str) -> Vec<String> {
-    let module = name.split(['/', '.']).next().unwrap();
-    let Some(layer) = layer_of(module) else {
-        return vec![format!("{module} is in no layer: add it to LAYERS in tests/logic/layers.rs")];
-    };
     let code = without_comments_and_strings(text);
-    let mut found = Vec::new();
-    for (other, other_layer) in LAYERS {
-        let allowed = *other == module || (*other_layer < layer && !FORBIDDEN.contains(&(module, other)));
-        if !allowed && uses_module(&code, other) {
-            found.push(format!("{module} must not use {other}"));
-        }
-    }
+    let mut found = layer_violations(name, &code);
     // Unit tests stand at the end of a file or in files of their own.
     let is_test = name.contains("tests") || code.contains("#![cfg(test)]");
-    if layer < FIRST_IMPURE_LAYER && !is_test {
+    if PURE_CRATES.iter().any(|folder| name.starts_with(folder)) && !is_test {
         let product = code.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
         let excepted =
             |word: &str| EXCEPTIONS.iter().any(|(file, words, _)| name.starts_with(file) && words.contains(&word));
         let impure = IMPURE.iter().filter(|word| !excepted(word) && contains_word(product, word));
-        found.extend(impure.map(|word| format!("`{word}` in a pure layer")));
+        found.extend(impure.map(|word| format!("`{word}` in a pure crate")));
     }
     found
 }
 
-fn layer_of(module: &str) -> Option<u8> {
-    LAYERS.iter().find(|(name, _)| *name == module).map(|(_, layer)| *layer)
+fn layer_violations(name: &str, code: &str) -> Vec<String> {
+    let Some((package, file)) = name.split_once("src/") else { return Vec::new() };
+    let module = file.split(['/', '.']).next().unwrap();
+    let in_package =
+        |(path, layer): &(&'static str, u8)| Some((path.strip_prefix(package)?.strip_prefix("src/")?, *layer));
+    let layers: Vec<(&str, u8)> = LAYERS.iter().filter_map(in_package).collect();
+    if layers.is_empty() || ["lib", "main"].contains(&module) {
+        return Vec::new();
+    }
+    let Some((_, own)) = layers.iter().find(|(other, _)| *other == module) else {
+        return vec!["is in no layer: add it to LAYERS in tests/logic/layers.rs".to_owned()];
+    };
+    let forbidden = layers.iter().filter(|(other, layer)| *other != module && own <= layer && uses_module(code, other));
+    forbidden.map(|(other, _)| format!("must not use {other}")).collect()
 }
 
 /// Returns whether the code names `crate::module`, also in braces: `use crate::{a, module::B}`.

@@ -1,7 +1,6 @@
 //! Tests of the pure layers that are too large or too slow for unit tests. They need neither Kafka nor a network.
 #![cfg(test)]
 
-#[cfg(feature = "lab")]
 #[path = "../common/alone.rs"]
 mod alone;
 #[path = "../common/skip.rs"]

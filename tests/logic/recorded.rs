@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tanist::decide::evaluate::{ReplayResult, replay};
-use tanist::decide::policy::Policy;
-use tanist::model::canonical_json::from_canonical_bytes;
-use tanist::model::chain::export::{from_line, read_lines, verify_export};
-use tanist::model::finding::FindingKind;
-use tanist::model::record::{Body, DecisionVerdict, Record};
+use tanist_core::decide::evaluate::{ReplayResult, replay};
+use tanist_core::decide::policy::Policy;
+use tanist_model::canonical_json::from_canonical_bytes;
+use tanist_model::chain::export::{from_line, read_lines, verify_export};
+use tanist_model::finding::FindingKind;
+use tanist_model::record::{Body, DecisionVerdict, Record};
 
 fn recorded() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/recorded");

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use tanist::sim::injected_bug::InjectedBug;
-use tanist::sim::random::{RandomWorld, shrink};
-use tanist::sim::scenario::replay;
+use tanist_sim::injected_bug::InjectedBug;
+use tanist_sim::random::{RandomWorld, shrink};
+use tanist_sim::scenario::replay;
 
 fn plan(seed: u64, minutes: u64, injected: InjectedBug) -> RandomWorld {
     RandomWorld { seed, span: Duration::from_secs(60 * minutes), brokers: 5, partitions: 12, bug: injected }

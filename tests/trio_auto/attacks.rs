@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tanist::adapters::kafka::wire::Acks;
-use tanist::lab::Fault;
-use tanist::lab::trio::NODE_IDS;
+use tanist_lab::Fault;
+use tanist_lab::trio::NODE_IDS;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;

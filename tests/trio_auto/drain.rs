@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Acks, Configured, Connection, Endpoint, Options, Rights, TopicPartition};
-use tanist::lab::{BrokerId, Listener, TopicPlan};
-use tanist::model::change::{ChangeId, ChangeStatus, ChangeStep, ChangeView};
-use tanist::model::ids::NodeId;
-use tanist::model::plan::Action;
+use tanist_lab::{BrokerId, Listener, TopicPlan};
+use tanist_model::change::{ChangeId, ChangeStatus, ChangeStep, ChangeView};
+use tanist_model::ids::NodeId;
+use tanist_model::plan::Action;
 
 use crate::testbed::{LoadedTopic, Testbed, VICTIM, intents, until};
 

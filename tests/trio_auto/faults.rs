@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::Acks;
-use tanist::lab::trio::NODE_IDS;
-use tanist::lab::{Fault, FaultKind};
-use tanist::model::ids::BrokerEpoch;
-use tanist::model::operator::view::StatusView;
-use tanist::model::plan::Origin;
-use tanist::model::record::{Body, OutcomeStatus, Resolution};
-use tanist::model::topology::BrokerState;
+use tanist_lab::trio::NODE_IDS;
+use tanist_lab::{Fault, FaultKind};
+use tanist_model::ids::BrokerEpoch;
+use tanist_model::operator::view::StatusView;
+use tanist_model::plan::Origin;
+use tanist_model::record::{Body, OutcomeStatus, Resolution};
+use tanist_model::topology::BrokerState;
 
 use crate::testbed::{Intent, LoadedTopic, Testbed, VICTIM, intents, opened, until};
 

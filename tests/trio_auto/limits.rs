@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::Acks;
-use tanist::lab::{BrokerId, Fault, TopicPlan};
-use tanist::model::ids::{NodeId, PartitionId, TopicId};
-use tanist::model::notification::{AlertLevel, Notification};
-use tanist::model::observation::Reachability;
+use tanist_lab::{BrokerId, Fault, TopicPlan};
+use tanist_model::ids::{NodeId, PartitionId, TopicId};
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::observation::Reachability;
 
 use crate::testbed::{LoadedTopic, PARTITIONS, PATIENCE, Testbed, VICTIM, intents, until};
 

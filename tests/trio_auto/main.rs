@@ -6,7 +6,6 @@
 //! `TANIST_CASES=kill,stop` runs only these cases. Time limits are long, because the machine may be busy. The output
 //! shows the measured times.
 #![cfg(test)]
-#![cfg(feature = "lab")]
 
 #[path = "../common/alone.rs"]
 mod alone;
@@ -26,9 +25,9 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tanist::adapters::clock;
-use tanist::lab::trio::TrioOptions;
-use tanist::lab::{Cluster, ClusterOptions};
-use tanist::model::topology::BrokerState;
+use tanist_lab::trio::TrioOptions;
+use tanist_lab::{Cluster, ClusterOptions};
+use tanist_model::topology::BrokerState;
 
 use faults::OngoingFault;
 use testbed::{Testbed, mode_auto, slow_copies};

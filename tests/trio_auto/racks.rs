@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::Acks;
-use tanist::lab::{BrokerId, Cluster, ClusterOptions, Fault, KraftMode, TopicPlan};
-use tanist::model::ids::Rack;
-use tanist::model::notification::Notification;
+use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, KraftMode, TopicPlan};
+use tanist_model::ids::Rack;
+use tanist_model::notification::Notification;
 
 use crate::faults::{BEFORE_KAFKA, KILL_WITHIN};
 use crate::testbed::{LoadedTopic, PARTITIONS, PATIENCE, Testbed, VICTIM, intents, opened};

@@ -9,9 +9,9 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
-use tanist::lab::trio::NODE_IDS;
-use tanist::lab::{BrokerId, Fault, TopicPlan};
-use tanist::sim::sim_rng::SimRng;
+use tanist_lab::trio::NODE_IDS;
+use tanist_lab::{BrokerId, Fault, TopicPlan};
+use tanist_sim::sim_rng::SimRng;
 
 use crate::drain::throttles;
 use crate::testbed::{PATIENCE, Testbed, VICTIM, until};

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use tanist::adapters::kafka::wire::{Acks, PartitionView};
-use tanist::lab::trio::NODE_IDS;
-use tanist::lab::{Fault, FaultKind};
-use tanist::model::finding::FindingKind;
-use tanist::model::record::Body;
+use tanist_lab::trio::NODE_IDS;
+use tanist_lab::{Fault, FaultKind};
+use tanist_model::finding::FindingKind;
+use tanist_model::record::Body;
 
 use crate::testbed::{PATIENCE, Testbed, VICTIM, intents, until};
 

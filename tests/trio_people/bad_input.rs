@@ -6,8 +6,8 @@ use std::path::Path;
 use prost::Message as _;
 use redb::ReadableTable as _;
 use sha2::{Digest as _, Sha256};
-use tanist::consensus::wire::StoredIdentity;
-use tanist::lab::trio::Trio;
+use tanist_core::consensus::wire::StoredIdentity;
+use tanist_lab::trio::Trio;
 
 use crate::test_trio::options;
 use crate::testbed::{PATIENCE, with_testbed};

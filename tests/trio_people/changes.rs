@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde_json::json;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Configured, Connection, Endpoint, Options, Rights};
-use tanist::lab::Listener;
-use tanist::lab::trio::{CommandOutput, NODE_IDS};
+use tanist_lab::Listener;
+use tanist_lab::trio::{CommandOutput, NODE_IDS};
 
 use crate::assistant;
 use crate::skip::skip;

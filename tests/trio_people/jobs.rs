@@ -3,7 +3,7 @@
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::{Value, json};
-use tanist::lab::Listener;
+use tanist_lab::Listener;
 
 use crate::assistant::use_tools;
 use crate::skip::skip;

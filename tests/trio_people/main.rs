@@ -3,7 +3,6 @@
 //!
 //! All tests share one cluster (`testbed`). Each has its own trio and topic.
 #![cfg(test)]
-#![cfg(feature = "lab")]
 
 #[path = "../common/acls.rs"]
 mod acls;

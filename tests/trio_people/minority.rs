@@ -1,7 +1,7 @@
 //! Nodes without a majority must not act, and must say why.
 
-use tanist::lab::link::Gate;
-use tanist::lab::trio::NODE_IDS;
+use tanist_lab::link::Gate;
+use tanist_lab::trio::NODE_IDS;
 
 use crate::test_trio::{TestTrio, is_done, options};
 use crate::testbed::{BEFORE_KAFKA, PATIENCE, until, with_testbed};

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 use tanist::adapters::http_client::install_ring;
-use tanist::lab::trio::NODE_IDS;
+use tanist_lab::trio::NODE_IDS;
 
 use crate::skip::skip;
 use crate::test_trio::{TestTrio, options};

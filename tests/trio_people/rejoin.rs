@@ -5,7 +5,7 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 use tanist::adapters::clock;
-use tanist::lab::trio::NODE_IDS;
+use tanist_lab::trio::NODE_IDS;
 
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, until, with_testbed};

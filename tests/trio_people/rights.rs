@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::protocol::StrBytes;
 use tanist::adapters::kafka::wire::{Connection, Endpoint, Endpoints, Operation, Options, Rights, WireError};
-use tanist::lab::trio::Trio;
-use tanist::lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
+use tanist_lab::trio::Trio;
+use tanist_lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
 
 use crate::acls::create_acls;
 use crate::test_trio::{TestTrio, options};

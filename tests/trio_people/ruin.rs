@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tanist::lab::trio::Trio;
+use tanist_lab::trio::Trio;
 
 use crate::skip::skip;
 use crate::test_trio::{TestTrio, is_done, options, verdict};

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
-use tanist::lab::Fault;
-use tanist::lab::link::Gate;
-use tanist::lab::trio::NODE_IDS;
+use tanist_lab::Fault;
+use tanist_lab::link::Gate;
+use tanist_lab::trio::NODE_IDS;
 
 use crate::test_trio::{TestTrio, kind, options, verdict};
 use crate::testbed::{BEFORE_KAFKA, PATIENCE, Testbed, VICTIM, until, with_testbed};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tanist::adapters::clock;
-use tanist::lab::trio::{CommandOutput, NODE_IDS, Trio, TrioOptions};
+use tanist_lab::trio::{CommandOutput, NODE_IDS, Trio, TrioOptions};
 use tempfile::TempDir;
 
 use crate::testbed::{PATIENCE, Testbed, VICTIM, until};

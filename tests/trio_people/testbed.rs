@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Acks, TopicView};
-use tanist::lab::client::{LoadOptions, Probe, SteadyLoad, final_read};
-use tanist::lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, TopicPlan};
+use tanist_lab::client::{LoadOptions, Probe, SteadyLoad, final_read};
+use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, TopicPlan};
 use tokio::runtime::Runtime;
 
 use crate::alone::alone;

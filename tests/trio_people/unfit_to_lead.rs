@@ -1,8 +1,8 @@
 //! A trio leader that cannot act transfers its leadership to another node.
 
 use serde_json::Value;
-use tanist::lab::Fault;
-use tanist::lab::trio::NODE_IDS;
+use tanist_lab::Fault;
+use tanist_lab::trio::NODE_IDS;
 
 use crate::test_trio::{TestTrio, is_done, kind, options};
 use crate::testbed::{BEFORE_KAFKA, Testbed, with_testbed};

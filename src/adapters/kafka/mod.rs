@@ -1,4 +1,4 @@
-//! Access to Kafka over TCP: the wire protocol, and the network for the code in [`crate::kafka`].
+//! Access to Kafka over TCP: the wire protocol, and the network for the code in [`tanist_core::kafka`].
 
 mod requests;
 mod tcp;
@@ -19,14 +19,14 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::tcp::TcpNetwork;
 use self::wire::{Endpoint, Options};
-use crate::kafka::timing::PollIntervals;
-use crate::kafka::{ApplyError, Client, Network, ReadBackResult, StepSender};
-use crate::model::ids::{BrokerId, ClusterId, Listener, Term};
-use crate::model::observation::{Observation, ProbeRequest};
-use crate::model::plan::Step;
-use crate::model::record::StepStatus;
-use crate::model::trio::NodeRole;
 use crate::ports::{Actuator, Probe};
+use tanist_core::kafka::timing::PollIntervals;
+use tanist_core::kafka::{ApplyError, Client, Network, ReadBackResult, StepSender};
+use tanist_model::ids::{BrokerId, ClusterId, Listener, Term};
+use tanist_model::observation::{Observation, ProbeRequest};
+use tanist_model::plan::Step;
+use tanist_model::record::StepStatus;
+use tanist_model::trio::NodeRole;
 
 /// Limits the queue of observations. A large cluster fills it in some seconds.
 const OBSERVATIONS_MAX: usize = 1_024;

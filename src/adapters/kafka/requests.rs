@@ -1,4 +1,4 @@
-//! Sends the requests of [`crate::kafka`] in Kafka's protocol, and converts names and numbers.
+//! Sends the requests of [`tanist_core::kafka`] in Kafka's protocol, and converts names and numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -12,19 +12,19 @@ use super::wire::{
     TopicPartition, TopicView,
 };
 use crate::adapters::clock;
-use crate::kafka::{CallError, Cause, Peer, Reply, Request, TopicSettings};
-use crate::model::broker_setting::BROKER_SETTINGS;
-use crate::model::change::SettingOwner;
-use crate::model::change::advice::KafkaTimeout;
-use crate::model::ids::{
+use tanist_core::kafka::{CallError, Cause, Peer, Reply, Request, TopicSettings};
+use tanist_model::broker_setting::BROKER_SETTINGS;
+use tanist_model::change::SettingOwner;
+use tanist_model::change::advice::KafkaTimeout;
+use tanist_model::ids::{
     BrokerId, ClusterId, ControllerEpoch, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId,
 };
-use crate::model::observation::{
+use tanist_model::observation::{
     BrokerSettings, LogDirState, LogDirsReading, LogEnd, OffsetsReading, ProbeError, QuorumReading,
 };
-use crate::model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
-use crate::model::topic_setting::{MIN_ISR, TOPIC_SETTINGS};
-use crate::model::topology::{OngoingReassignment, Topology};
+use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
+use tanist_model::topic_setting::{MIN_ISR, TOPIC_SETTINGS};
+use tanist_model::topology::{OngoingReassignment, Topology};
 
 /// Number of partitions in one request, which then has about 400 kB.
 const PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -428,7 +428,7 @@ fn refused(code: ResponseError, message: Option<String>) -> CallError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::topology::Topic;
+    use tanist_model::topology::Topic;
 
     #[test]
     fn deleted_topics_are_forgotten_once_they_are_the_majority() {

@@ -14,11 +14,11 @@ use super::requests::{Directory, Exchange};
 use super::wire::{Answer, CloseReason, Connection, Endpoint, Obstacle, Options, Rights, Sent, WireError};
 use crate::adapters::clock;
 use crate::adapters::vital::vital;
-use crate::kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
-use crate::model::ids::{BrokerId, Term};
-use crate::model::observation::{Fact, Observation, ProbeError};
-use crate::model::time::Timestamp;
-use crate::model::trio::NodeRole;
+use tanist_core::kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request};
+use tanist_model::ids::{BrokerId, Term};
+use tanist_model::observation::{Fact, Observation, ProbeError};
+use tanist_model::time::Timestamp;
+use tanist_model::trio::NodeRole;
 
 #[derive(Debug)]
 pub struct TcpNetwork {

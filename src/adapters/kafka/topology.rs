@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::wire::{ClusterView, PartitionView, TopicView};
-use crate::model::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
-use crate::model::topology::{BrokerState, Partition, Registration, Topic, Topology};
+use tanist_model::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
+use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 /// The answers do not say which partitions are being reassigned. Without `cluster`, the topology has no brokers.
 pub(super) fn to_model(cluster: Option<&ClusterView>, topics: Vec<TopicView>) -> Topology {

@@ -16,7 +16,7 @@ use secrecy::{ExposeSecret, SecretString};
 use tower::ServiceExt as _;
 
 use crate::adapters::http_client::http_client;
-use crate::model::review::NoReview;
+use tanist_model::review::NoReview;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -21,10 +21,10 @@ use tokio_util::task::AbortOnDropHandle;
 use self::connection::{ServerConfig, connect, reason};
 use self::wire::{Answer, FORMATS, RequestFormat, chat_request, review_request};
 use super::clock;
-use crate::decide::review::{evaluate_reply, skipped_review};
-use crate::model::operator::chat::{ChatMessage, ModelTurn};
-use crate::model::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
 use crate::ports::Reviewer;
+use tanist_core::decide::review::{evaluate_reply, skipped_review};
+use tanist_model::operator::chat::{ChatMessage, ModelTurn};
+use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
 
 /// How long the model may take for one message of the chat.
 const CHAT_TIMEOUT: Duration = Duration::from_secs(90);

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::ModelOptions;
-use crate::decide::review::{PROMPT, reply_schema, user_message};
-use crate::model::operator::chat::{ChatMessage, ToolCall};
-use crate::model::review::{NoReview, ReviewBrief};
+use tanist_core::decide::review::{PROMPT, reply_schema, user_message};
+use tanist_model::operator::chat::{ChatMessage, ToolCall};
+use tanist_model::review::{NoReview, ReviewBrief};
 
 /// The longest answer in the chat, unless `llm.answer_tokens_max` is higher.
 const CHAT_TOKENS_MAX: u32 = 2_000;

@@ -9,7 +9,7 @@ use super::{CHECKPOINT_NOTE, Checkpoint};
 use crate::adapters::clock;
 use crate::adapters::store::redb_log::{RaftStore, StoreError};
 use crate::adapters::vital::EndOnPanic;
-use crate::consensus::{Persist, PersistToken};
+use tanist_core::consensus::{Persist, PersistToken};
 
 #[derive(Debug)]
 pub(super) enum DiskResult {

@@ -5,9 +5,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::LedgerHandle;
-use crate::consensus::RaftRole;
-use crate::model::ids::NodeId;
-use crate::model::trio::NodeRole;
+use tanist_core::consensus::RaftRole;
+use tanist_model::ids::NodeId;
+use tanist_model::trio::NodeRole;
 
 /// How long a node delays its shutdown for the transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);

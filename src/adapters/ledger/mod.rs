@@ -16,10 +16,10 @@ pub use self::leadership_transfer::transfer_leadership;
 use crate::adapters::peers::{LinkEvent, LinkStatus, PeerFrame, PeerLinks};
 use crate::adapters::store::redb_log::{RaftStore, StoreError};
 use crate::adapters::vital::vital;
-use crate::consensus::{Members, Peer, PeerOptions, PeerStatus, StartError};
-use crate::model::chain::ChainHead;
-use crate::model::ids::{NodeId, RaftIndex};
 use crate::ports::{Ledger, LedgerEvent, PeerMessage};
+use tanist_core::consensus::{Members, Peer, PeerOptions, PeerStatus, StartError};
+use tanist_model::chain::ChainHead;
+use tanist_model::ids::{NodeId, RaftIndex};
 
 const CHECKPOINT_NOTE: &str = "audit-checkpoint";
 

@@ -10,9 +10,9 @@ use tokio::time::MissedTickBehavior;
 use super::disk::{Disk, DiskResult};
 use super::{LedgerCommand, LedgerStatus, store_id_note};
 use crate::adapters::peers::{LinkEvent, PeerFrame, PeerLinks, SendOutcome};
-use crate::consensus::{Input, Output, Peer, RaftProposal, RaftRole, next_change};
-use crate::model::ids::NodeId;
 use crate::ports::{LedgerEvent, PeerMessage};
+use tanist_core::consensus::{Input, Output, Peer, RaftProposal, RaftRole, next_change};
+use tanist_model::ids::NodeId;
 
 const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

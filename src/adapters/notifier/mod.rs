@@ -25,11 +25,11 @@ pub use self::receiver::{Receiver, ReceiverKind};
 use self::receiver_task::ReceiverTask;
 use self::silences::keep_silences;
 use super::clock;
-use crate::model::ids::NodeId;
-use crate::model::maintenance::Maintenances;
-use crate::model::notification::Notification;
-use crate::model::sent_alert::{Delivery, SentAlert, SentAlerts};
 pub use http::DeliveryError;
+use tanist_model::ids::NodeId;
+use tanist_model::maintenance::Maintenances;
+use tanist_model::notification::Notification;
+use tanist_model::sent_alert::{Delivery, SentAlert, SentAlerts};
 
 #[derive(Debug, Clone)]
 pub struct NotifierOptions {

@@ -13,8 +13,8 @@ use jiff::Timestamp;
 
 use super::http::DeliveryError;
 use super::progress::{Change, Updates, Wishes};
-use crate::model::notification::AlertLevel;
-use crate::model::sent_alert::{Delivery, SentAlert};
+use tanist_model::notification::AlertLevel;
+use tanist_model::sent_alert::{Delivery, SentAlert};
 
 /// A receiver of alerts.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tokio_util::codec::LengthDelimitedCodec;
 
-use crate::consensus::wire::{self, HistoryChunk, HistoryRequest, RaftPeerMessage};
+use tanist_core::consensus::wire::{self, HistoryChunk, HistoryRequest, RaftPeerMessage};
 
 /// A hello has a few hundred bytes. This limit applies until the other end has completed the handshake, so that a
 /// stranger cannot fill this node's memory.
@@ -81,7 +81,7 @@ mod tests {
     use tokio_util::codec::Decoder as _;
 
     use super::*;
-    use crate::consensus::wire::{LogEntry, Snapshot};
+    use tanist_core::consensus::wire::{LogEntry, Snapshot};
 
     fn raft_frame() -> Frame {
         let entry = LogEntry { kind: 1, term: 3, index: 9, data: Bytes::from_static(b"record") };

@@ -4,9 +4,9 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use crate::consensus::wire;
-pub use crate::consensus::wire::refusal::Reason;
-use crate::model::ids::{ClusterId, NodeId};
+use tanist_core::consensus::wire;
+pub use tanist_core::consensus::wire::refusal::Reason;
+use tanist_model::ids::{ClusterId, NodeId};
 
 /// Increase this when a change of the frames would confuse older versions.
 const PROTOCOL_VERSION: u32 = 1;

@@ -28,7 +28,7 @@ use self::outbox::Outbox;
 pub use self::outbox::SendOutcome;
 pub use self::tls::TlsFiles;
 use crate::adapters::renewed::Renewed;
-use crate::model::ids::NodeId;
+use tanist_model::ids::NodeId;
 
 #[derive(Debug, Clone)]
 pub struct LinkOptions {

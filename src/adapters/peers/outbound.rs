@@ -12,7 +12,7 @@ use super::frame::Frame;
 use super::handshake::{Reason, Refusal};
 use super::outbox::Outbox;
 use super::{LinkEvent, Shared};
-use crate::model::ids::NodeId;
+use tanist_model::ids::NodeId;
 
 /// The delay before reconnecting doubles from `BACKOFF_MIN` to `BACKOFF_MAX`. The maximum is short enough to reach a
 /// restarted node before the next election, and long enough to cost nothing while a node is down.

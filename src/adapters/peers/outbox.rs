@@ -129,7 +129,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::wire::RaftPeerMessage;
+    use tanist_core::consensus::wire::RaftPeerMessage;
 
     fn raft(term: u64) -> PeerFrame {
         PeerFrame::Raft(Box::new(RaftPeerMessage { term, ..RaftPeerMessage::default() }))

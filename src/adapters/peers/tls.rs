@@ -15,7 +15,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::extensions::GeneralName;
 
 use crate::adapters::renewed::Renewed;
-use crate::model::ids::NodeId;
+use tanist_model::ids::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsFiles {

@@ -25,13 +25,13 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::model::chain::{ChainCheck, ChainHead, ChainedRecord, verify};
-use crate::model::ids::{ClusterId, NodeId, RecordIndex};
 pub use error::{AuditError, OpenError};
 pub use export::Export;
 pub use layout::IndexKeys;
 pub use query::{AuditQuery, Page, PageLimit, RecordFilter, SortOrder};
 use service::{Job, Service};
+use tanist_model::chain::{ChainCheck, ChainHead, ChainedRecord, verify};
+use tanist_model::ids::{ClusterId, NodeId, RecordIndex};
 
 /// Limits the queue of requests. If it is full, callers wait.
 const JOBS_MAX: usize = 64;

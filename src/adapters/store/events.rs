@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
-use crate::model::operator::event::ClusterEvent;
-use crate::monitor::events::ClusterState;
+use tanist_core::monitor::events::ClusterState;
+use tanist_model::operator::event::ClusterEvent;
 
 /// The oldest file is deleted when all files together are too large. So a single file must be much smaller.
 const FILES_MIN: u64 = 10;
@@ -159,8 +159,8 @@ fn ends_with_line_break(path: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ids::BrokerId;
-    use crate::model::operator::event::ClusterChange;
+    use tanist_model::ids::BrokerId;
+    use tanist_model::operator::event::ClusterChange;
 
     const DAY_MS: u64 = 86_400_000;
     /// 2026-11-22 03:10:00 UTC.

@@ -20,8 +20,8 @@ use redb::{Database, Durability, ReadableDatabase as _, ReadableTable as _, Tabl
 pub use self::error::StoreError;
 use self::rows::{get, put, read_entry, read_state};
 use self::write_counter::WriteCounter;
-use crate::consensus::{LogEntry, LogPosition, Persist, RecoveredState, snapshot_from_wire, wire};
-use crate::model::ids::{ClusterId, NodeId, RaftIndex};
+use tanist_core::consensus::{LogEntry, LogPosition, Persist, RecoveredState, snapshot_from_wire, wire};
+use tanist_model::ids::{ClusterId, NodeId, RaftIndex};
 
 const FORMAT_VERSION: u32 = 1;
 const DATABASE_FILE: &str = "raft.redb";
@@ -249,7 +249,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::consensus::Members;
+    use tanist_core::consensus::Members;
 
     #[test]
     fn directory_with_another_format_is_refused() {

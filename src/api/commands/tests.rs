@@ -12,8 +12,8 @@ use crate::api::people::People;
 use crate::api::routes::routes;
 use crate::api::socket::SocketServer;
 use crate::api::tls::{TlsFiles, acceptor};
-use crate::model::ids::Person;
-use crate::model::operator::UserRole;
+use tanist_model::ids::Person;
+use tanist_model::operator::UserRole;
 
 const DONE: OperatorResponse = OperatorResponse::Done { record: None, plan: None, copying: None };
 

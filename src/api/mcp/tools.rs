@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use crate::api::change_arguments::parse_request;
 use crate::api::cli::{Arguments, read_words};
-use crate::model::change::ChangeCommand;
-use crate::model::operator::RequestBody;
+use tanist_model::change::ChangeCommand;
+use tanist_model::operator::RequestBody;
 
 /// The commands that are tools, each with the arguments that assistants may use.
 const COMMANDS: [(&str, &[&str]); 10] = [
@@ -152,10 +152,10 @@ fn text(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ids::BrokerId;
-    use crate::model::operator::UserRole;
-    use crate::model::operator::event::EventFilter;
-    use crate::model::operator::replication::{PartitionPage, PartitionProblem, PartitionQuery};
+    use tanist_model::ids::BrokerId;
+    use tanist_model::operator::UserRole;
+    use tanist_model::operator::event::EventFilter;
+    use tanist_model::operator::replication::{PartitionPage, PartitionProblem, PartitionQuery};
 
     fn call(tool: &str, arguments: Value) -> Result<RequestBody, String> {
         let Value::Object(arguments) = arguments else { panic!("{arguments}") };

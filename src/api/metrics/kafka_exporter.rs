@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::{NO_LABELS, Page};
-use crate::model::ids::BrokerId;
-use crate::model::topology::Partition;
-use crate::monitor::TopicMetrics;
+use tanist_core::monitor::TopicMetrics;
+use tanist_model::ids::BrokerId;
+use tanist_model::topology::Partition;
 
 struct PartitionRow<'a> {
     topic: &'a str,

@@ -6,29 +6,50 @@ use std::fmt::Write;
 use expect_test::{expect, expect_file};
 
 use super::*;
-use crate::control::event::{Effect, Event, PauseFile};
-use crate::control::state::State;
-use crate::control::{Controller, ControllerOptions, LlmReview, Now};
-use crate::decide::fixture::parse;
-use crate::decide::policy::Policy;
-use crate::model::ids::{Listener, NodeId, Offset, Person, RequestId};
-use crate::model::observation::{
+use tanist_core::control::event::{Effect, Event, PauseFile};
+use tanist_core::control::state::State;
+use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
+use tanist_core::decide::policy::Policy;
+use tanist_core::monitor::Monitor;
+use tanist_model::fixture::history;
+use tanist_model::ids::{LeaderEpoch, PartitionId, Rack, TopicId};
+use tanist_model::ids::{Listener, NodeId, Offset, Person, RequestId};
+use tanist_model::observation::{
     Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, QuorumReading, TopologyReading,
 };
-use crate::model::operator::{OperatorRequest, OperatorResponse, RequestBody};
-use crate::model::time::Timestamp;
-use crate::monitor::Monitor;
-use crate::render::fixture::history;
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 const NOW: Timestamp = Timestamp(100_000_000);
 
 /// b3 is fenced, b2 lags, and p4 and p5 have problems.
-const CLUSTER: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack b fenced\n\
-    p0..p2 led b1 of 1,2 isr 1,2 min 1\np3 led b2 of 1,2 isr 1,2 min 2\np4 led b2 of 2,3 isr 2 min 2\n\
-    p5 led none of 3 isr 3\np6 led b1 of 1,2,3 isr 1,2 reassigning\n";
+fn topology() -> Topology {
+    let broker = |id, rack: &str, state| (BrokerId(id), Registration { rack: Some(Rack(rack.to_owned())), state });
+    let brokers =
+        [broker(1, "a", BrokerState::Active), broker(2, "b", BrokerState::Active), broker(3, "b", BrokerState::Fenced)];
+    let partition = |leader: Option<i32>, replicas: &[i32], isr: &[i32]| Partition {
+        leader: leader.map(BrokerId),
+        leader_epoch: LeaderEpoch(7),
+        replicas: replicas.iter().copied().map(BrokerId).collect(),
+        isr: isr.iter().copied().map(BrokerId).collect(),
+        elr: [].into(),
+        reassigning: isr.len() == 2 && replicas.len() == 3,
+    };
+    let healthy = [1, 1, 1, 2].map(|leader| partition(Some(leader), &[1, 2], &[1, 2]));
+    let others =
+        [partition(Some(2), &[2, 3], &[2]), partition(None, &[3], &[3]), partition(Some(1), &[1, 2, 3], &[1, 2])];
+    let topic = TopicId([1; 16]);
+    Topology {
+        brokers: brokers.into(),
+        topics: [(topic, Topic { name: "t1".to_owned(), internal: false, min_isr: Some(2) })].into(),
+        partitions: (0..).map(|number| PartitionId { topic, number }).zip(healthy.into_iter().chain(others)).collect(),
+        ..Topology::default()
+    }
+}
 
 fn observations() -> Vec<Fact> {
-    let topology = parse(CLUSTER).0.topology;
+    let topology = Arc::new(topology());
     let ends = |broker: i32, ends: &[u64]| {
         let partitions = topology.partitions.keys().zip(ends);
         let log_ends = partitions.map(|(id, end)| (*id, LogEnd { offset: Offset(*end), leader_epoch: None }));

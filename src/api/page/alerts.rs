@@ -9,14 +9,14 @@ use super::frame::Tab;
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use crate::api::access::Visitor;
-use crate::model::change::ChangeCommand;
-use crate::model::change::advice::{AdviceView, Remedy};
-use crate::model::notification::{AlertLevel, Notification};
-use crate::model::operator::risk::{FailureForecast, FailureTarget, RisksView};
-use crate::model::operator::view::{Quorum, StatusView};
-use crate::model::operator::{OperatorResponse, RequestBody};
-use crate::model::record::Body;
-use crate::render;
+use tanist_model::change::ChangeCommand;
+use tanist_model::change::advice::{AdviceView, Remedy};
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::operator::risk::{FailureForecast, FailureTarget, RisksView};
+use tanist_model::operator::view::{Quorum, StatusView};
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::record::Body;
+use tanist_text::render;
 
 /// The list of ended alerts comes from so many records.
 const RECORDS_MAX: u32 = 200;

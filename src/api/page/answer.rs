@@ -10,10 +10,10 @@ use super::frame::{self, Tab};
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use crate::api::exit::ExitStatus;
-use crate::model::change::{ChangeCommand, ChangeWait};
-use crate::model::operator::view::StatusView;
-use crate::model::operator::{OperatorResponse, RequestBody};
-use crate::render::{self, Style};
+use tanist_model::change::{ChangeCommand, ChangeWait};
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::{self, Style};
 
 /// The width of text from the command line.
 const TEXT_COLUMNS: u16 = 100;

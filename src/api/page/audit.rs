@@ -15,11 +15,11 @@ use super::incident::list as list_incidents;
 use super::parts::{self, Sign};
 use super::site::{Page, Problem, Site, parameter};
 use crate::api::cli::incident_or_change;
-use crate::model::ids::{BrokerId, IncidentId, RecordIndex};
-use crate::model::operator::question::Moment;
-use crate::model::operator::view::StatusView;
-use crate::model::operator::{AuditEntry, OperatorResponse, RequestBody};
-use crate::render::{self, RecordText, moment_ms};
+use tanist_model::ids::{BrokerId, IncidentId, RecordIndex};
+use tanist_model::operator::question::Moment;
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{AuditEntry, OperatorResponse, RequestBody};
+use tanist_text::render::{self, RecordText, moment_ms};
 
 const RECORDS_MAX: u32 = 100;
 

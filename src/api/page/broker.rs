@@ -9,15 +9,15 @@ use super::parts::{self, Sign, dot, view};
 use super::site::{Page, Problem, Site};
 use super::topics;
 use crate::api::access::Visitor;
-use crate::model::change::{ChangeCommand, ChangeRequest};
-use crate::model::ids::BrokerId;
-use crate::model::operator::capacity::{CapacityView, Traffic};
-use crate::model::operator::event::{EventFilter, EventsView};
-use crate::model::operator::replication::{BrokerReplicasView, BrokersView};
-use crate::model::operator::restart_check::{Interruption, RestartCheck, RestartCheckView};
-use crate::model::operator::view::{BrokerView, StatusView};
-use crate::model::operator::{OperatorResponse, Reason, RequestBody};
-use crate::render;
+use tanist_model::change::{ChangeCommand, ChangeRequest};
+use tanist_model::ids::BrokerId;
+use tanist_model::operator::capacity::{CapacityView, Traffic};
+use tanist_model::operator::event::{EventFilter, EventsView};
+use tanist_model::operator::replication::{BrokerReplicasView, BrokersView};
+use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartCheckView};
+use tanist_model::operator::view::{BrokerView, StatusView};
+use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
+use tanist_text::render;
 
 /// How far back the history goes.
 const HISTORY: Duration = Duration::from_secs(7 * 86_400);

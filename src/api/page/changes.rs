@@ -6,10 +6,10 @@ use super::frame::Tab;
 use super::parts::{self, Sign, with_reason};
 use super::site::{Page, Problem, Site};
 use crate::api::access::Visitor;
-use crate::model::change::{ChangeCommand, ChangeId, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView};
-use crate::model::operator::view::{PlanState, PlanView, StatusView};
-use crate::model::operator::{OperatorResponse, Reason, RequestBody, UserRole};
-use crate::render::{self, Style};
+use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView};
+use tanist_model::operator::view::{PlanState, PlanView, StatusView};
+use tanist_model::operator::{OperatorResponse, Reason, RequestBody, UserRole};
+use tanist_text::render::{self, Style};
 
 /// The list of ended changes has at most this many rows.
 const ENDED_MAX: usize = 20;

@@ -23,9 +23,9 @@ use crate::api::cli::OutputFormat;
 use crate::api::client::AskError;
 use crate::api::query::OutputStyle;
 use crate::api::routes::CONVERSATION_BYTES_MAX;
-use crate::model::operator::view::StatusView;
-use crate::model::operator::{OperatorResponse, RequestBody};
-use crate::render::Style;
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::Style;
 
 /// The width of the answers.
 const ANSWER_COLUMNS: u16 = 90;

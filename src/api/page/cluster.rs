@@ -8,16 +8,16 @@ use super::frame::Tab;
 use super::parts::{self, Sign, broker_link, dot, view};
 use super::site::{Page, Site};
 use crate::api::access::Visitor;
-use crate::model::change::ChangeStatus;
-use crate::model::ids::{NodeId, Rack};
-use crate::model::observation::Reachability;
-use crate::model::operator::replication::{
+use tanist_model::change::ChangeStatus;
+use tanist_model::ids::{NodeId, Rack};
+use tanist_model::observation::Reachability;
+use tanist_model::operator::replication::{
     BrokerReplicasView, BrokersView, PartitionCounts, PartitionPage, PartitionQuery,
 };
-use crate::model::operator::risk::{FailureTarget, RisksView};
-use crate::model::operator::view::{BrokerView, NodeView, Quorum, StatusView};
-use crate::model::operator::{OperatorResponse, RequestBody};
-use crate::render::{self, IncidentAnswers, Overview, Urgency};
+use tanist_model::operator::risk::{FailureTarget, RisksView};
+use tanist_model::operator::view::{BrokerView, NodeView, Quorum, StatusView};
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::{self, IncidentAnswers, Overview, Urgency};
 
 /// From so many brokers on, the cards are smaller.
 const FULL_CARDS_MAX: usize = 12;

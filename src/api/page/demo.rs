@@ -17,10 +17,10 @@ use super::parts::{self, Sign};
 use super::{OPEN_PAGES_MAX, forms, frame, updates, wants_updates};
 use crate::api::access::Access;
 use crate::api::routes::secure;
-use crate::model::ids::NodeId;
-use crate::model::operator::incident::IncidentResponse;
-use crate::render;
-use crate::sim::demo::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, WritePause};
+use tanist_model::ids::NodeId;
+use tanist_model::operator::incident::IncidentResponse;
+use tanist_sim::demo::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, WritePause};
+use tanist_text::render;
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 

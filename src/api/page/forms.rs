@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use serde_json::Value;
 
 use super::{Sender, Server, answer, frame};
-use crate::model::operator::{OperatorResponse, RequestBody};
+use tanist_model::operator::{OperatorResponse, RequestBody};
 
 /// Sends the request of a form. Then the browser returns to the page with the form, unless the answer says more.
 pub(super) async fn send(

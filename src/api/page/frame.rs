@@ -9,10 +9,10 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use super::parts;
 use super::site::{Page, Site};
 use crate::api::access::Visitor;
-use crate::model::change::ChangeStatus;
-use crate::model::notification::AlertLevel;
-use crate::model::operator::view::{PauseView, PlanState, StatusView};
-use crate::model::operator::{Reason, RequestBody, UserRole};
+use tanist_model::change::ChangeStatus;
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::view::{PauseView, PlanState, StatusView};
+use tanist_model::operator::{Reason, RequestBody, UserRole};
 
 /// The shapes that all pages use. Each state has its own shape, because not everybody sees its colour.
 const SYMBOLS: PreEscaped<&str> = PreEscaped(include_str!("symbols.svg"));
@@ -155,7 +155,7 @@ fn trio(status: &StatusView) -> Markup {
         p.trio {
             a href="/settings" { "mode " b { (mode) } }
             " " span { b { (heard) " of " (status.nodes.len()) } " nodes" }
-            " " time { (crate::render::clock_text(status.now_wall_ms)) }
+            " " time { (tanist_text::render::clock_text(status.now_wall_ms)) }
         }
     }
 }

@@ -8,12 +8,12 @@ use super::frame::Tab;
 use super::parts::{self, Sign, broker_link, dot};
 use super::site::{Page, Problem, Site};
 use crate::api::access::Visitor;
-use crate::model::checkup::{BrokerFailure, Outage};
-use crate::model::ids::{IncidentId, RecordIndex};
-use crate::model::operator::incident::{IncidentReport, IncidentResponse, IncidentsView};
-use crate::model::operator::view::{IncidentView, Mode, StatusView};
-use crate::model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody};
-use crate::render::{
+use tanist_model::checkup::{BrokerFailure, Outage};
+use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::incident::{IncidentReport, IncidentResponse, IncidentsView};
+use tanist_model::operator::view::{IncidentView, Mode, StatusView};
+use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody};
+use tanist_text::render::{
     self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text, outage_text,
     response_text,
 };

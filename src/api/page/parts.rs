@@ -3,10 +3,10 @@
 use maud::{Markup, html};
 
 use crate::api::access::Visitor;
-use crate::model::ids::BrokerId;
-use crate::model::observation::Reachability;
-use crate::model::operator::{DigestPrefix, Reason, RequestBody};
-use crate::model::plan::PlanDigest;
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::Reachability;
+use tanist_model::operator::{DigestPrefix, Reason, RequestBody};
+use tanist_model::plan::PlanDigest;
 
 /// The sign beside the first sentence of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

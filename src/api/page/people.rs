@@ -15,12 +15,12 @@ use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use super::{Sender, Server, answer, forms};
 use crate::api::people::{PersonName, create_token, role_request, token_request};
-use crate::model::change::ChangeStatus;
-use crate::model::ids::Person;
-use crate::model::operator::view::StatusView;
-use crate::model::operator::{OperatorResponse, RequestBody, UserRole};
-use crate::model::people::{PeopleView, PersonView};
-use crate::render;
+use tanist_model::change::ChangeStatus;
+use tanist_model::ids::Person;
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorResponse, RequestBody, UserRole};
+use tanist_model::people::{PeopleView, PersonView};
+use tanist_text::render;
 
 /// What a form does, in its field `do`.
 const ADD: &str = "add";

@@ -7,12 +7,12 @@ use super::parts::{self, Sign};
 use super::people;
 use super::site::{Page, Site};
 use crate::api::access::Visitor;
-use crate::model::change::{ChangeCommand, ChangeRequest, ChangeSummary};
-use crate::model::notification::AlertLevel;
-use crate::model::operator::view::{Mode, StatusView};
-use crate::model::operator::{OperatorResponse, Reason, RequestBody};
-use crate::model::tanist_setting::TANIST_SETTINGS;
-use crate::render::{self, Style};
+use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeSummary};
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::view::{Mode, StatusView};
+use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
+use tanist_model::tanist_setting::TANIST_SETTINGS;
+use tanist_text::render::{self, Style};
 
 /// The page lists so many changes of settings.
 const HISTORY_MAX: usize = 10;

@@ -16,8 +16,8 @@ use crate::api::access::{
     Access, Denied, SESSION_COOKIE, SESSION_LASTS, SignIn, SignInSecrets, Visitor, cookie, session_cookie,
 };
 use crate::api::http::Client;
-use crate::model::ids::Person;
-use crate::model::operator::UserRole;
+use tanist_model::ids::Person;
+use tanist_model::operator::UserRole;
 
 /// Keeps the secrets of a sign-in while the person is at the identity provider.
 const SECRETS_COOKIE: &str = "tanist-sign-in";

@@ -11,11 +11,11 @@ use maud::Markup;
 use super::frame::{self, Tab};
 use super::{alerts, audit, broker, changes, chat, cluster, forms, incident, settings, topic, topics};
 use crate::api::access::Visitor;
-use crate::model::change::{ChangeCommand, ChangeId, ChangeRequest};
-use crate::model::ids::{BrokerId, IncidentId, NodeId, RequestId};
-use crate::model::notification::AlertLevel;
-use crate::model::operator::view::StatusView;
-use crate::model::operator::{OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName};
+use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
+use tanist_model::ids::{BrokerId, IncidentId, NodeId, RequestId};
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName};
 
 /// Answers a request with the code that also answers the command line.
 pub type Answer = Arc<dyn Fn(OperatorRequest) -> BoxFuture<'static, OperatorResponse> + Send + Sync>;
@@ -205,7 +205,7 @@ impl IntoResponse for Problem {
                     OperatorResponse::NotFound(_) => StatusCode::NOT_FOUND,
                     _ => StatusCode::SERVICE_UNAVAILABLE,
                 };
-                (status, crate::render::answer(&answer, crate::render::Style::plain(100)))
+                (status, tanist_text::render::answer(&answer, tanist_text::render::Style::plain(100)))
             }
         };
         frame::problem(status, &why).into_response()

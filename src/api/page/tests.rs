@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use super::site::{Screen, Site, SiteOptions};
 use crate::api::access::Visitor;
-use crate::model::ids::{BrokerId, LeaderEpoch, PartitionId, Person, Rack, TopicId};
-use crate::model::observation::{Fact, Observation, TopologyReading};
-use crate::model::operator::view::{BrokerView, StatusView};
-use crate::model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
-use crate::model::time::Timestamp;
-use crate::model::topology::{BrokerState, Partition, Registration, Topic, Topology};
-use crate::monitor::{AnswerSettings, SharedMonitor};
+use tanist_core::monitor::{AnswerSettings, SharedMonitor};
+use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId, Person, Rack, TopicId};
+use tanist_model::observation::{Fact, Observation, TopologyReading};
+use tanist_model::operator::view::{BrokerView, StatusView};
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 const BROKERS: i32 = 200;
 const TOPICS: i32 = 4000;

@@ -10,14 +10,14 @@ use super::frame::Tab;
 use super::parts::{self, Sign, broker_link};
 use super::site::{Page, Problem, Site};
 use crate::api::access::Visitor;
-use crate::model::change::{ChangeCommand, ChangeRequest, PartitionCount};
-use crate::model::ids::{BrokerId, Rack};
-use crate::model::operator::capacity::{TopicSize, Traffic};
-use crate::model::operator::event::{EventFilter, EventsView};
-use crate::model::operator::replication::{PartitionPage, PartitionQuery, PartitionView, PartitionsView, ReplicaView};
-use crate::model::operator::view::StatusView;
-use crate::model::operator::{OperatorResponse, RequestBody, TopicName};
-use crate::render;
+use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
+use tanist_model::ids::{BrokerId, Rack};
+use tanist_model::operator::capacity::{TopicSize, Traffic};
+use tanist_model::operator::event::{EventFilter, EventsView};
+use tanist_model::operator::replication::{PartitionPage, PartitionQuery, PartitionView, PartitionsView, ReplicaView};
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorResponse, RequestBody, TopicName};
+use tanist_text::render;
 
 /// The worst partitions come first, so the others are healthy.
 const PARTITIONS_MAX: u32 = 200;

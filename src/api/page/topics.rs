@@ -5,9 +5,9 @@ use maud::{Markup, html};
 use super::frame::Tab;
 use super::parts::{self, Sign, broker_link};
 use super::site::{Page, Problem, Site};
-use crate::model::operator::capacity::{CapacityView, DiskView, TopicSize, Traffic};
-use crate::model::operator::{OperatorResponse, RequestBody};
-use crate::render;
+use tanist_model::operator::capacity::{CapacityView, DiskView, TopicSize, Traffic};
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render;
 
 pub(super) async fn page(site: &Site) -> Result<Page, Problem> {
     let view = match site.ask(RequestBody::Capacity(Traffic::PRESENT)).await {

@@ -10,10 +10,10 @@ use crate::api::access::{Sessions, Visitor};
 use crate::api::page::site::SiteOptions;
 use crate::api::people::create_token;
 use crate::api::people::tests::one_person;
-use crate::model::ids::Person;
-use crate::model::operator::view::StatusView;
-use crate::model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
-use crate::model::tanist_setting::ChangedSettings;
+use tanist_model::ids::Person;
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
+use tanist_model::tanist_setting::ChangedSettings;
 
 const HERE: &str = "127.0.0.1:5000";
 const ELSEWHERE: &str = "192.0.2.1:5000";

@@ -9,11 +9,11 @@ use tempfile::TempDir;
 use super::*;
 use crate::adapters::ledger::SentFrames;
 use crate::adapters::store::audit::{AuditOptions, Identity, StoreCondition};
-use crate::model::canonical_json::to_canonical_bytes;
-use crate::model::chain::ChainCheck;
-use crate::model::ids::{ClusterId, Digest, Person, RequestId, Term};
-use crate::model::record::{Body, RECORD_VERSION};
-use crate::model::time::LogTime;
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::chain::ChainCheck;
+use tanist_model::ids::{ClusterId, Digest, Person, RequestId, Term};
+use tanist_model::record::{Body, RECORD_VERSION};
+use tanist_model::time::LogTime;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -11,12 +11,12 @@ use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks};
 use crate::adapters::store::audit::{AuditOptions, Identity};
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use crate::app::certificates::test_certificates;
-use crate::consensus::{Members, PeerOptions, RecoveredState};
-use crate::model::canonical_json::to_canonical_bytes;
-use crate::model::chain::ChainCheck;
-use crate::model::ids::{ClusterId, Digest, Term};
-use crate::model::record::{Body, RECORD_VERSION};
-use crate::model::time::LogTime;
+use tanist_core::consensus::{Members, PeerOptions, RecoveredState};
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::chain::ChainCheck;
+use tanist_model::ids::{ClusterId, Digest, Term};
+use tanist_model::record::{Body, RECORD_VERSION};
+use tanist_model::time::LogTime;
 
 /// Enough to ask the other node several times.
 const TIMEOUT: Duration = Duration::from_secs(20);

@@ -7,10 +7,10 @@ use std::time::Duration;
 use super::scan_back::ScanUntil;
 use super::{HistoryReader, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
-use crate::model::ids::{IncidentId, RecordIndex};
-use crate::model::operator::incident::{IncidentReport, IncidentsView, PageReport};
-use crate::model::operator::{AuditEntry, OperatorResponse};
-use crate::model::record::{Body, Record};
+use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::incident::{IncidentReport, IncidentsView, PageReport};
+use tanist_model::operator::{AuditEntry, OperatorResponse};
+use tanist_model::record::{Body, Record};
 
 /// How many records of an incident are read. A failover has fewer than ten. Later ones mostly repeat why Tanist waits.
 const INCIDENT_RECORDS_MAX: usize = 100;

@@ -3,13 +3,13 @@
 use super::scan_back::ScanUntil;
 use super::{HistoryReader, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
-use crate::decide::review::apply_review;
-use crate::model::chain::ChainedRecord;
-use crate::model::ids::{IncidentId, RecordIndex};
-use crate::model::operator::view::{IncidentState, IncidentView, PlanState, PlanView};
-use crate::model::operator::{AuditEntry, DigestPrefix, NotFound, OperatorResponse};
-use crate::model::record::{Body, Decision, Inaction};
-use crate::model::review::{Review, ReviewOutcome};
+use tanist_core::decide::review::apply_review;
+use tanist_model::chain::ChainedRecord;
+use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::view::{IncidentState, IncidentView, PlanState, PlanView};
+use tanist_model::operator::{AuditEntry, DigestPrefix, NotFound, OperatorResponse};
+use tanist_model::record::{Body, Decision, Inaction};
+use tanist_model::review::{Review, ReviewOutcome};
 
 /// How many records of an incident are searched for its newest plan. While a plan is held, the incident gets one record
 /// a minute.

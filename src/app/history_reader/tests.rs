@@ -16,16 +16,16 @@ use crate::api::exit::ExitStatus;
 use crate::api::query::{ApiEndpoint, OutputStyle, run_query};
 use crate::api::socket::tests::serve_in;
 use crate::app::certificates::test_certificates;
-use crate::consensus::{Members, PeerOptions, RecoveredState};
-use crate::model::canonical_json::to_canonical_bytes;
-use crate::model::checkup::DEFAULT_SESSION_TIMEOUT;
-use crate::model::ids::{Digest, Person, RaftIndex, RequestId, Term};
-use crate::model::operator::view::{IncidentState, IncidentView, PlanState};
-use crate::model::record::{Body, DecisionVerdict, Inaction, RECORD_VERSION, Record};
-use crate::model::ruling::{Objection, Ruling};
-use crate::model::time::LogTime;
-use crate::render::Style;
-use crate::render::fixture::PLAN;
+use tanist_core::consensus::{Members, PeerOptions, RecoveredState};
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::fixture::PLAN;
+use tanist_model::ids::{Digest, Person, RaftIndex, RequestId, Term};
+use tanist_model::operator::view::{IncidentState, IncidentView, PlanState};
+use tanist_model::record::{Body, DecisionVerdict, Inaction, RECORD_VERSION, Record};
+use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::time::LogTime;
+use tanist_text::render::Style;
 
 const ME: NodeId = NodeId(1);
 
@@ -88,7 +88,7 @@ impl TestNode {
         let reader = HistoryReader::new(context, store, heads_receiver, Some(started.handle.clone()));
         let reader = std::sync::Arc::new(reader);
         let api_reader = std::sync::Arc::clone(&reader);
-        let answer = move |request: crate::model::operator::OperatorRequest| {
+        let answer = move |request: tanist_model::operator::OperatorRequest| {
             let reader = std::sync::Arc::clone(&api_reader);
             async move {
                 reader.answer(&request.body, DEFAULT_SESSION_TIMEOUT).await.unwrap_or(OperatorResponse::OutcomeUnknown)
@@ -205,7 +205,7 @@ async fn history_that_differs_from_other_node_fails_verification() {
 
 #[test]
 fn changed_and_missing_records_are_distinguished() {
-    use crate::model::chain::{ChainCheck, verify as chain};
+    use tanist_model::chain::{ChainCheck, verify as chain};
     let links = || chained(&five_records()).into_iter().map(|append| append.link).collect::<Vec<_>>();
     let fault = |links: Vec<ChainedRecord>| match chain(ChainHead::GENESIS, links) {
         ChainCheck::Intact(_) => None,
@@ -216,8 +216,8 @@ fn changed_and_missing_records_are_distinguished() {
     let mut dropped = links();
     dropped.remove(2);
     assert_eq!(fault(links()), None);
-    assert_eq!(fault(changed), Some(crate::model::operator::ChainFault::Broken { index: RecordIndex(3) }));
-    assert_eq!(fault(dropped), Some(crate::model::operator::ChainFault::Missing { index: RecordIndex(3) }));
+    assert_eq!(fault(changed), Some(tanist_model::operator::ChainFault::Broken { index: RecordIndex(3) }));
+    assert_eq!(fault(dropped), Some(tanist_model::operator::ChainFault::Missing { index: RecordIndex(3) }));
 }
 
 #[tokio::test]
@@ -234,7 +234,7 @@ fn filler(from_ms: u64, records: u64) -> Vec<Record> {
 
 /// A decision with a plan for partition `orders-7` in inc-2.
 fn decision(wall_ms: u64, verdict: DecisionVerdict) -> Record {
-    let (index, mut record) = crate::render::fixture::history().swap_remove(4);
+    let (index, mut record) = tanist_model::fixture::history().swap_remove(4);
     assert_eq!(index, RecordIndex(5));
     let Body::Decided(decision) = &mut record.body else { panic!("{record:?}") };
     if let DecisionVerdict::DoNothing(Inaction::Held(objections)) = &verdict {
@@ -251,8 +251,8 @@ fn held() -> DecisionVerdict {
 fn incident(last: IncidentState) -> IncidentView {
     IncidentView {
         id: IncidentId(2),
-        kind: crate::model::finding::FindingKind::BrokerCrashed,
-        broker: crate::model::ids::BrokerId(1),
+        kind: tanist_model::finding::FindingKind::BrokerCrashed,
+        broker: tanist_model::ids::BrokerId(1),
         open_for: Duration::ZERO,
         state: Some(last),
         failed_over: false,

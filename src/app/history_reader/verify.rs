@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::HistoryReader;
 use crate::adapters::store::audit::AuditError;
-use crate::model::chain::{ChainCheck, ChainHead, HeadComparison, Tampering, compare_heads};
-use crate::model::ids::RecordIndex;
-use crate::model::operator::{AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse};
+use tanist_model::chain::{ChainCheck, ChainHead, HeadComparison, Tampering, compare_heads};
+use tanist_model::ids::RecordIndex;
+use tanist_model::operator::{AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse};
 
 const CHECKPOINT_READ_TIMEOUT: Duration = Duration::from_secs(1);
 

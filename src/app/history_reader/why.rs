@@ -6,11 +6,11 @@ use std::time::Duration;
 use super::scan_back::ScanUntil;
 use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
-use crate::model::ids::{IncidentId, PartitionId, RecordIndex};
-use crate::model::operator::OperatorResponse;
-use crate::model::operator::question::{Moment, NamedPartition, WhyQuestion};
-use crate::model::record::{Body, Record};
-use crate::render::{self, ReadFrom};
+use tanist_model::ids::{IncidentId, PartitionId, RecordIndex};
+use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::question::{Moment, NamedPartition, WhyQuestion};
+use tanist_model::record::{Body, Record};
+use tanist_text::render::{self, ReadFrom};
 
 /// How many incidents of a broker are read.
 const BROKER_INCIDENTS_MAX: usize = 20;
@@ -145,7 +145,7 @@ impl HistoryReader {
     }
 }
 
-fn topics_named<'a>(name: &str, records: impl Iterator<Item = &'a Record>) -> BTreeSet<crate::model::ids::TopicId> {
+fn topics_named<'a>(name: &str, records: impl Iterator<Item = &'a Record>) -> BTreeSet<tanist_model::ids::TopicId> {
     let named = records.filter_map(|record| {
         let Body::Decided(decision) = &record.body else { return None };
         Some(&decision.snapshot.topology.topics)

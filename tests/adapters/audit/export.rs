@@ -6,8 +6,8 @@ use std::io::BufReader;
 use std::path::Path;
 use std::process::Command;
 
-use tanist::model::chain::export::{read_lines, verify_export};
-use tanist::model::chain::{ChainCheck, ChainHead};
+use tanist_model::chain::export::{read_lines, verify_export};
+use tanist_model::chain::{ChainCheck, ChainHead};
 
 use crate::audit::fixture::{after, head_of, open, run};
 

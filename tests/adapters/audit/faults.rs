@@ -8,7 +8,7 @@ use std::thread;
 
 use nix::unistd::{Uid, setfsuid};
 use tanist::adapters::store::audit::{AuditError, OpenError, StoreCondition};
-use tanist::model::chain::{ChainCheck, ChainHead};
+use tanist_model::chain::{ChainCheck, ChainHead};
 
 use crate::audit::fixture::{after, head_of, make, open, run};
 use crate::skip::skip;

@@ -9,9 +9,9 @@ use std::time::Duration;
 use tanist::adapters::store::audit::{
     AuditOptions, AuditQuery, AuditStore, Identity, IndexKeys, NewRecord, OpenError, OpenedStore, PageLimit,
 };
-use tanist::model::chain::{ChainHead, ChainedRecord};
-use tanist::model::ids::{BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId};
-use tanist::model::time::LogTime;
+use tanist_model::chain::{ChainHead, ChainedRecord};
+use tanist_model::ids::{BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId};
+use tanist_model::time::LogTime;
 
 pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime").block_on(test)

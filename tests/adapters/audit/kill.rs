@@ -9,7 +9,7 @@ use std::time::Duration;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::Signal;
 use tanist::adapters::store::audit::StoreCondition;
-use tanist::model::chain::{ChainCheck, ChainHead};
+use tanist_model::chain::{ChainCheck, ChainHead};
 
 use crate::audit::fixture::{TestRng, after, all, open, run};
 

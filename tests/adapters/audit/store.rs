@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use tanist::adapters::store::audit::{
     AuditError, AuditQuery, AuditStore, OpenError, PageLimit, RecordFilter, SortOrder, StoreCondition,
 };
-use tanist::model::chain::{ChainCheck, ChainHead, ChainedRecord};
-use tanist::model::ids::{BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId};
-use tanist::model::time::LogTime;
+use tanist_model::chain::{ChainCheck, ChainHead, ChainedRecord};
+use tanist_model::ids::{BrokerId, ClusterId, IncidentId, NodeId, PartitionId, RecordIndex, TopicId};
+use tanist_model::time::LogTime;
 
 use crate::audit::fixture::{after, all, files, head_of, keys, make, open, options, run};
 
@@ -150,7 +150,7 @@ fn foreign_store_is_refused_and_not_changed() {
         assert!(matches!(error, OpenError::OtherOwner { .. }), "{error}");
         // The version must be checked before the head, which this store does not have.
         let line = r#"{"cluster":"cluster-1","format":2,"node":1}"#;
-        let text = format!("{line}\n{}\n", tanist::model::chain::sha256(line.as_bytes()));
+        let text = format!("{line}\n{}\n", tanist_model::chain::sha256(line.as_bytes()));
         fs::write(dir.path().join("store/identity"), text).expect("written");
         let error = open(dir.path(), head_of(9)).await.expect_err("another version");
         assert!(matches!(error, OpenError::OtherVersion { found: 2, wanted: 1, .. }), "{error}");

@@ -10,11 +10,11 @@ use serde_json::json;
 use tanist::adapters::clock;
 use tanist::adapters::language_model::{LanguageModel, ModelOptions};
 use tanist::api::mcp::chat_tools;
-use tanist::decide::review::{PROMPT, ProceedReason, ReviewOutcome, apply_review, user_message};
-use tanist::model::ids::BrokerId;
-use tanist::model::operator::chat::{ChatMessage, ModelTurn, ToolCall};
-use tanist::model::review::{NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, Statement};
 use tanist::ports::Reviewer as _;
+use tanist_core::decide::review::{PROMPT, ProceedReason, ReviewOutcome, apply_review, user_message};
+use tanist_model::ids::BrokerId;
+use tanist_model::operator::chat::{ChatMessage, ModelTurn, ToolCall};
+use tanist_model::review::{NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, Statement};
 
 use crate::skip;
 
@@ -270,12 +270,11 @@ fn missing_certificates_are_reported() {
     assert!(output.status.success() && told.contains("are ca-certificates installed?"), "{told}");
 }
 
-#[cfg(feature = "lab")]
 #[tokio::test]
 async fn real_model_reviews_plans_and_streams_its_answers() {
     // Beside a real cluster on a slow machine, an answer can take minutes.
     const PATIENCE: Duration = Duration::from_secs(600);
-    let Some(model) = tanist::lab::ModelServer::start().await.unwrap() else {
+    let Some(model) = tanist_lab::ModelServer::start().await.unwrap() else {
         return skip::skip("a real language model", "llama-server or its model is missing; run `make setup`");
     };
     let reviewer = reviewer(&model.url);

@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde_json::Value as Json;
 use tanist::adapters::clock;
 use tanist::adapters::notifier::{ReceiverKind, send_sample};
-use tanist::model::ids::{BrokerId, Person};
-use tanist::model::maintenance::Maintenance;
-use tanist::model::notification::{AlertLevel, Notification};
-use tanist::model::time::LogTime;
+use tanist_model::ids::{BrokerId, Person};
+use tanist_model::maintenance::Maintenance;
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::time::LogTime;
 
 use crate::alertmanager::Alertmanager;
 use crate::notifier::server::{OK, Received, Server, wait_until};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value as Json;
 use tanist::adapters::clock;
 use tanist::adapters::notifier::{Receiver, ReceiverKind};
-use tanist::model::notification::{AlertLevel, Notification};
+use tanist_model::notification::{AlertLevel, Notification};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use tanist::adapters::http_client::install_ring;
 use tanist::adapters::notifier::{Notifier, NotifierInputs, NotifierOptions, NotifierTiming, Receiver, ReceiverKind};
-use tanist::model::ids::{IncidentId, NodeId};
-use tanist::model::maintenance::Maintenances;
-use tanist::model::notification::{AlertLevel, Notification};
-use tanist::model::sent_alert::SentAlerts;
+use tanist_model::ids::{IncidentId, NodeId};
+use tanist_model::maintenance::Maintenances;
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::sent_alert::SentAlerts;
 use tokio::sync::{mpsc, watch};
 
 /// 2026-12-21 03:12:05 UTC

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use tanist::adapters::ledger::transfer_leadership;
-use tanist::consensus::{Members, RaftRole, RecoveredState};
-use tanist::control::event::NodeRole;
-use tanist::model::ids::NodeId;
-use tanist::model::operator::{OperatorResponse, RequestBody};
+use tanist_core::consensus::{Members, RaftRole, RecoveredState};
+use tanist_core::control::event::NodeRole;
+use tanist_model::ids::NodeId;
+use tanist_model::operator::{OperatorResponse, RequestBody};
 
 use crate::peer_links::nodes::{Homes, Node, Settings, leader, until};
 use crate::peer_links::trio::free_address;

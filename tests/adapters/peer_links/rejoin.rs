@@ -1,8 +1,8 @@
 //! Tests the replacement of a lost node. The nodes are complete except for Kafka.
 
-use tanist::consensus::{Members, RecoveredState};
-use tanist::model::ids::NodeId;
-use tanist::model::operator::{OperatorResponse, Reason, RequestBody};
+use tanist_core::consensus::{Members, RecoveredState};
+use tanist_model::ids::NodeId;
+use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
 
 use crate::peer_links::nodes::{Homes, Node, Settings, leader, until};
 use crate::peer_links::trio::free_address;

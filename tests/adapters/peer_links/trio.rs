@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 use tanist::adapters::peers::{LinkEvent, LinkOptions, PeerFrame, PeerIdentity, PeerLinks, Refusal, TlsFiles};
-use tanist::model::ids::{ClusterId, NodeId};
+use tanist_model::ids::{ClusterId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 

@@ -9,8 +9,8 @@ mod writer;
 use std::fs;
 
 use tanist::adapters::store::redb_log::{RaftStore, StoreError, StoreOwner};
-use tanist::consensus::{Members, RecoveredState, SnapshotData, SnapshotWrite};
-use tanist::model::ids::{ClusterId, NodeId, RaftIndex, Term};
+use tanist_core::consensus::{Members, RecoveredState, SnapshotData, SnapshotWrite};
+use tanist_model::ids::{ClusterId, NodeId, RaftIndex, Term};
 use writer::{first, owner, persist, prepared};
 
 #[test]

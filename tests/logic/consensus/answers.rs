@@ -1,11 +1,11 @@
 //! How a single peer answers proposals, member changes and other requests.
 
 use bytes::Bytes;
-use tanist::consensus::wire::{MessageKind, RaftPeerMessage};
-use tanist::consensus::{
+use tanist_core::consensus::wire::{MessageKind, RaftPeerMessage};
+use tanist_core::consensus::{
     DropReason, Input, MemberChange, Output, Peer, PeerOptions, RaftProposal, RaftRole, RecoveredState,
 };
-use tanist::model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::ids::{NodeId, RaftIndex, Term};
 
 use crate::consensus::single_peer::{
     SinglePeer, asks_for_vote, follower, from_node_2, leader, message, record, sent_message, trio,

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use sha2::{Digest as _, Sha256};
-use tanist::consensus::{CommittedEntries, Leadership, RaftRole};
-use tanist::model::ids::{NodeId, RaftIndex, Term};
+use tanist_core::consensus::{CommittedEntries, Leadership, RaftRole};
+use tanist_model::ids::{NodeId, RaftIndex, Term};
 
 /// A broken invariant.
 #[derive(Debug)]

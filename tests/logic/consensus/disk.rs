@@ -4,9 +4,9 @@
 //! checks this). Here, a partly written one must either be harmless or be refused by `RecoveredState::check`. If it is
 //! refused, the disk keeps its previous state.
 
-use tanist::consensus::wire::EntryKind;
-use tanist::consensus::{Persist, PersistToken, RecoveredState};
-use tanist::model::ids::RaftIndex;
+use tanist_core::consensus::wire::EntryKind;
+use tanist_core::consensus::{Persist, PersistToken, RecoveredState};
+use tanist_model::ids::RaftIndex;
 
 /// Whether the disk syncs writes before it confirms them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

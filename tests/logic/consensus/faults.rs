@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tanist::consensus::{Input, RaftProposal, RecoveredState};
-use tanist::model::ids::NodeId;
+use tanist_core::consensus::{Input, RaftProposal, RecoveredState};
+use tanist_model::ids::NodeId;
 
 use crate::consensus::checks::Violation;
 use crate::consensus::rejoin::Rejoin;

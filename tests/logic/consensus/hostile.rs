@@ -1,9 +1,9 @@
 //! Sends invalid messages to a peer in every role. It must refuse or ignore them, and never panic.
 
 use bytes::Bytes;
-use tanist::consensus::wire::{LogEntry, Members as WireMembers, RaftPeerMessage, Snapshot};
-use tanist::consensus::{Input, Members, Output};
-use tanist::model::ids::NodeId;
+use tanist_core::consensus::wire::{LogEntry, Members as WireMembers, RaftPeerMessage, Snapshot};
+use tanist_core::consensus::{Input, Members, Output};
+use tanist_model::ids::NodeId;
 
 use crate::consensus::random::Random;
 use crate::consensus::single_peer::{SinglePeer, follower, from_node_2, leader, message, trio};

@@ -1,7 +1,7 @@
 //! An operator who replaces a wiped node. Its new ID joins as a learner and then takes the place of the old ID.
 
-use tanist::consensus::{Input, Members, next_change};
-use tanist::model::ids::NodeId;
+use tanist_core::consensus::{Input, Members, next_change};
+use tanist_model::ids::NodeId;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Rejoin {

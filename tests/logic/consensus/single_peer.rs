@@ -1,9 +1,9 @@
 //! A single peer with a perfect disk that receives handwritten messages.
 
 use bytes::Bytes;
-use tanist::consensus::wire::{LogEntry, MessageKind, RaftPeerMessage};
-use tanist::consensus::{Input, Members, Output, Peer, PeerOptions, RaftProposal, RaftRole, RecoveredState};
-use tanist::model::ids::{NodeId, RaftIndex};
+use tanist_core::consensus::wire::{LogEntry, MessageKind, RaftPeerMessage};
+use tanist_core::consensus::{Input, Members, Output, Peer, PeerOptions, RaftProposal, RaftRole, RecoveredState};
+use tanist_model::ids::{NodeId, RaftIndex};
 
 pub(crate) struct SinglePeer {
     pub(crate) peer: Peer,

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
-use tanist::consensus::wire::RaftPeerMessage;
-use tanist::consensus::{
+use tanist_core::consensus::wire::RaftPeerMessage;
+use tanist_core::consensus::{
     Input, Members, Output, Peer, PeerFault, PeerOptions, PersistToken, RaftRole, RecoveredState, Rejected,
 };
-use tanist::model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::ids::{NodeId, RaftIndex, Term};
 
 use crate::consensus::checks::{Checks, Machine, Violation};
 use crate::consensus::disk::{Disk, Honesty, Torn};

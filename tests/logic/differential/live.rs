@@ -1,7 +1,7 @@
 //! Runs some cells on a real cluster and compares them with the recording, which must still describe Kafka's behaviour.
 
-use tanist::lab::differential::run_on_one_cluster;
-use tanist::sim::differential::{Action, ActionGroup, CellBatch, ClusterKind, InitialState, compare};
+use tanist_lab::differential::run_on_one_cluster;
+use tanist_sim::differential::{Action, ActionGroup, CellBatch, ClusterKind, InitialState, compare};
 
 use crate::alone::alone;
 use crate::differential::{recording_of, report};

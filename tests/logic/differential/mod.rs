@@ -3,7 +3,6 @@
 //!
 //! `make differential` writes the recordings.
 
-#[cfg(feature = "lab")]
 mod live;
 mod model;
 
@@ -11,9 +10,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use tanist::sim::differential::compare::{self, Difference};
-use tanist::sim::differential::recording::StageRecord;
-use tanist::sim::differential::{Action, CellBatch, InitialState, Recording, allowed_difference, table};
+use tanist_sim::differential::compare::{self, Difference};
+use tanist_sim::differential::recording::StageRecord;
+use tanist_sim::differential::{Action, CellBatch, InitialState, Recording, allowed_difference, table};
 
 const RELEASES: [&str; 4] = ["4.4.0", "4.3.1", "4.1.0", "3.9.1"];
 /// Random times differ between seeds. The results must not.

@@ -5,29 +5,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use tanist::model::ids::{BrokerEpoch, BrokerId, ControllerId, PartitionId, TopicId};
-use tanist::model::time::Timestamp;
-use tanist::model::topology::{BrokerState, Topology};
-use tanist::sim::differential::controller_location::FAULTY_CONTROLLER;
-use tanist::sim::differential::reading::{
+use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, PartitionId, TopicId};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Topology};
+use tanist_sim::differential::controller_location::FAULTY_CONTROLLER;
+use tanist_sim::differential::reading::{
     CellReading, MetadataLag, ObservedPartition, ObservedRegistration, PartitionMetadata, ReadError, Reading,
     ReassignmentProgress, ReportedPartition,
 };
-use tanist::sim::differential::request::HeartbeatEpoch;
-use tanist::sim::differential::script::{BROKERS, CellTopic, FAULTY_BROKER, LARGE_RECORDS, metadata_apply_wait};
-use tanist::sim::differential::state::REBALANCE_INTERVAL;
-use tanist::sim::differential::{
+use tanist_sim::differential::request::HeartbeatEpoch;
+use tanist_sim::differential::script::{BROKERS, CellTopic, FAULTY_BROKER, LARGE_RECORDS, metadata_apply_wait};
+use tanist_sim::differential::state::REBALANCE_INTERVAL;
+use tanist_sim::differential::{
     Action, CellBatch, CellRecord, ClusterKind, Condition, ControllerLocation, DurationClass, ReadingStage, Recorder,
     ScriptCommand, ScriptRequest,
 };
-use tanist::sim::kafka::Kafka;
-use tanist::sim::kafka::fault::Fault;
-use tanist::sim::kafka::protocol::{
+use tanist_sim::kafka::Kafka;
+use tanist_sim::kafka::fault::Fault;
+use tanist_sim::kafka::protocol::{
     Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint, NewTopic,
     Reassignment, RecordId, ReplicaAssignment, ReplicaSelection, ReplicationFactorChange, Reply, Request,
     ThrottleRates, ThrottledReplicas,
 };
-use tanist::sim::kafka::spec::{ClusterSpec, Settings, Version};
+use tanist_sim::kafka::spec::{ClusterSpec, Settings, Version};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
 const ACKS_TIMEOUT: Duration = Duration::from_millis(1_500);

@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use crate::adapters::kafka::wire::fake_broker::{FakeBroker, Peer, all_versions};
 use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
 use crate::adapters::kafka::{KafkaOptions, KafkaProbe};
-use crate::model::ids::{BrokerId, ClusterId};
-use crate::model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeKind, ProbeRequest};
-use crate::model::time::Timestamp;
 use crate::ports::Probe;
+use tanist_model::ids::{BrokerId, ClusterId};
+use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeKind, ProbeRequest};
+use tanist_model::time::Timestamp;
 
 const PATIENCE: Duration = Duration::from_secs(10);
 

@@ -14,12 +14,12 @@ use super::probe::describe_cluster;
 use crate::adapters::kafka::wire::fake_broker::{FakeBroker, ReceivedRequest};
 use crate::adapters::kafka::wire::{Api, Endpoint, Options, Rights};
 use crate::adapters::kafka::{KafkaOptions, TcpNetwork};
-use crate::kafka::timing::PollIntervals;
-use crate::kafka::{ApplyError, Client, StepSender};
-use crate::model::ids::{BrokerId, LeaderEpoch, Listener, PartitionId, Term, TopicId};
-use crate::model::plan::{Action, Move, Precondition, Step, StepCondition};
-use crate::model::record::StepStatus;
-use crate::model::trio::NodeRole;
+use tanist_core::kafka::timing::PollIntervals;
+use tanist_core::kafka::{ApplyError, Client, StepSender};
+use tanist_model::ids::{BrokerId, LeaderEpoch, Listener, PartitionId, Term, TopicId};
+use tanist_model::plan::{Action, Move, Precondition, Step, StepCondition};
+use tanist_model::record::StepStatus;
+use tanist_model::trio::NodeRole;
 
 const TERM: Term = Term(3);
 
@@ -123,7 +123,7 @@ async fn election_is_not_sent_after_a_term_change() {
     assert_eq!(sent, [metadata, reorder, elect], "{result:?}");
     for then in [
         NodeRole::Leaderless(Term(4)),
-        NodeRole::Follower { leader: crate::model::ids::NodeId(2), term: Term(4) },
+        NodeRole::Follower { leader: tanist_model::ids::NodeId(2), term: Term(4) },
         NodeRole::Leader(Term(5)),
     ] {
         let (sent, result) = apply_with_role_change(leader, then).await;

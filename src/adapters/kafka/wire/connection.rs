@@ -20,7 +20,7 @@ use super::{
     WireError, is_denial, tls, transport, versions,
 };
 use crate::adapters::clock;
-use crate::model::login::LoginFailure;
+use tanist_model::login::LoginFailure;
 
 /// Number of requests that may wait. Kafka serves one request per connection at a time, so if more are waiting, the
 /// node hangs.

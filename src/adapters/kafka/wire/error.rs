@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
 use super::{Api, Endpoint, LoginError, Malformed, ResponseError, Versions, tls};
-use crate::model::login::LoginFailure;
+use tanist_model::login::LoginFailure;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {

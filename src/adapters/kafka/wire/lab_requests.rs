@@ -19,7 +19,7 @@ use super::login::salt_password;
 use super::moves::{millis, topic_name};
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicOutcome, WireError};
-use crate::model::login::SaslMechanism;
+use tanist_model::login::SaslMechanism;
 
 /// Iterations of SCRAM for new passwords, which is Kafka's default.
 const SCRAM_ITERATIONS: u16 = 4_096;

@@ -24,7 +24,7 @@ use super::link::Link;
 use super::reader::{Malformed, Reader};
 use super::security::{Credentials, LoginError, SaslOptions};
 use super::{Api, CloseReason, Endpoint, ResponseError, Security};
-use crate::model::login::{LoginFailure, SaslMechanism};
+use tanist_model::login::{LoginFailure, SaslMechanism};
 
 /// Kafka's Java client reserves the highest correlation IDs for logins, too. Ordinary requests never reach them.
 const CORRELATION: i32 = i32::MAX;

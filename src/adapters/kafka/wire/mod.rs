@@ -15,7 +15,6 @@ mod connection;
 mod error;
 mod fetch;
 mod groups;
-#[cfg(any(test, feature = "lab"))]
 mod lab_requests;
 mod link;
 mod log_dirs;
@@ -48,7 +47,6 @@ mod tests;
 
 pub use kafka_protocol::ResponseError;
 
-pub use crate::kafka::{ElectionKind, ReplicationFactorChange, is_denial};
 pub use admin::{Altered, Configured, NewTopic, Setting, Settings, TopicOutcome};
 pub use api::{Api, Rights, Touch, Versions};
 pub use cluster::{Allowed, ClusterView, Endpoints, Operation, RegisteredBroker};
@@ -56,7 +54,6 @@ pub use connection::{Answer, Connection, Options};
 pub use error::{CloseReason, Closed, Obstacle, Sent, WireError};
 pub use fetch::{EpochEnd, FetchFrom, Fetched, SnapshotId};
 pub use groups::GroupTopics;
-#[cfg(any(test, feature = "lab"))]
 pub use lab_requests::Fenced;
 pub use log_dirs::{HostedReplica, LogDir};
 pub use moves::{Order, Reassigning};
@@ -66,6 +63,7 @@ pub use quorum::{METADATA_TOPIC, METADATA_TOPIC_ID, Quorum, QuorumNode, QuorumRe
 pub use reader::Malformed;
 pub use records::{Batch, Record, batches};
 pub use security::{HostNameCheck, LoginError, SaslOptions, Security, SecurityOptions, TlsOptions};
+pub use tanist_core::kafka::{ElectionKind, ReplicationFactorChange, is_denial};
 pub use tls::certificate_file_expiry;
 pub use token::{ClientEncoding, TokenOptions};
 pub use topology::{BrokerNode, PartitionView, TopicFilter, TopicView, Topology};

@@ -16,7 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, PartitionOutcome, ResponseError, TopicPartition, WireError};
-use crate::kafka::{ElectionKind, ReplicationFactorChange};
+use tanist_core::kafka::{ElectionKind, ReplicationFactorChange};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
@@ -35,7 +35,7 @@ pub struct Reassigning {
 }
 
 impl Connection {
-    /// Changes replica lists. A partition can occur twice, see [`crate::kafka::Request::Reassign`].
+    /// Changes replica lists. A partition can occur twice, see [`tanist_core::kafka::Request::Reassign`].
     pub async fn reassign(
         &self,
         orders: &[Order],

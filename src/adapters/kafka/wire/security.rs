@@ -19,7 +19,7 @@ use super::login::SaltedPassword;
 use super::tls::{self, TlsConnector};
 use super::token::{self, FETCH_RETRY_AFTER, FETCH_RETRY_AFTER_MAX, FetchError, Token, TokenOptions};
 use crate::adapters::clock;
-use crate::model::login::{CertificateExpiry, LoginFailure, SaslMechanism};
+use tanist_model::login::{CertificateExpiry, LoginFailure, SaslMechanism};
 
 /// How often the files are compared with what is in use. Kubernetes replaces whole directories by links, which a watch
 /// on a file would miss.

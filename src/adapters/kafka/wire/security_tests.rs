@@ -22,7 +22,7 @@ use super::{
     TlsOptions, WireError,
 };
 use crate::adapters::clock;
-use crate::model::login::{LoginFailure, SaslMechanism};
+use tanist_model::login::{LoginFailure, SaslMechanism};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 

@@ -7,7 +7,7 @@ use super::{
     Acks, Api, CloseReason, Connection, Endpoint, Obstacle, Options, ResponseError, Rights, Sent, TopicFilter,
     TopicPartition, WireError,
 };
-use crate::model::login::SaslMechanism;
+use tanist_model::login::SaslMechanism;
 use tokio::io::AsyncWriteExt;
 
 const SHORT: Duration = Duration::from_millis(200);

@@ -24,7 +24,7 @@ use tokio_rustls::rustls::{
 use super::SECTION;
 use super::security::{FileContents, HostNameCheck, LoginError, SecurityOptions, TlsOptions};
 use super::{Endpoint, Security};
-use crate::model::login::{CertificateExpiry, LoginFailure};
+use tanist_model::login::{CertificateExpiry, LoginFailure};
 
 pub(super) use tokio_rustls::TlsConnector;
 

@@ -14,7 +14,7 @@ use super::SECTION;
 use super::security::{LoginError, SaslOptions};
 use crate::adapters::clock;
 use crate::adapters::http_client::http_client;
-use crate::model::login::LoginFailure;
+use tanist_model::login::LoginFailure;
 
 /// Limits one request to the identity provider.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);

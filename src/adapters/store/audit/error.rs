@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use crate::model::chain::ChainHead;
-use crate::model::ids::RecordIndex;
+use tanist_model::chain::ChainHead;
+use tanist_model::ids::RecordIndex;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OpenError {

@@ -1,9 +1,9 @@
 //! Exports the audit log in the format of `model::chain::export`, as blocks that can be streamed.
 
 use super::{AuditError, AuditQuery, AuditStore, PageLimit};
-use crate::model::chain::ChainHead;
-use crate::model::chain::export::{ExportHeader, to_line};
-use crate::model::ids::ClusterId;
+use tanist_model::chain::ChainHead;
+use tanist_model::chain::export::{ExportHeader, to_line};
+use tanist_model::ids::ClusterId;
 
 #[derive(Debug)]
 pub struct Export {

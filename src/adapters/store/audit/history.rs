@@ -14,8 +14,8 @@ use super::engine::{Engine, EngineError};
 use super::layout::{self, Prefix};
 use super::query::{AuditQuery, Page, RecordFilter, SortOrder};
 use super::{AuditError, NewRecord};
-use crate::model::chain::{ChainHead, ChainedRecord, HeadComparison, compare_heads};
-use crate::model::ids::{IncidentId, RecordIndex};
+use tanist_model::chain::{ChainHead, ChainedRecord, HeadComparison, compare_heads};
+use tanist_model::ids::{IncidentId, RecordIndex};
 
 /// The size of a sled batch in bytes. A batch blocks all other sled databases in the process.
 const BATCH_BYTES: usize = 256 * 1024;

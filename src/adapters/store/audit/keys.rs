@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 
 use super::layout::IndexKeys;
-use crate::model::change::{ChangeRecord, ChangeStep};
-use crate::model::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
-use crate::model::plan::{Action, Move, Origin, Plan};
-use crate::model::record::{Body, Decision, Record};
+use tanist_model::change::{ChangeRecord, ChangeStep};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
+use tanist_model::plan::{Action, Move, Origin, Plan};
+use tanist_model::record::{Body, Decision, Record};
 
 impl IndexKeys {
     pub fn from_record(index: RecordIndex, record: &Record) -> Self {
@@ -113,11 +113,11 @@ impl MentionedIds {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::canonical_json::to_canonical_bytes;
-    use crate::model::ids::{Digest, LeaderEpoch, NodeId, Term, TopicId};
-    use crate::model::plan::{Risk, Step, StepCondition};
-    use crate::model::record::RECORD_VERSION;
-    use crate::model::time::LogTime;
+    use tanist_model::canonical_json::to_canonical_bytes;
+    use tanist_model::ids::{Digest, LeaderEpoch, NodeId, Term, TopicId};
+    use tanist_model::plan::{Risk, Step, StepCondition};
+    use tanist_model::record::RECORD_VERSION;
+    use tanist_model::time::LogTime;
 
     fn record(incident: Option<IncidentId>, body: Body) -> Record {
         let (by, term, policy) = (NodeId(1), Term(2), Digest([3; 32]));

@@ -19,9 +19,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::chain::ChainedRecord;
-use crate::model::ids::{BrokerId, Digest, IncidentId, PartitionId, RecordIndex};
-use crate::model::time::LogTime;
+use tanist_model::chain::ChainedRecord;
+use tanist_model::ids::{BrokerId, Digest, IncidentId, PartitionId, RecordIndex};
+use tanist_model::time::LogTime;
 
 /// The length of a piece in bytes.
 ///
@@ -166,8 +166,8 @@ pub(super) fn read_value(index: RecordIndex, value: &[u8]) -> Option<(ChainedRec
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::ids::TopicId;
     use proptest::prelude::*;
+    use tanist_model::ids::TopicId;
 
     fn keys() -> IndexKeys {
         IndexKeys {

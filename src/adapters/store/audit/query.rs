@@ -1,8 +1,8 @@
 //! Queries of the audit log. Every answer is a page of limited size.
 
-use crate::model::chain::ChainedRecord;
-use crate::model::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
-use crate::model::time::LogTime;
+use tanist_model::chain::ChainedRecord;
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId, RecordIndex};
+use tanist_model::time::LogTime;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordFilter {

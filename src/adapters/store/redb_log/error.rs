@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::model::ids::{ClusterId, NodeId};
+use tanist_model::ids::{ClusterId, NodeId};
 
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {

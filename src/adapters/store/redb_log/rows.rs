@@ -9,9 +9,9 @@ use redb::{ReadableTable, Table};
 use super::checksum::{append_checksum, verify_checksum};
 use super::error::StoreError;
 use super::{CUT, HARD_STATE, SNAPSHOT};
-use crate::consensus::wire::{self, EntryKind};
-use crate::consensus::{HardState, LogEntry, LogPosition, Persist, SnapshotWrite, snapshot_to_wire};
-use crate::model::ids::{NodeId, RaftIndex, Term};
+use tanist_core::consensus::wire::{self, EntryKind};
+use tanist_core::consensus::{HardState, LogEntry, LogPosition, Persist, SnapshotWrite, snapshot_to_wire};
+use tanist_model::ids::{NodeId, RaftIndex, Term};
 
 type StateTable<'a> = Table<'a, &'static str, &'static [u8]>;
 type LogTable<'a> = Table<'a, u64, &'static [u8]>;

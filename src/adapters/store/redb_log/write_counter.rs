@@ -4,7 +4,7 @@
 //! vote or an acknowledgement. The counter reveals this, and costs one more small sync per write.
 //!
 //! The counter cannot detect that the whole directory was restored from a copy. The Raft leader detects that: see
-//! [`crate::consensus::PeerFault`].
+//! [`tanist_core::consensus::PeerFault`].
 
 use std::fs::{File, OpenOptions};
 use std::io::Write as _;

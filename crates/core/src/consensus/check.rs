@@ -1,0 +1,163 @@
+//! Validates every message before raft-rs sees it, because raft-rs panics on invalid ones.
+//!
+//! The sender does not have to be a member: a node that lags may not know the current leader yet. The TLS connection
+//! decides which nodes may send messages.
+
+use super::members;
+use super::start::SnapshotData;
+use super::wire::{self, EntryKind, MessageKind, RaftPeerMessage};
+use super::{convert, log::MemLog};
+use tanist_model::ids::{NodeId, RaftIndex, Term};
+
+/// Higher indexes and terms are refused, because raft-rs adds to them without checking for overflow. At a million
+/// entries per second it takes 142 years to reach this limit.
+const NUMBER_MAX: u64 = 1 << 52;
+
+/// Limit for the number of entries in one message. raft-rs itself limits messages by size.
+const ENTRIES_MAX: usize = 65_536;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Rejected {
+    #[error("nodes do not send messages of this kind")]
+    Kind,
+    #[error("the message names {named} as its sender")]
+    Sender { named: NodeId },
+    #[error("the message is addressed to {named}")]
+    Addressee { named: NodeId },
+    /// raft-rs treats messages with term 0 as its own.
+    #[error("the message has no term")]
+    NoTerm,
+    #[error("the message has an index or a term that is too large")]
+    Number,
+    /// Entries with gaps, wrong terms or unknown kinds, or in a message that must not have any.
+    #[error("the message has invalid entries")]
+    Entries,
+    /// A snapshot that is missing, unexpected or contradictory.
+    #[error("the message has an invalid snapshot")]
+    Snapshot,
+    /// The leader believes that this node has entries that it lacks.
+    #[error("the leader expects entries up to {commit}, but this log ends at {last}")]
+    CommitBeyondLog { commit: RaftIndex, last: RaftIndex },
+    /// A follower acknowledges entries that this leader has not created.
+    #[error("the follower acknowledges entries up to {acknowledged}, but this log ends at {last}")]
+    AcknowledgedBeyondLog { acknowledged: RaftIndex, last: RaftIndex },
+    #[error("the message asks this node to take over leadership, but its sender is not the leader")]
+    NotFromLeader,
+    #[error("the answer comes from a node that is not a member")]
+    NotAMember,
+    #[error("too many inputs are waiting for the disk")]
+    Overloaded,
+}
+
+/// Checks whether a message may be passed to raft-rs. Returns the first reason against it.
+pub(super) fn check(raft: &raft::Raft<MemLog>, from: NodeId, message: &RaftPeerMessage) -> Result<(), Rejected> {
+    if message.from != from.0 || from == NodeId(0) {
+        return Err(Rejected::Sender { named: NodeId(message.from) });
+    }
+    if message.to != raft.id || message.from == raft.id {
+        return Err(Rejected::Addressee { named: NodeId(message.to) });
+    }
+    if message.term == 0 {
+        return Err(Rejected::NoTerm);
+    }
+    check_numbers(message)?;
+    let kind = MessageKind::try_from(message.kind).map_err(|_| Rejected::Kind)?;
+    if kind != MessageKind::Append && !message.entries.is_empty() {
+        return Err(Rejected::Entries);
+    }
+    if (kind == MessageKind::Snapshot) != message.snapshot.is_some() {
+        return Err(Rejected::Snapshot);
+    }
+    match kind {
+        MessageKind::Unspecified => Err(Rejected::Kind),
+        MessageKind::Append => check_entries(message),
+        MessageKind::Heartbeat => check_commit(raft, message),
+        MessageKind::AppendResponse => check_acknowledgement(raft, message),
+        MessageKind::Snapshot => {
+            message.snapshot.as_ref().map_or(Err(Rejected::Snapshot), |s| check_snapshot(message, s))
+        }
+        MessageKind::TimeoutNow => check_leader(raft, message),
+        MessageKind::RequestVote | MessageKind::RequestPreVote if message.log_term > message.term => {
+            Err(Rejected::Number)
+        }
+        MessageKind::RequestVote
+        | MessageKind::RequestPreVote
+        | MessageKind::RequestVoteResponse
+        | MessageKind::RequestPreVoteResponse
+        | MessageKind::HeartbeatResponse => Ok(()),
+    }
+}
+
+fn check_numbers(message: &RaftPeerMessage) -> Result<(), Rejected> {
+    let numbers =
+        [message.term, message.log_term, message.index, message.commit, message.commit_term, message.reject_hint];
+    if numbers.iter().any(|number| *number > NUMBER_MAX) { Err(Rejected::Number) } else { Ok(()) }
+}
+
+/// raft-rs assumes that indexes are consecutive, and panics on a conflict below its commit index.
+fn check_entries(message: &RaftPeerMessage) -> Result<(), Rejected> {
+    if message.entries.len() > ENTRIES_MAX || message.log_term > message.term {
+        return Err(Rejected::Entries);
+    }
+    // The log begins at index 1. raft-rs takes term 0 as a match for any index that its log does not have.
+    if message.index == 0 || message.log_term == 0 {
+        return Err(Rejected::Entries);
+    }
+    let mut index = message.index;
+    let mut term = message.log_term;
+    for entry in &message.entries {
+        index = index.saturating_add(1);
+        if entry.index != index || entry.term < term || message.term < entry.term || !is_valid_body(entry) {
+            return Err(Rejected::Entries);
+        }
+        term = entry.term;
+    }
+    Ok(())
+}
+
+fn is_valid_body(entry: &wire::LogEntry) -> bool {
+    match EntryKind::try_from(entry.kind) {
+        Ok(EntryKind::Record) => true,
+        Ok(EntryKind::Members) => members::decode(&entry.data).is_some(),
+        Ok(EntryKind::Unspecified) | Err(_) => false,
+    }
+}
+
+/// raft-rs panics on a heartbeat that commits entries beyond the log. It ignores heartbeats of earlier terms.
+fn check_commit(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<(), Rejected> {
+    let last = raft.raft_log.last_index();
+    if raft.term <= message.term && last < message.commit {
+        return Err(Rejected::CommitBeyondLog { commit: RaftIndex(message.commit), last: RaftIndex(last) });
+    }
+    Ok(())
+}
+
+fn check_acknowledgement(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<(), Rejected> {
+    let last = raft.raft_log.last_index();
+    let leads = raft.state == raft::StateRole::Leader && raft.term == message.term;
+    if leads && last < message.index {
+        return Err(Rejected::AcknowledgedBeyondLog { acknowledged: RaftIndex(message.index), last: RaftIndex(last) });
+    }
+    Ok(())
+}
+
+fn check_snapshot(message: &RaftPeerMessage, snapshot: &wire::Snapshot) -> Result<(), Rejected> {
+    let SnapshotData { index, term, members, state: _ } = convert::snapshot_from_wire(snapshot.clone());
+    let ids_in_message = snapshot.members.as_ref().map_or(0, |wire| {
+        [&wire.voters, &wire.learners, &wire.voters_outgoing, &wire.learners_next].map(Vec::len).into_iter().sum()
+    });
+    let distinct_ids =
+        members.voters.len() + members.learners.len() + members.voters_outgoing.len() + members.learners_next.len();
+    let valid = RaftIndex(0) < index
+        && index <= RaftIndex(NUMBER_MAX)
+        && Term(0) < term
+        && term <= Term(message.term)
+        // The conversion into sets would hide a node that is named twice.
+        && ids_in_message == distinct_ids
+        && members.check().is_ok();
+    if valid { Ok(()) } else { Err(Rejected::Snapshot) }
+}
+
+fn check_leader(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -> Result<(), Rejected> {
+    if message.term == raft.term && message.from == raft.leader_id { Ok(()) } else { Err(Rejected::NotFromLeader) }
+}

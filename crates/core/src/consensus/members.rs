@@ -1,0 +1,252 @@
+//! The members of the trio and the rules for changing them.
+//!
+//! The voters of a new trio are fixed. The only later change replaces a node that has lost its disk: it returns under a
+//! new ID, first as a learner, then as a voter in place of the old ID.
+
+use std::collections::BTreeSet;
+
+use prost::Message as _;
+use raft::eraftpb;
+
+use super::convert;
+use super::io::DropReason;
+use super::log::MemLog;
+use super::wire;
+use tanist_model::ids::NodeId;
+
+/// Longer member lists are refused. The trio needs at most four voters and two learners.
+pub const MEMBERS_MAX: usize = 16;
+
+/// A learner may lack at most this many entries when it becomes a voter. One append message carries about as many.
+const LEARNER_LAG_ENTRIES_MAX: u64 = 1_000;
+
+/// The members of the trio. A change in progress adds the last three fields.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Members {
+    /// Nodes that vote and whose acknowledgements count.
+    pub voters: BTreeSet<NodeId>,
+    /// Nodes that only receive the log.
+    pub learners: BTreeSet<NodeId>,
+    /// The voters before the change. Until it is complete, a majority of them must agree too.
+    pub voters_outgoing: BTreeSet<NodeId>,
+    /// Outgoing voters that become learners when the change is complete.
+    pub learners_next: BTreeSet<NodeId>,
+    /// Whether the leader completes the change by itself.
+    pub auto_leave: bool,
+}
+
+impl Members {
+    pub fn voters(voters: impl IntoIterator<Item = NodeId>) -> Self {
+        Self { voters: voters.into_iter().collect(), ..Self::default() }
+    }
+
+    pub fn all(&self) -> BTreeSet<NodeId> {
+        [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next]
+            .into_iter()
+            .flatten()
+            .copied()
+            .collect()
+    }
+
+    /// Checks the members for contradictions that would make raft-rs panic.
+    pub fn check(&self) -> Result<(), &'static str> {
+        let all = self.all();
+        if all.len() > MEMBERS_MAX {
+            return Err("there are too many members");
+        }
+        if all.contains(&NodeId(0)) {
+            return Err("a member has ID 0");
+        }
+        if self.voters.is_empty() {
+            return Err("there are no voters");
+        }
+        let voting = |id: &NodeId| self.voters.contains(id) || self.voters_outgoing.contains(id);
+        if self.learners.iter().any(voting) {
+            return Err("a learner is also a voter");
+        }
+        if !self.learners_next.is_subset(&self.voters_outgoing) || !self.learners_next.is_disjoint(&self.voters) {
+            return Err("a future learner is not an outgoing voter");
+        }
+        if self.voters_outgoing.is_empty() && self.auto_leave {
+            return Err("auto_leave is set without a change in progress");
+        }
+        Ok(())
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberChange {
+    /// Add a new node as a learner.
+    AddLearner(NodeId),
+    /// Make a learner a voter and remove the voter that it replaces, in one step. The learner must have caught up.
+    Replace { learner: NodeId, replaced: NodeId },
+    /// Remove a learner, or a voter without replacing it.
+    Remove(NodeId),
+}
+
+/// Returns the next change that brings the members closer to the configured ones, or `None` if there is nothing to do.
+///
+/// A new node can only take the place of a voter that is no longer configured, and no voter is removed without such a
+/// replacement. A mistake in the configuration therefore never costs a vote. The leader calls this regularly and can
+/// ignore a refused change, because the next call returns it again.
+pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<MemberChange> {
+    if !present.voters_outgoing.is_empty() {
+        return None;
+    }
+    if let Some(unwanted) = present.learners.difference(wanted).next() {
+        return Some(MemberChange::Remove(*unwanted));
+    }
+    let replaced = *present.voters.difference(wanted).next()?;
+    if let Some(learner) = present.learners.first() {
+        return Some(MemberChange::Replace { learner: *learner, replaced });
+    }
+    wanted.difference(&present.voters).next().map(|new| MemberChange::AddLearner(*new))
+}
+
+/// Encodes a change as the body of a log entry, if the leader can make this change now.
+pub(super) fn plan_change(raft: &raft::Raft<MemLog>, change: MemberChange) -> Result<Vec<u8>, DropReason> {
+    if raft.has_pending_conf() {
+        return Err(DropReason::ChangePending);
+    }
+    let members = convert::members_from_raft(&raft.prs().conf().to_conf_state());
+    if !members.voters_outgoing.is_empty() {
+        return Err(DropReason::ChangePending);
+    }
+    let singles = match change {
+        MemberChange::AddLearner(node) => {
+            if node == NodeId(0) || members.all().contains(&node) || members.all().len() >= MEMBERS_MAX {
+                return Err(DropReason::ImpossibleChange);
+            }
+            vec![(SingleKind::AddLearner, node)]
+        }
+        MemberChange::Replace { learner, replaced } => {
+            refuse_self(raft, replaced)?;
+            if !members.learners.contains(&learner) || !members.voters.contains(&replaced) {
+                return Err(DropReason::ImpossibleChange);
+            }
+            let matched = raft.prs().get(learner.0).map_or(0, |progress| progress.matched);
+            // 0 means that the learner has not received its first snapshot yet.
+            if matched == 0 || matched.saturating_add(LEARNER_LAG_ENTRIES_MAX) < raft.raft_log.last_index() {
+                return Err(DropReason::LearnerBehind);
+            }
+            vec![(SingleKind::AddVoter, learner), (SingleKind::Remove, replaced)]
+        }
+        MemberChange::Remove(node) => {
+            refuse_self(raft, node)?;
+            let last_voter = members.voters.contains(&node) && members.voters.len() == 1;
+            if last_voter || !members.all().contains(&node) {
+                return Err(DropReason::ImpossibleChange);
+            }
+            vec![(SingleKind::Remove, node)]
+        }
+    };
+    Ok(encode(&singles))
+}
+
+use wire::member_changes::single::Kind as SingleKind;
+
+/// raft-rs panics if a leader has removed itself and then writes its next entry.
+fn refuse_self(raft: &raft::Raft<MemLog>, node: NodeId) -> Result<(), DropReason> {
+    if node.0 == raft.id { Err(DropReason::WouldRemoveLeader) } else { Ok(()) }
+}
+
+fn encode(singles: &[(SingleKind, NodeId)]) -> Vec<u8> {
+    let changes = singles
+        .iter()
+        .map(|(kind, node)| wire::member_changes::Single { kind: i32::from(*kind), node_id: node.0 })
+        .collect();
+    wire::MemberChanges { transition: i32::from(wire::member_changes::Transition::Auto), changes }.encode_to_vec()
+}
+
+/// Decodes the body of a log entry of kind `Members`. Returns `None` if it is invalid.
+pub(super) fn decode(body: &[u8]) -> Option<eraftpb::ConfChangeV2> {
+    let changes = wire::MemberChanges::decode(body).ok()?;
+    if changes.changes.len() > MEMBERS_MAX {
+        return None;
+    }
+    let mut decoded = eraftpb::ConfChangeV2::default();
+    decoded.set_transition(match wire::member_changes::Transition::try_from(changes.transition).ok()? {
+        wire::member_changes::Transition::Auto => eraftpb::ConfChangeTransition::Auto,
+        wire::member_changes::Transition::Implicit => eraftpb::ConfChangeTransition::Implicit,
+        wire::member_changes::Transition::Explicit => eraftpb::ConfChangeTransition::Explicit,
+    });
+    for change in changes.changes {
+        if change.node_id == 0 {
+            return None;
+        }
+        let mut single = eraftpb::ConfChangeSingle { node_id: change.node_id, ..eraftpb::ConfChangeSingle::default() };
+        single.set_change_type(match SingleKind::try_from(change.kind).ok()? {
+            SingleKind::AddVoter => eraftpb::ConfChangeType::AddNode,
+            SingleKind::Remove => eraftpb::ConfChangeType::RemoveNode,
+            SingleKind::AddLearner => eraftpb::ConfChangeType::AddLearnerNode,
+        });
+        decoded.mut_changes().push(single);
+    }
+    Some(decoded)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contradictory_members_are_refused() {
+        let set = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
+        let trio = Members::voters([NodeId(1), NodeId(2), NodeId(3)]);
+        assert_eq!(trio.check(), Ok(()));
+        let replacing = Members {
+            voters: set(&[1, 2, 4]),
+            voters_outgoing: set(&[1, 2, 3]),
+            auto_leave: true,
+            ..Members::default()
+        };
+        assert_eq!(replacing.check(), Ok(()));
+        for (members, error) in [
+            (Members::default(), "there are no voters"),
+            (Members { learners: set(&[2]), ..trio.clone() }, "a learner is also a voter"),
+            (Members { learners_next: set(&[9]), ..trio.clone() }, "a future learner is not an outgoing voter"),
+            (Members { auto_leave: true, ..trio.clone() }, "auto_leave is set without a change in progress"),
+            (Members { learners: set(&[0]), ..trio.clone() }, "a member has ID 0"),
+            (Members::voters((1..=17).map(NodeId)), "there are too many members"),
+        ] {
+            assert_eq!(members.check(), Err(error), "{members:?}");
+        }
+    }
+
+    #[test]
+    fn new_node_is_a_learner_before_it_replaces_a_voter() {
+        let set = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
+        let (n3, n4, n5) = (NodeId(3), NodeId(4), NodeId(5));
+        let trio = Members { voters: set(&[1, 2, 3]), ..Members::default() };
+        let with = |learners: &[u64]| Members { learners: set(learners), ..trio.clone() };
+        let joint = Members { voters_outgoing: set(&[1, 2, 3]), auto_leave: true, ..trio.clone() };
+        let replace = MemberChange::Replace { learner: n4, replaced: n3 };
+        for (present, wanted, expected) in [
+            (trio.clone(), set(&[1, 2, 3]), None),
+            (trio.clone(), set(&[1, 2, 4]), Some(MemberChange::AddLearner(n4))),
+            (with(&[4]), set(&[1, 2, 4]), Some(replace)),
+            (with(&[4, 5]), set(&[1, 2, 4]), Some(MemberChange::Remove(n5))),
+            (with(&[4]), set(&[1, 2, 3]), Some(MemberChange::Remove(n4))),
+            // A missing or an additional node is a mistake in the configuration.
+            (trio.clone(), set(&[1, 2]), None),
+            (trio.clone(), set(&[1, 2, 3, 4]), None),
+            (joint, set(&[1, 2, 4]), None),
+        ] {
+            assert_eq!(next_change(&present, &wanted), expected, "{present:?} {wanted:?}");
+        }
+    }
+
+    #[test]
+    fn encoded_member_change_can_be_decoded() {
+        let body = encode(&[(SingleKind::AddVoter, NodeId(4)), (SingleKind::Remove, NodeId(3))]);
+        let decoded = decode(&body).expect("a change");
+        let read: Vec<_> = decoded.get_changes().iter().map(|c| (c.get_change_type(), c.node_id)).collect();
+        assert_eq!(read, [(eraftpb::ConfChangeType::AddNode, 4), (eraftpb::ConfChangeType::RemoveNode, 3)]);
+    }
+
+    #[test]
+    fn invalid_member_change_is_not_decoded() {
+        assert_eq!(decode(&[0xff; 9]), None);
+        assert_eq!(decode(&encode(&[(SingleKind::AddVoter, NodeId(0))])), None);
+    }
+}

@@ -1,0 +1,307 @@
+//! One Raft peer: takes an input, runs raft-rs and returns the outputs.
+//!
+//! Only one disk write is pending at a time, and other inputs wait for it. A node with a stalled disk therefore sends
+//! no heartbeats and loses its leadership, instead of leading without being able to store anything.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use raft::{RawNode, StateRole, eraftpb};
+
+use super::check::{self, Rejected};
+use super::convert;
+use super::election::ElectionTimer;
+use super::io::{DropReason, Input, Leadership, Output, PeerFault, PersistToken, RaftProposal, RaftRole};
+use super::log::MemLog;
+use super::members::Members;
+use super::ready::PendingWrite;
+use super::start::{PeerOptions, RecoveredState, StartError};
+use super::wire::{MessageKind, RaftPeerMessage};
+use tanist_model::ids::{NodeId, RaftIndex, Term};
+
+pub struct Peer {
+    pub(super) options: PeerOptions,
+    pub(super) raw: RawNode<MemLog>,
+    pub(super) timer: ElectionTimer,
+    pub(super) inbox: VecDeque<Input>,
+    pub(super) pending_write: Option<PendingWrite>,
+    pub(super) outputs: Vec<Output>,
+    /// The last committed index that was output.
+    pub(super) applied: RaftIndex,
+    /// This node's proposals by log index, until that index is committed.
+    pub(super) proposals: BTreeMap<RaftIndex, (Term, u64)>,
+    /// Members by the index of the change that created them. Needed for snapshots at an earlier index.
+    pub(super) members_since: BTreeMap<RaftIndex, Members>,
+    /// For each node that is receiving a snapshot, the ticks since it was sent.
+    pub(super) snapshots_in_flight: BTreeMap<NodeId, usize>,
+    pub(super) log_growth: LogGrowth,
+    leadership: Leadership,
+    last_token: u64,
+    /// Up to where this peer has asked the store to delete the log.
+    pub(super) compaction_requested: RaftIndex,
+    fault: Option<PeerFault>,
+}
+
+/// Growth of the log since the newest snapshot.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct LogGrowth {
+    pub(super) entries: u64,
+    pub(super) bytes: u64,
+    pub(super) snapshot_requested: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PeerStatus {
+    pub id: NodeId,
+    pub leadership: Leadership,
+    /// The members at `applied`.
+    pub members: Members,
+    pub commit: RaftIndex,
+    pub applied: RaftIndex,
+    pub last_index: RaftIndex,
+    pub snapshot: RaftIndex,
+    /// On the leader: the last entry that each member is known to have.
+    pub matched: BTreeMap<NodeId, RaftIndex>,
+    pub queued_inputs: usize,
+    pub fault: Option<PeerFault>,
+}
+
+impl Peer {
+    /// Starts a peer from the state that its store recovered. The first outputs install this state and the members, and
+    /// apply the records that were committed after it.
+    pub fn start(options: PeerOptions, recovered: RecoveredState) -> Result<(Self, Vec<Output>), StartError> {
+        options.check()?;
+        let recovered = recovered.with_commit_raised();
+        recovered.check()?;
+        let RecoveredState { hard_state, snapshot, compacted_to, entries } = recovered;
+        let applied = snapshot.index;
+        // Entries of an unspecified kind have been refused above, so none is left out here.
+        let log = MemLog::new(
+            hard_state,
+            snapshot.clone(),
+            compacted_to,
+            entries.into_iter().filter_map(convert::entry_to_raft),
+        );
+        let logger = slog::Logger::root(slog::Discard, slog::o!());
+        let raw = RawNode::new(&options.to_raft(applied), log, &logger)
+            .map_err(|error| StartError::Raft(error.to_string()))?;
+        let seed = options.seed ^ options.id.0.rotate_left(32);
+        let timer = ElectionTimer::new(seed, options.election_ticks, options.election_ticks.saturating_mul(2));
+        let mut peer = Self {
+            options,
+            raw,
+            timer,
+            inbox: VecDeque::new(),
+            pending_write: None,
+            outputs: Vec::new(),
+            applied,
+            proposals: BTreeMap::new(),
+            members_since: BTreeMap::new(),
+            snapshots_in_flight: BTreeMap::new(),
+            log_growth: LogGrowth::default(),
+            leadership: Leadership::default(),
+            last_token: 0,
+            compaction_requested: compacted_to.index,
+            fault: None,
+        };
+        if RaftIndex(0) < applied {
+            peer.outputs.push(Output::InstallSnapshot { index: applied, state: snapshot.state });
+        }
+        peer.outputs.push(Output::MembersChanged(snapshot.members));
+        let outputs = peer.run();
+        Ok((peer, outputs))
+    }
+
+    /// Processes one input and returns the outputs in order. Equal inputs after an equal start give equal outputs.
+    pub fn step(&mut self, input: Input) -> Vec<Output> {
+        if self.fault.is_some() {
+            return Vec::new();
+        }
+        if let Input::Persisted(token) = input {
+            self.persisted(token);
+        } else {
+            self.enqueue(input);
+        }
+        self.run()
+    }
+
+    /// Proposes several records in this order. A leader writes them to its disk together.
+    pub fn propose_all(&mut self, proposals: impl IntoIterator<Item = RaftProposal>) -> Vec<Output> {
+        if self.fault.is_some() {
+            return Vec::new();
+        }
+        for proposal in proposals {
+            self.enqueue(Input::Propose(proposal));
+        }
+        self.run()
+    }
+
+    pub fn status(&self) -> PeerStatus {
+        let raft = &self.raw.raft;
+        let leads = raft.state == StateRole::Leader;
+        let matched = raft.prs().iter().filter(|_| leads).map(|(id, p)| (NodeId(*id), RaftIndex(p.matched))).collect();
+        PeerStatus {
+            id: self.options.id,
+            leadership: self.leadership,
+            members: convert::members_from_raft(&raft.prs().conf().to_conf_state()),
+            commit: RaftIndex(raft.raft_log.committed),
+            applied: self.applied,
+            last_index: RaftIndex(raft.raft_log.last_index()),
+            snapshot: self.raw.store().newest_snapshot().index,
+            matched,
+            queued_inputs: self.inbox.len(),
+            fault: self.fault,
+        }
+    }
+
+    /// Runs until there is nothing left to do or a disk write is pending. Returns the outputs.
+    fn run(&mut self) -> Vec<Output> {
+        while self.pending_write.is_none() && self.fault.is_none() {
+            self.timer.apply(&mut self.raw.raft);
+            self.report_leadership();
+            if self.raw.store().take_newer_snapshot_wanted() {
+                self.request_snapshot();
+            }
+            if self.raw.has_ready() {
+                self.handle_ready();
+            } else if let Some(input) = self.inbox.pop_front() {
+                self.handle_input(input);
+            } else {
+                break;
+            }
+        }
+        std::mem::take(&mut self.outputs)
+    }
+
+    fn enqueue(&mut self, input: Input) {
+        if let Some(newest) = heartbeat_from(&input) {
+            // Keep only the newest heartbeat of each node. While a disk stalls for minutes, hundreds would queue up and
+            // then all be answered at once.
+            self.inbox.retain(|queued| heartbeat_from(queued) != Some(newest));
+        }
+        if self.inbox.len() < self.options.queue_inputs_max {
+            self.inbox.push_back(input);
+            return;
+        }
+        // Raft tolerates lost messages and ticks, but a proposal must always get an answer.
+        match input {
+            Input::Propose(RaftProposal { token, .. }) | Input::ChangeMembers { token, .. } => {
+                self.outputs.push(Output::Dropped { token, why: DropReason::Overloaded });
+            }
+            Input::Message { from, .. } => self.outputs.push(Output::Rejected { from, why: Rejected::Overloaded }),
+            Input::SnapshotTaken { .. } => self.log_growth.snapshot_requested = false,
+            Input::Tick
+            | Input::Persisted(_)
+            | Input::Compact { .. }
+            | Input::PeerUnreachable(_)
+            | Input::TransferLeadership { .. } => {}
+        }
+    }
+
+    fn handle_input(&mut self, input: Input) {
+        match input {
+            Input::Tick => self.tick(),
+            Input::Message { from, message } => self.handle_message(from, *message),
+            Input::Propose(proposal) => {
+                self.propose(proposal);
+                // Write proposals that waited together in one disk write.
+                while let Some(Input::Propose(_)) = self.inbox.front() {
+                    if let Some(Input::Propose(proposal)) = self.inbox.pop_front() {
+                        self.propose(proposal);
+                    }
+                }
+            }
+            Input::Persisted(_) => {}
+            Input::SnapshotTaken { index, state } => self.store_snapshot(index, state),
+            Input::Compact { up_to } => self.compact(up_to),
+            Input::PeerUnreachable(node) => {
+                self.raw.report_unreachable(node.0);
+                self.report_lost_snapshot(node);
+            }
+            Input::ChangeMembers { token, change } => self.change_members(token, change),
+            Input::TransferLeadership { to } => {
+                // On a follower, raft-rs would forward the request to the leader.
+                if self.raw.raft.state == StateRole::Leader {
+                    self.raw.transfer_leader(to.0);
+                }
+            }
+        }
+    }
+
+    fn tick(&mut self) {
+        self.retry_lost_snapshots();
+        let fired = self.raw.tick();
+        if fired && self.raw.raft.state != StateRole::Leader {
+            self.timer.election_started();
+        } else if self.timer.vote_timed_out(&self.raw.raft) && self.raw.campaign().is_ok() {
+            // raft-rs does not reset its counter when it starts a pre-vote.
+            self.raw.raft.election_elapsed = 0;
+            self.timer.election_started();
+        }
+    }
+
+    fn handle_message(&mut self, from: NodeId, message: RaftPeerMessage) {
+        if let Err(reason) = check::check(&self.raw.raft, from, &message) {
+            self.outputs.push(Output::Rejected { from, why: reason });
+            if let Rejected::CommitBeyondLog { commit, last } = reason {
+                // A leader tells a follower to commit only entries that this follower has acknowledged.
+                let fault = PeerFault::LostAcknowledged { acknowledged: commit, held: last };
+                self.fault = Some(fault);
+                self.outputs.push(Output::Faulted(fault));
+            }
+            return;
+        }
+        let result = convert::message_to_raft(message).map(|message| self.raw.step(message));
+        match result {
+            None => self.outputs.push(Output::Rejected { from, why: Rejected::Kind }),
+            Some(Err(raft::Error::StepPeerNotFound)) => {
+                self.outputs.push(Output::Rejected { from, why: Rejected::NotAMember });
+            }
+            // Other errors concern proposals and snapshots, which messages of the accepted kinds cannot cause.
+            Some(Ok(()) | Err(_)) => {}
+        }
+    }
+
+    pub(super) fn next_token(&mut self) -> PersistToken {
+        self.last_token = self.last_token.saturating_add(1);
+        PersistToken(self.last_token)
+    }
+
+    pub(super) fn send(&mut self, messages: Vec<eraftpb::Message>) {
+        for message in messages {
+            let to = NodeId(message.to);
+            // Messages that must not leave a node have no wire format. raft-rs creates none, because nothing is
+            // forwarded.
+            if let Some(message) = convert::message_from_raft(message) {
+                self.outputs.push(Output::Send { to, message });
+            }
+        }
+    }
+
+    pub(super) fn report_leadership(&mut self) {
+        let raft = &self.raw.raft;
+        let applied_in_term = raft.raft_log.term(self.applied.0).is_ok_and(|term| term == raft.term);
+        let role = match raft.state {
+            StateRole::Leader if applied_in_term => RaftRole::Leading,
+            StateRole::Leader => RaftRole::Elected,
+            StateRole::Candidate | StateRole::PreCandidate => RaftRole::Candidate,
+            StateRole::Follower => RaftRole::Follower,
+        };
+        let leadership = Leadership { term: Term(raft.term), leader: leader_id(raft.leader_id), role };
+        if leadership != self.leadership {
+            self.leadership = leadership;
+            self.outputs.push(Output::LeadershipChanged(leadership));
+        }
+    }
+}
+
+/// Returns the sender and kind if the input is a heartbeat or the answer to one.
+fn heartbeat_from(input: &Input) -> Option<(NodeId, MessageKind)> {
+    let Input::Message { from, message } = input else { return None };
+    let kind = message.kind();
+    matches!(kind, MessageKind::Heartbeat | MessageKind::HeartbeatResponse).then_some((*from, kind))
+}
+
+/// Converts a node ID from raft-rs, which uses 0 for "none".
+pub(super) fn leader_id(id: u64) -> Option<NodeId> {
+    (id != raft::INVALID_ID).then_some(NodeId(id))
+}

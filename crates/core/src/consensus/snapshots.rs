@@ -1,0 +1,111 @@
+//! Snapshots and log compaction: requests snapshots, stores them, and retries those that were lost on the way to a
+//! follower.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use raft::{ProgressState, SnapshotStatus};
+
+use super::convert;
+use super::io::{Output, Persist, SnapshotWrite};
+use super::peer::{LogGrowth, Peer};
+use super::ready::PendingWrite;
+use super::start::SnapshotData;
+use tanist_model::ids::{NodeId, RaftIndex, Term};
+
+/// After this many election timeouts without progress, a snapshot counts as lost. raft-rs would wait forever.
+const SNAPSHOT_TIMEOUT_ELECTIONS: usize = 4;
+
+impl Peer {
+    /// Stores the encoded state as the newest snapshot.
+    pub(super) fn store_snapshot(&mut self, index: RaftIndex, state: Bytes) {
+        self.log_growth.snapshot_requested = false;
+        let newest = self.raw.store().newest_snapshot();
+        let bytes = state.len();
+        if self.options.snapshot_bytes_max < bytes {
+            self.outputs.push(Output::SnapshotTooLarge { bytes, bytes_max: self.options.snapshot_bytes_max });
+            return;
+        }
+        // Ignore a state that is older than the newest snapshot, or newer than the last applied entry.
+        let Some(term) = self.raw.store().term_at(index.0).filter(|_| newest.index < index && index <= self.applied)
+        else {
+            return;
+        };
+        let members = self.members_since.range(..=index).next_back().map_or(&newest.members, |(_, members)| members);
+        let snapshot = SnapshotData { index, term: Term(term), members: members.clone(), state };
+        self.members_since.retain(|since, _| index < *since);
+        self.log_growth = LogGrowth { entries: self.applied.0.saturating_sub(index.0), ..LogGrowth::default() };
+        self.raw.mut_store().set_snapshot(snapshot.clone(), self.options.keep_bytes);
+        let token = self.next_token();
+        self.outputs.push(Output::Persist(Persist {
+            token,
+            // The snapshot proves that its index is committed, but the commit index on disk may be older.
+            hard_state: Some(convert::hard_state_from_raft(&self.raw.raft.hard_state())),
+            entries: Vec::new(),
+            snapshot: Some(SnapshotWrite::Own(snapshot)),
+            compact_up_to: None,
+            must_sync: true,
+        }));
+        self.pending_write = Some(PendingWrite::without_ready(token));
+    }
+
+    /// Deletes log entries from the disk, if the newest snapshot covers them and they are not after `up_to`. Keeps the
+    /// last `keep_entries` of them for slow followers.
+    pub(super) fn compact(&mut self, up_to: RaftIndex) {
+        let covered = up_to.min(self.raw.store().newest_snapshot().index);
+        let cut = RaftIndex(covered.0.saturating_sub(self.options.keep_entries));
+        // Each compaction costs a write, so wait until at least a tenth of `keep_entries` can be deleted.
+        let step = (self.options.keep_entries / 10).max(1);
+        if cut.0 < self.compaction_requested.0.saturating_add(step) {
+            return;
+        }
+        self.compaction_requested = cut;
+        let token = self.next_token();
+        self.outputs.push(Output::Persist(Persist {
+            token,
+            hard_state: None,
+            entries: Vec::new(),
+            snapshot: None,
+            compact_up_to: Some(cut),
+            must_sync: false,
+        }));
+        self.pending_write = Some(PendingWrite::without_ready(token));
+    }
+
+    pub(super) fn request_snapshot(&mut self) {
+        if !self.log_growth.snapshot_requested {
+            self.log_growth.snapshot_requested = true;
+            self.outputs.push(Output::NeedSnapshot { applied: self.applied });
+        }
+    }
+
+    /// Reports snapshots without progress as lost, so that raft-rs sends them again. Until then, raft-rs sends nothing
+    /// else to the follower, and a connection can lose a snapshot unnoticed.
+    pub(super) fn retry_lost_snapshots(&mut self) {
+        let awaits_snapshot = |progress: &raft::Progress| progress.state == ProgressState::Snapshot;
+        let receivers: BTreeSet<NodeId> = self
+            .raw
+            .raft
+            .prs()
+            .iter()
+            .filter(|(_, progress)| awaits_snapshot(progress))
+            .map(|(id, _)| NodeId(*id))
+            .collect();
+        self.snapshots_in_flight.retain(|node, _| receivers.contains(node));
+        let ticks_max = self.options.election_ticks.saturating_mul(SNAPSHOT_TIMEOUT_ELECTIONS);
+        for node in receivers {
+            let ticks = self.snapshots_in_flight.entry(node).or_insert(0);
+            *ticks = ticks.saturating_add(1);
+            if ticks_max < *ticks {
+                self.report_lost_snapshot(node);
+            }
+        }
+    }
+
+    /// Tells raft-rs that the snapshot for this node was lost, if one was on its way.
+    pub(super) fn report_lost_snapshot(&mut self, to: NodeId) {
+        if self.snapshots_in_flight.remove(&to).is_some() {
+            self.raw.report_snapshot(to.0, SnapshotStatus::Failure);
+        }
+    }
+}

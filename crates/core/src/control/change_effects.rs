@@ -1,0 +1,101 @@
+//! Measures what changes have done, and undoes a balance of leaders that has made things worse.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::decide::change::{change_effect, foreign_throttles, may_undo_itself, measure, plan_change};
+use crate::decide::policy::Mode;
+use tanist_model::change::{Change, ChangeId, ChangeRecord, ChangeRequest, ChangeStatus};
+use tanist_model::ids::{Person, RequestId};
+use tanist_model::plan::Risk;
+use tanist_model::record::Body;
+use tanist_model::topology::BrokerState;
+
+use super::decision::DecisionContext;
+use super::records::IncidentRef;
+
+/// How long Tanist waits until the cluster is calm. Later, the traffic differs for other reasons.
+const MEASURED_WITHIN: Duration = Duration::from_hours(1);
+
+/// Records the state of the cluster before the first step of a change, and the throttles that this step replaces.
+pub(super) fn measure_before(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) {
+    // A change that somebody has paused and resumed begins again.
+    if change.has_begun() {
+        return;
+    }
+    let (state, readings) = (round.step.state, round.step.observations.tracker.readings());
+    let throttles = foreign_throttles(&change.plan, readings, state.changes.values(), round.snapshot.taken_at);
+    if change.began.is_some() && throttles == change.foreign_throttles {
+        return;
+    }
+    if let Some(cluster) = measure(&change.plan, readings, &state.past_changes()) {
+        round.records.write(IncidentRef::Open(id.0), Body::Change(ChangeRecord::Began { cluster, throttles }));
+    }
+}
+
+/// Records what the last change has done, once the cluster is calm. If new leaders have made things worse, Tanist restores
+/// the old ones.
+pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
+    let (state, now, policy) = (round.step.state, round.snapshot.taken_at, &round.step.options.policy);
+    // An older change cannot be told apart from the last one.
+    let last = state.changes.iter().filter_map(|(id, change)| Some((change.began.as_ref()?, *id, change)));
+    let Some(((began_at, before), id, change)) = last.max_by_key(|((at, _), id, _)| (*at, *id)) else { return };
+    let Some(ended_at) = change.ended_at.filter(|_| change.status == ChangeStatus::Done) else { return };
+    let (wait, ended_ago) = (policy.change.measure_after, now.since(ended_at));
+    let is_due = change.effect.is_none() && wait <= ended_ago && ended_ago < wait.saturating_add(MEASURED_WITHIN);
+    if !is_due || !is_calm(round) {
+        return;
+    }
+    let (readings, past) = (round.step.observations.tracker.readings(), state.past_changes());
+    let Some(after) = measure(&change.plan, readings, &past) else { return };
+    let effect = change_effect(&change.plan, before, after, ended_at.since(*began_at), readings);
+    let is_worse = !effect.worse.is_empty();
+    // What passes by itself is no reason to alarm anybody.
+    if is_worse && ended_ago < wait.saturating_mul(2) {
+        return;
+    }
+    let may_act = policy.mode == Mode::Auto && !round.snapshot.constraints.paused;
+    let undo = (is_worse && may_act && may_undo_itself(&change.plan))
+        .then(|| {
+            plan_change(
+                &ChangeRequest::Undo { change: id },
+                readings,
+                &past,
+                &round.snapshot.constraints.maintenance,
+                policy,
+            )
+            .ok()
+        })
+        .flatten()
+        .filter(|plan| plan.risk <= Risk::Reversible);
+    round.records.write(IncidentRef::Open(id.0), Body::Change(ChangeRecord::Measured { effect: Box::new(effect) }));
+    if let Some(plan) = undo {
+        let record = ChangeRecord::Requested {
+            plan: Arc::new(plan),
+            approvals_needed: 0,
+            expires_at: now,
+            by: Person::tanist(),
+            request: RequestId(id.0.0),
+            replaces: None,
+            by_assistant: false,
+        };
+        round.records.write(IncidentRef::New, Body::Change(record));
+    }
+}
+
+/// Returns whether nothing but the change can be the reason for a difference.
+fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
+    let has_replicas = |broker| round.snapshot.loads.get(broker).is_some_and(|load| 0 < load.replicas);
+    !round.step.state.incidents.values().any(|incident| has_replicas(&incident.finding.broker)) && is_idle(round)
+}
+
+/// Returns whether all brokers with replicas are active, and neither a plan nor a reassignment runs.
+pub(super) fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
+    let (state, snapshot) = (round.step.state, round.snapshot);
+    let has_replicas = |broker| snapshot.loads.get(broker).is_some_and(|load| 0 < load.replicas);
+    let is_down = |(id, state): (_, BrokerState)| state != BrokerState::Active && has_replicas(id);
+    let brokers = snapshot.topology.brokers.iter().map(|(id, broker)| (id, broker.state));
+    state.intents.is_empty()
+        && !brokers.into_iter().any(is_down)
+        && !snapshot.topology.partitions.values().any(|partition| partition.reassigning)
+}

@@ -1,0 +1,488 @@
+//! Carries out what operators request about changes: plan, approve, reject, pause, resume and show them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::decide::change::{check_undo, expected_replicas};
+use crate::decide::guard::DATA_LOSS_APPROVERS;
+use crate::decide::policy::Mode;
+use crate::decide::tanist_settings::plan_tanist_change;
+use tanist_model::change::advice::AdviceView;
+use tanist_model::change::{
+    Change, ChangeCommand, ChangeId, ChangePlan, ChangeRecord, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeStep,
+    ChangeSummary, ChangeView, ChangeWait, ChangeWarning, ReplicaChange,
+};
+use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
+use tanist_model::operator::{NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::plan::Risk;
+use tanist_model::record::Body;
+use tanist_model::topology::{Topic, Topology};
+
+use super::context::StepContext;
+use super::operator_requests::RequestContext;
+use super::planning::{NewPlan, PlanningSubject};
+use super::records::IncidentRef;
+
+/// How many partitions the plans of all open changes may concern together. Otherwise, the replicated state does not fit
+/// into a Raft snapshot.
+const OPEN_PARTITIONS_MAX: usize = 30_000;
+
+/// Orders the plan for a preview, or advice. Every node can do this. Tanist's own settings need no search.
+pub(super) fn order_preview(context: &mut StepContext<'_>, ticket: u64, request: &OperatorRequest) {
+    let subject = match &request.body {
+        RequestBody::Change(ChangeCommand::Preview { request: change }) => {
+            if let Some(plan) = plan_at_once(context, change) {
+                let answer = answer_with_preview(context, &request.by, plan.map(Arc::new));
+                return context.answer(ticket, answer);
+            }
+            PlanningSubject::Change(change.clone())
+        }
+        _ => PlanningSubject::Advice,
+    };
+    context.order_plan(ticket, request, subject);
+}
+
+/// Returns the plan, or why there is none, if this needs no search.
+fn plan_at_once(context: &StepContext<'_>, request: &ChangeRequest) -> Option<Result<ChangePlan, ChangeRefusal>> {
+    let state = context.state;
+    match check_undo(request, &state.changes) {
+        Ok(()) => plan_tanist_change(request, context.file_policy, &state.settings, &state.changes),
+        Err(why) => Some(Err(why)),
+    }
+}
+
+pub(super) fn answer_with_preview(context: &StepContext<'_>, by: &Person, plan: NewPlan) -> OperatorResponse {
+    match plan {
+        Ok(plan) => OperatorResponse::Change(Box::new(view(context, None, new_change(context, plan, by, 0)))),
+        Err(why) => refused(why),
+    }
+}
+
+pub(super) fn answer_with_advice(advice: Result<AdviceView, ChangeRefusal>) -> OperatorResponse {
+    advice.map_or_else(refused, |view| OperatorResponse::Advice(Box::new(view)))
+}
+
+/// Answers what every node can answer without a plan. Returns `None` for other requests.
+pub(super) fn answer_question(context: &StepContext<'_>, command: &ChangeCommand) -> Option<OperatorResponse> {
+    match command {
+        ChangeCommand::List => {
+            let changes = context.state.changes.iter().rev();
+            Some(OperatorResponse::Changes(changes.map(|(id, change)| summary(context, Some(*id), change)).collect()))
+        }
+        ChangeCommand::Show { change: id } => Some(match context.state.changes.get(id) {
+            Some(change) => OperatorResponse::Change(Box::new(view(context, Some(*id), change.clone()))),
+            None => not_found(*id),
+        }),
+        ChangeCommand::Preview { .. }
+        | ChangeCommand::Advise
+        | ChangeCommand::Withdraw { .. }
+        | ChangeCommand::Propose { .. }
+        | ChangeCommand::Suggest { .. }
+        | ChangeCommand::Approve { .. }
+        | ChangeCommand::Reject { .. }
+        | ChangeCommand::Pause { .. }
+        | ChangeCommand::Resume { .. } => None,
+    }
+}
+
+/// Answers a request that was carried out before. If it was for a new change, returns the change.
+pub(super) fn answer_repeated(context: &StepContext<'_>, request: &OperatorRequest) -> OperatorResponse {
+    let wanted = match &request.body {
+        RequestBody::Change(ChangeCommand::Propose { request } | ChangeCommand::Suggest { request }) => Some(request),
+        _ => None,
+    };
+    let is_same = |change: &Change| change.by == request.by && Some(&change.plan.request) == wanted;
+    match context.state.changes.iter().rev().find(|(_, change)| is_same(change)) {
+        Some((id, change)) => OperatorResponse::Change(Box::new(view(context, Some(*id), change.clone()))),
+        None => OperatorResponse::Done { record: None, plan: None, copying: None },
+    }
+}
+
+fn refused(why: ChangeRefusal) -> OperatorResponse {
+    OperatorResponse::Refused(RequestRefusal::Change(why))
+}
+
+fn not_found(id: ChangeId) -> OperatorResponse {
+    OperatorResponse::NotFound(NotFound::Change(id))
+}
+
+/// Returns the change for a plan. At least `approvals_min` people have to approve it, whatever its risk.
+fn new_change(context: &StepContext<'_>, plan: Arc<ChangePlan>, by: &Person, approvals_min: u8) -> Change {
+    let policy = &context.options.policy;
+    let is_dangerous = plan.warnings.iter().any(ChangeWarning::needs_approval);
+    let approvals_needed = match plan.risk {
+        Risk::DataLoss => DATA_LOSS_APPROVERS,
+        // Tanist itself only requests replicas that partitions have lost.
+        Risk::Costly => u8::from(policy.mode != Mode::Auto || *by != Person::tanist()),
+        Risk::None => 0,
+        Risk::Reversible => u8::from(policy.mode != Mode::Auto || policy.approval.second_person || is_dangerous),
+    };
+    let expires_at = context.log_time.plus(policy.act.approval_expires);
+    Change::new(plan, by.clone(), context.now.wall_ms, approvals_needed.max(approvals_min), expires_at)
+}
+
+fn view(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> ChangeView {
+    let known = context.observations.tracker.readings().topology.as_ref();
+    let replaces = change.replaces.and_then(|old| Some((old, Arc::clone(&context.state.changes.get(&old)?.plan))));
+    let plans = replaces.iter().map(|(_, plan)| plan).chain([&change.plan]);
+    let mentioned: BTreeSet<TopicId> = plans.flat_map(|plan| &plan.steps).flat_map(topics_of).collect();
+    let topic = |id: TopicId| Some((id, known?.topology.topics.get(&id)?.clone()));
+    let topics: BTreeMap<TopicId, Topic> = mentioned.into_iter().filter_map(topic).collect();
+    ChangeView {
+        summary: summary(context, id, &change),
+        replaces,
+        topics,
+        effect: change.effect,
+        plan: change.plan,
+        review: change.review,
+    }
+}
+
+fn summary(context: &StepContext<'_>, id: Option<ChangeId>, change: &Change) -> ChangeSummary {
+    let topology = context.observations.tracker.readings().topology.as_ref().map(|known| &known.topology);
+    let is_copied = |change: &&ReplicaChange| {
+        topology.and_then(|topology| topology.partitions.get(&change.partition)).is_some_and(|partition| {
+            !partition.reassigning && partition.replicas == change.to && partition.isr.len() == change.to.len()
+        })
+    };
+    let copying = change.plan.steps.iter().filter_map(|step| match step {
+        ChangeStep::Reassign { partitions } => {
+            Some((partitions.len() - partitions.iter().filter(is_copied).count(), partitions.len()))
+        }
+        _ => None,
+    });
+    let count = |number| u32::try_from(number).unwrap_or(u32::MAX);
+    let state = context.state;
+    let ahead = match state.queue().first() {
+        Some((first, _)) if id.is_some_and(|id| id != *first) && 0 < change.plan.partition_count() => Some(*first),
+        _ => None,
+    };
+    let waits = match change.status {
+        // People can always change Tanist itself.
+        _ if change.plan.tanist_setting().is_some() => None,
+        ChangeStatus::AwaitingApproval { .. } => cannot_act(context),
+        ChangeStatus::Running => cannot_act(context)
+            .or_else(|| ahead.map(ChangeWait::OtherChange))
+            .or_else(|| change.held.clone().map(ChangeWait::Held)),
+        ChangeStatus::Paused { .. } | ChangeStatus::Rejected { .. } if is_copying(context, change) => {
+            cannot_act(context)
+        }
+        _ => None,
+    };
+    let copying =
+        copying.reduce(|sum, next| (sum.0 + next.0, sum.1 + next.1)).map(|(left, all)| (count(left), count(all)));
+    ChangeSummary {
+        id,
+        request: change.plan.request.clone(),
+        by: change.by.clone(),
+        requested_wall_ms: change.requested_wall_ms,
+        status: change.status.clone(),
+        approvals: change.approvals.clone(),
+        approvals_needed: change.approvals_needed,
+        copying,
+        seconds_left: copying.and_then(|(left, all)| change.seconds_left(left, all)),
+        waits,
+        throttle_bytes_per_s: change.throttle_bytes_per_s,
+        by_assistant: change.by_assistant,
+        replaced_by: id.and_then(|id| {
+            let newer = state.changes.range(id..).find(|(_, newer)| newer.replaces == Some(id));
+            newer.map(|(newer, _)| *newer)
+        }),
+    }
+}
+
+/// Returns why Tanist sends nothing to Kafka for any change.
+fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
+    if context.options.policy.mode == Mode::Observe {
+        return Some(ChangeWait::ObserveOnly);
+    }
+    let is_paused =
+        context.state.operator_pause.is_some() || context.observations.paused_by_file(context.state).is_some();
+    is_paused.then_some(ChangeWait::TanistPaused)
+}
+
+/// Returns whether Kafka copies data for a change now.
+fn is_copying(context: &StepContext<'_>, change: &Change) -> bool {
+    if !change.is_active() {
+        return false;
+    }
+    let readings = context.observations.tracker.readings();
+    let (listed, topology) = (readings.moving_partitions(), readings.topology.as_ref().map(|known| &known.topology));
+    change.plan.replica_changes().any(|moved| {
+        let partition = topology.and_then(|topology| topology.partitions.get(&moved.partition));
+        listed.contains(&moved.partition) || partition.is_some_and(|partition| partition.reassigning)
+    })
+}
+
+/// Returns the change for which Kafka copies data now. Only one moves partitions at a time.
+pub(super) fn copying_change(context: &StepContext<'_>) -> Option<ChangeId> {
+    let (id, change) = context.state.queue().into_iter().next()?;
+    is_copying(context, change).then_some(id)
+}
+
+/// Returns the changes that have not ended, the newest first.
+pub(super) fn open_changes(context: &StepContext<'_>) -> Vec<ChangeSummary> {
+    let open = context.state.changes.iter().rev().filter(|(_, change)| !change.has_ended());
+    open.map(|(id, change)| summary(context, Some(*id), change)).collect()
+}
+
+fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
+    match step {
+        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
+            partitions.iter().map(|change| change.partition.topic).collect()
+        }
+        ChangeStep::CancelReassignments { partitions } => partitions.iter().map(|id| id.topic).collect(),
+        ChangeStep::ChangeSettings { settings } => settings.iter().filter_map(|change| change.owner.topic()).collect(),
+        ChangeStep::AddPartitions { topic, .. } => vec![*topic],
+        ChangeStep::CreateTopic { .. } | ChangeStep::ChangeTanist { .. } => Vec::new(),
+    }
+}
+
+/// Returns whether the cluster and Tanist's settings are still as the plan expects them.
+fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
+    let topology = context.observations.tracker.readings().topology.as_ref().map(|known| &known.topology);
+    let queued = context.state.queued_plans();
+    let expected = topology.map(|topology| expected_replicas(&queued, topology)).unwrap_or_default();
+    plan.steps.iter().all(|step| match step {
+        ChangeStep::ChangeTanist { name, from, .. } => {
+            context.state.settings.get(name).map(|setting| &setting.value) == from.as_ref()
+        }
+        step => topology.is_some_and(|topology| expects(step, topology, &expected)),
+    })
+}
+
+fn expects(step: &ChangeStep, topology: &Topology, expected: &BTreeMap<PartitionId, &[BrokerId]>) -> bool {
+    match step {
+        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => {
+            let current = |id| topology.partitions.get(id).map(|partition| partition.replicas.as_slice());
+            let replicas = |id| expected.get(id).copied().or_else(|| current(id));
+            partitions.iter().all(|change| replicas(&change.partition) == Some(&change.from))
+        }
+        ChangeStep::AddPartitions { topic, existing, .. } => {
+            u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing)
+        }
+        ChangeStep::CreateTopic { topic, .. } => topology.topics.values().all(|existing| existing.name != topic.text()),
+        ChangeStep::ChangeSettings { .. }
+        | ChangeStep::CancelReassignments { .. }
+        | ChangeStep::ChangeTanist { .. } => true,
+    }
+}
+
+/// Returns whether the same request would now need more approvals, because the cluster has changed.
+fn needs_more_approvals(change: &Change, new: &Result<Change, ChangeRefusal>) -> bool {
+    new.as_ref().is_ok_and(|new| change.approvals_needed < new.approvals_needed)
+}
+
+/// Returns why the disks no longer have enough space for a change. They may have filled up since it was planned.
+fn lacks_space(new: &Result<Change, ChangeRefusal>) -> Option<ChangeRefusal> {
+    let fills =
+        |why: &&ChangeRefusal| matches!(why, ChangeRefusal::DiskWouldFill { .. } | ChangeRefusal::TooLittleDisk { .. });
+    new.as_ref().err().filter(fills).cloned()
+}
+
+impl RequestContext<'_, '_> {
+    pub(super) fn carry_out_change(&mut self, command: &ChangeCommand) -> Option<OperatorResponse> {
+        let (by, request) = (self.request.by.clone(), self.request.id);
+        let (id, status) = match command {
+            ChangeCommand::Propose { request } => return self.propose_change(request, 0),
+            ChangeCommand::Suggest { request } => return self.suggest_change(request),
+            ChangeCommand::Withdraw { change: id } => {
+                let waits = |change: &Change| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
+                let is_own = |change: &&Change| change.by_assistant && change.by == by && waits(change);
+                if self.step.state.changes.get(id).filter(is_own).is_none() {
+                    return Some(OperatorResponse::Refused(RequestRefusal::NotSuggested { change: *id }));
+                }
+                (*id, ChangeStatus::Rejected { by: by.clone(), reason: "withdrawn by the assistant".to_owned() })
+            }
+            ChangeCommand::Approve { change } => return self.approve_change(*change),
+            ChangeCommand::Reject { change, reason } => {
+                (*change, ChangeStatus::Rejected { by: by.clone(), reason: reason.text().to_owned() })
+            }
+            ChangeCommand::Pause { change, reason } => {
+                (*change, ChangeStatus::Paused { by: by.clone(), reason: reason.text().to_owned() })
+            }
+            ChangeCommand::Resume { change } => (*change, ChangeStatus::Running),
+            ChangeCommand::Preview { .. }
+            | ChangeCommand::Advise
+            | ChangeCommand::List
+            | ChangeCommand::Show { .. } => return answer_question(self.step, command),
+        };
+        let state = self.step.state;
+        let Some(change) = state.changes.get(&id) else { return Some(not_found(id)) };
+        if matches!(command, ChangeCommand::Resume { .. }) {
+            if self.step.options.policy.mode == Mode::Observe {
+                return Some(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
+            }
+            if matches!(change.status, ChangeStatus::Paused { .. }) {
+                let new = self.plan(&change.plan.request, 0)?;
+                if let Some(why) = lacks_space(&new) {
+                    return Some(refused(why));
+                }
+                if needs_more_approvals(change, &new) {
+                    return self.replace_change(id, new);
+                }
+            }
+        }
+        let is_possible = match command {
+            ChangeCommand::Pause { .. } => change.status == ChangeStatus::Running,
+            ChangeCommand::Resume { .. } => matches!(change.status, ChangeStatus::Paused { .. }),
+            _ => !change.has_ended(),
+        };
+        if !is_possible {
+            return Some(OperatorResponse::Change(Box::new(view(self.step, Some(id), change.clone()))));
+        }
+        let answer = view(self.step, Some(id), Change { status: status.clone(), ..change.clone() });
+        let record = ChangeRecord::StatusChanged { status, by: Some(by), request: Some(request) };
+        self.record_change(id, record, answer)
+    }
+
+    /// Returns what a request leads to. If its plan is not made yet, orders it: the operator's request then comes back
+    /// with the plan.
+    fn plan(&mut self, request: &ChangeRequest, approvals_min: u8) -> Option<Result<Change, ChangeRefusal>> {
+        // Tanist's own settings need no search, so a request to stop Tanist does not wait for other plans.
+        let at_once = || plan_at_once(self.step, request);
+        let Some(plan) = self.plan.take().or_else(|| Some(at_once()?.map(Arc::new))) else {
+            self.step.order_plan(self.ticket, self.request, PlanningSubject::Change(request.clone()));
+            return None;
+        };
+        Some(plan.and_then(|plan| {
+            if is_up_to_date(&plan, self.step) {
+                Ok(new_change(self.step, plan, &self.request.by, approvals_min))
+            } else {
+                Err(ChangeRefusal::ClusterChanged)
+            }
+        }))
+    }
+
+    /// Returns how many people must approve a change at least.
+    ///
+    /// An assistant can have another name than the person whom it serves. Only two people are certainly a second person.
+    fn approvals_min(&self, by_assistant: bool) -> u8 {
+        if by_assistant && self.step.options.policy.approval.second_person { 2 } else { 1 }
+    }
+
+    /// Returns why the change must not start now. In mode `observe`, only Tanist itself can change.
+    fn may_not_start(&self, change: &Change) -> Option<RequestRefusal> {
+        if change.plan.is_about_person() {
+            return None;
+        }
+        if change.plan.tanist_setting().is_none() {
+            return (self.step.options.policy.mode == Mode::Observe).then_some(RequestRefusal::ObserveOnly);
+        }
+        // The running plan ends under the settings with which it was made.
+        (!self.step.state.intents.is_empty()).then_some(RequestRefusal::Busy)
+    }
+
+    /// Records the suggestion of an assistant. If the same one waits already, returns that.
+    fn suggest_change(&mut self, request: &ChangeRequest) -> Option<OperatorResponse> {
+        let is_same = |change: &Change| {
+            matches!(change.status, ChangeStatus::AwaitingApproval { .. }) && change.plan.request == *request
+        };
+        if let Some((id, change)) = self.step.state.changes.iter().find(|(_, change)| is_same(change)) {
+            return Some(OperatorResponse::Change(Box::new(view(self.step, Some(*id), change.clone()))));
+        }
+        if !self.step.state.may_suggest(self.step.log_time) {
+            return Some(refused(ChangeRefusal::TooManySuggestions));
+        }
+        let new = self.plan(request, self.approvals_min(true))?;
+        // Any approver could start it, and so become an admin.
+        let new =
+            new.and_then(|new| if new.plan.is_about_person() { Err(ChangeRefusal::OnlyForAdmins) } else { Ok(new) });
+        self.record_new_change(new.map(|new| Change { by_assistant: true, ..new }))
+    }
+
+    fn propose_change(&mut self, request: &ChangeRequest, approvals_min: u8) -> Option<OperatorResponse> {
+        let new = self.plan(request, approvals_min)?;
+        self.record_new_change(new)
+    }
+
+    fn record_new_change(&mut self, new: Result<Change, ChangeRefusal>) -> Option<OperatorResponse> {
+        let change = match new {
+            Ok(change) => change,
+            Err(why) => return Some(refused(why)),
+        };
+        if let Some(why) = self.may_not_start(&change) {
+            return Some(OperatorResponse::Refused(why));
+        }
+        let open = self.step.state.changes.values().filter(|other| !other.has_ended());
+        let partitions: usize = open.map(|other| other.plan.partition_count()).sum();
+        if 0 < partitions && OPEN_PARTITIONS_MAX < partitions.saturating_add(change.plan.partition_count()) {
+            return Some(refused(ChangeRefusal::TooManyOpenChanges));
+        }
+        let record = ChangeRecord::Requested {
+            plan: Arc::clone(&change.plan),
+            approvals_needed: change.approvals_needed,
+            expires_at: self.step.log_time.plus(self.step.options.policy.act.approval_expires),
+            by: change.by.clone(),
+            request: self.request.id,
+            replaces: change.replaces,
+            by_assistant: change.by_assistant,
+        };
+        let answer = view(self.step, None, change);
+        self.record_and_answer(IncidentRef::New, Body::Change(record), OperatorResponse::Change(Box::new(answer)))
+    }
+
+    /// Ends a change whose plan is out of date, and records the new plan for its request.
+    fn replace_change(&mut self, id: ChangeId, new: Result<Change, ChangeRefusal>) -> Option<OperatorResponse> {
+        let old = self.step.state.changes.get(&id);
+        let status = match old.map(|old| &old.status) {
+            Some(ChangeStatus::AwaitingApproval { expires_at }) if *expires_at <= self.step.log_time => {
+                ChangeStatus::Expired
+            }
+            _ => ChangeStatus::OutOfDate { why: ChangeRefusal::ClusterChanged },
+        };
+        let record = ChangeRecord::StatusChanged { status, by: None, request: None };
+        self.records.write(IncidentRef::Open(id.0), Body::Change(record));
+        // The approver has not requested the change, and may approve the new plan too.
+        let by = old.map(|old| old.by.clone());
+        let by_assistant = old.is_some_and(|old| old.by_assistant);
+        let new =
+            new.map(|new| Change { by: by.unwrap_or_else(|| new.by.clone()), replaces: Some(id), by_assistant, ..new });
+        self.record_new_change(new)
+    }
+
+    fn approve_change(&mut self, id: ChangeId) -> Option<OperatorResponse> {
+        let by = self.request.by.clone();
+        let state = self.step.state;
+        let Some(change) = state.changes.get(&id) else { return Some(not_found(id)) };
+        let ChangeStatus::AwaitingApproval { expires_at } = change.status else {
+            return Some(OperatorResponse::Change(Box::new(view(self.step, Some(id), change.clone()))));
+        };
+        if change.approvals.contains(&by) {
+            return Some(OperatorResponse::Refused(RequestRefusal::AlreadyApproved { by }));
+        }
+        if self.step.options.policy.approval.second_person && change.by == by && !change.by_assistant {
+            return Some(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
+        }
+        if let Some(why) = self.may_not_start(change) {
+            return Some(OperatorResponse::Refused(why));
+        }
+        // A new plan waits for an approval, because no person has seen it.
+        let new = self.plan(&change.plan.request, self.approvals_min(change.by_assistant))?;
+        if expires_at <= self.step.log_time
+            || !is_up_to_date(&change.plan, self.step)
+            || needs_more_approvals(change, &new)
+        {
+            return self.replace_change(id, new);
+        }
+        // For example, a disk has filled up, or fewer replicas are in sync.
+        if let Err(why) = new {
+            return Some(refused(why));
+        }
+        let mut approved = change.clone();
+        approved.approvals.insert(by.clone());
+        if usize::from(approved.approvals_needed) <= approved.approvals.len() {
+            approved.start();
+        }
+        let answer = view(self.step, Some(id), approved);
+        self.record_change(id, ChangeRecord::Approved { by, request: self.request.id }, answer)
+    }
+
+    fn record_change(&mut self, id: ChangeId, record: ChangeRecord, answer: ChangeView) -> Option<OperatorResponse> {
+        self.record_and_answer(
+            IncidentRef::Open(id.0),
+            Body::Change(record),
+            OperatorResponse::Change(Box::new(answer)),
+        )
+    }
+}

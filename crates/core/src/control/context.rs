@@ -1,0 +1,114 @@
+//! What every phase of a step can use: the time, the settings, the state, the observations and the list of effects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::decide::assemble::{SnapshotInputs, assemble};
+use crate::decide::policy::Policy;
+use tanist_model::ids::{BrokerId, Digest, Listener, NodeId};
+use tanist_model::observation::Report;
+use tanist_model::operator::OperatorResponse;
+use tanist_model::snapshot::{ActiveConstraints, Snapshot};
+use tanist_model::time::{LogTime, Timestamp};
+
+use super::event::{Effect, OperationId, PauseFile};
+use super::observations::Observations;
+use super::state::State;
+
+/// The time of one step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Now {
+    /// Monotonic time. All decisions use it.
+    pub at: Timestamp,
+    /// Wall-clock time, only for display.
+    pub wall_ms: u64,
+}
+
+/// Whether a language model reviews plans.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LlmReview {
+    /// `llm.url` names a server. Plans that are not urgent wait so long for its answer.
+    On { timeout: Duration },
+    /// There are no reviews.
+    Off,
+}
+
+/// The identity and the settings of a node.
+#[derive(Debug, Clone)]
+pub struct ControllerOptions {
+    /// This node.
+    pub me: NodeId,
+    /// The voters of the trio.
+    pub voters: BTreeSet<NodeId>,
+    /// Every setting that can change a decision.
+    pub policy: Policy,
+    /// How many replicas partitions should have. It matters only for advice.
+    pub replicas_min: u32,
+    /// The listener through which this node observes the brokers.
+    pub listener: Listener,
+    /// Brokers on the same host as this node. It does not vote on them.
+    pub colocated_brokers: BTreeSet<BrokerId>,
+    /// Whether a language model reviews plans.
+    pub llm_review: LlmReview,
+    /// The state of this node's pause file at startup.
+    pub pause_file: PauseFile,
+}
+
+/// What every phase of a step can read, and the effects that it adds to.
+pub(super) struct StepContext<'a> {
+    pub(super) now: Now,
+    /// Log time at `now`. On a node that does not lead, the time of the newest record.
+    pub(super) log_time: LogTime,
+    /// With the policy that applies now.
+    pub(super) options: &'a ControllerOptions,
+    /// The policy in this node's settings file.
+    pub(super) file_policy: &'a Policy,
+    pub(super) policy_digest: Digest,
+    pub(super) state: &'a State,
+    pub(super) observations: &'a mut Observations,
+    pub(super) effects: &'a mut Vec<Effect>,
+    pub(super) last_operation: &'a mut OperationId,
+}
+
+impl StepContext<'_> {
+    /// Returns a new ID for an effect whose result this node waits for.
+    pub(super) fn next_operation(&mut self) -> OperationId {
+        self.last_operation.0 = self.last_operation.0.saturating_add(1);
+        *self.last_operation
+    }
+
+    pub(super) fn answer(&mut self, ticket: u64, answer: OperatorResponse) {
+        self.effects.push(Effect::Answer { ticket, answer: Box::new(answer) });
+    }
+
+    /// Returns this node and the nodes whose reports are recent.
+    pub(super) fn reachable_nodes(&self) -> impl Iterator<Item = NodeId> {
+        let max_age = self.options.policy.limits.report_age_max;
+        let reports = self.observations.reports.iter();
+        let recent = reports.filter(move |(_, (at, _))| self.now.at.since(*at) <= max_age).map(|(node, _)| *node);
+        recent.chain([self.options.me])
+    }
+
+    /// Returns the pauses, cool-downs and other limits that apply now.
+    pub(super) fn active_constraints(&self) -> ActiveConstraints {
+        self.state.active_constraints(self.observations.file_pause(self.state), self.log_time)
+    }
+
+    /// Combines everything that is known now into the snapshot for a decision.
+    pub(super) fn assemble(&mut self) -> Snapshot {
+        self.observations.update_own_report(self.now.at, self.state.head, self.policy_digest);
+        let constraints = self.active_constraints();
+        let reports: BTreeMap<NodeId, (Timestamp, &Report)> =
+            self.observations.reports.iter().map(|(node, (at, report))| (*node, (*at, &report.report))).collect();
+        let inputs = SnapshotInputs {
+            now: self.now.at,
+            log_time: self.log_time,
+            taken_by: self.options.me,
+            voters: &self.options.voters,
+            reports: &reports,
+            readings: self.observations.tracker.readings(),
+            constraints: &constraints,
+        };
+        assemble(&inputs, &self.options.policy)
+    }
+}

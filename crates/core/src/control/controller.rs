@@ -1,0 +1,411 @@
+//! The controller of one node, without I/O. The driver and the simulator call only [`Controller::step`].
+
+use std::collections::BTreeSet;
+
+use crate::decide::policy::{Mode, Policy};
+use crate::decide::tanist_settings::with_changed_settings;
+use crate::decide::tracker::{BrokerTracker, TrackerUpdate};
+use tanist_model::change::ChangeCommand;
+use tanist_model::ids::{Digest, NodeId, RaftIndex, Term};
+use tanist_model::observation::{Fact, Observation, ProbeRequest};
+use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, UserRole};
+use tanist_model::record::{Body, Record};
+use tanist_model::time::Timestamp;
+use tanist_text::render::alerts::alert_log_line;
+
+use super::change_requests::{answer_question, answer_with_advice, answer_with_preview, order_preview};
+use super::context::{ControllerOptions, Now, StepContext};
+use super::event::{Change, Effect, Event, NodeRole, OperationId, PeerMessage};
+use super::leader::{Backlog, Leader};
+use super::notifications::NotificationSender;
+use super::observations::Observations;
+use super::planning::Planned;
+use super::state::{SkippedEntry, State};
+use super::status::{maintenance, plans, show_plan, status};
+
+/// The whole controller of one node.
+#[derive(Debug)]
+pub struct Controller {
+    /// Its policy contains the settings that people have changed.
+    options: ControllerOptions,
+    /// The policy in this node's settings file.
+    file_policy: Policy,
+    pub(super) policy_digest: Digest,
+    observations: Observations,
+    /// The replicated state. Only committed records change it.
+    state: State,
+    role: NodeRole,
+    /// What only the Raft leader needs. It is lost when this node stops leading.
+    leader: Option<Leader>,
+    /// Whether this node has followed a leader since it started. If not, all nodes may have been down.
+    has_followed: bool,
+    /// The record that the next committed entry completes, if the driver has decoded it.
+    decoded: Option<Box<Record>>,
+    /// When this node received the last record.
+    last_record_seen_at: Timestamp,
+    last_operation: OperationId,
+    notifications: NotificationSender,
+    /// The effects of the current step.
+    effects: Vec<Effect>,
+}
+
+impl Controller {
+    /// Starts a controller with the state that was stored on disk.
+    pub fn new(options: ControllerOptions, state: State) -> Self {
+        let (listener, colocated_brokers) = (options.listener.clone(), options.colocated_brokers.clone());
+        let tracker = BrokerTracker::new(options.me, &options.policy, listener, colocated_brokers);
+        let mut controller = Self {
+            policy_digest: options.policy.digest(),
+            file_policy: options.policy.clone(),
+            observations: Observations::new(options.voters.clone(), tracker, options.pause_file),
+            state,
+            role: NodeRole::Leaderless(Term(0)),
+            leader: None,
+            has_followed: false,
+            decoded: None,
+            last_record_seen_at: Timestamp(u64::MAX),
+            last_operation: OperationId(0),
+            notifications: NotificationSender::default(),
+            effects: Vec::new(),
+            options,
+        };
+        controller.use_changed_settings();
+        controller
+    }
+
+    /// Applies the settings that people have changed.
+    fn use_changed_settings(&mut self) {
+        let policy = with_changed_settings(&self.file_policy, &self.state.settings);
+        if policy != self.options.policy {
+            self.policy_digest = policy.digest();
+            self.observations.tracker.set_policy(&policy);
+            self.options.policy = policy;
+        }
+    }
+
+    /// Takes one event and returns what the driver has to do.
+    pub fn step(&mut self, now: Now, event: Event) -> Vec<Effect> {
+        // Observe: committed records change the replicated state, other events the observations or the leader.
+        let is_tick = matches!(event, Event::Tick);
+        let change = self.observe(now, event);
+
+        // Report: the other nodes learn at once what this node sees, and otherwise every 250 ms.
+        if change == Change::OwnView || is_tick && self.observations.report_is_due(now.at) {
+            self.report(now);
+        }
+
+        // Only the Raft leader does the rest.
+        if change != Change::Nothing
+            && let (mut context, Some(leader)) = self.parts(now)
+        {
+            // Execute: the running plan continues as far as the facts allow. Then waiting operators get their turn.
+            leader.execute(&mut context);
+            leader.answer_operators(&mut context);
+
+            // Decide, but never while records are being committed: they could change the decision.
+            if Change::Decision <= change && leader.may_decide(now.at) {
+                let snapshot = context.assemble();
+                leader.decide(&mut context, &snapshot);
+            }
+
+            // Record: everything written above becomes one batch. A plan runs once its intent is committed.
+            leader.record(&mut context);
+        }
+
+        if is_tick {
+            let (role, mut notifications) = (self.role, std::mem::take(&mut self.notifications));
+            notifications.update(&mut self.parts(now).0, role);
+            self.notifications = notifications;
+        }
+
+        // If nothing is urgent, there is time to decode an intent before its commit.
+        if self.effects.is_empty()
+            && let Some(leader) = self.leader.as_mut()
+        {
+            leader.records.decode_intent();
+        }
+        std::mem::take(&mut self.effects)
+    }
+
+    /// Returns the replicated state, for Raft snapshots and for the store.
+    pub fn state(&self) -> &State {
+        &self.state
+    }
+
+    /// Returns a function that decodes a large record, if this committed entry completes one.
+    ///
+    /// The driver runs it on another thread, and passes [`Event::Decoded`] before the entry.
+    pub fn large_record(&self, entry: &[u8]) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
+        let is_decoded = self.leader.as_ref().is_some_and(|leader| leader.records.has_decoded_intent());
+        if is_decoded { None } else { self.state.large_record(entry) }
+    }
+
+    /// Replaces the replicated state by another node's snapshot. Returns what the driver has to do.
+    ///
+    /// A node that needs a snapshot does not lead any more, so waiting operators are told that the outcome is unknown.
+    pub fn install_state(&mut self, state: State) -> Vec<Effect> {
+        self.stop_leading();
+        if let NodeRole::Leader(term) = self.role {
+            self.role = NodeRole::Leaderless(term);
+        }
+        self.state = state;
+        self.use_changed_settings();
+        std::mem::take(&mut self.effects)
+    }
+
+    /// Returns this node's ID.
+    pub fn me(&self) -> NodeId {
+        self.options.me
+    }
+
+    /// Returns what Tanist may do now.
+    pub fn mode(&self) -> Mode {
+        self.options.policy.mode
+    }
+
+    /// Returns this node's role in the trio.
+    pub fn role(&self) -> NodeRole {
+        self.role
+    }
+
+    /// Returns this node's view of the brokers, for metrics.
+    pub fn broker_tracker(&self) -> &BrokerTracker {
+        &self.observations.tracker
+    }
+
+    /// Returns how much waits at this node. Nothing does if it is not the leader.
+    pub fn backlog(&self) -> Backlog {
+        self.leader.as_ref().map_or_else(Backlog::default, Leader::backlog)
+    }
+
+    /// Returns what a phase may use, and the leader's part if this node leads.
+    fn parts(&mut self, now: Now) -> (StepContext<'_>, Option<&mut Leader>) {
+        let leader = self.leader.as_mut();
+        let log_time = leader.as_ref().map_or(self.state.last_record_at, |leader| leader.records.log_time(now.at));
+        let context = StepContext {
+            now,
+            log_time,
+            options: &self.options,
+            file_policy: &self.file_policy,
+            policy_digest: self.policy_digest,
+            state: &self.state,
+            observations: &mut self.observations,
+            effects: &mut self.effects,
+            last_operation: &mut self.last_operation,
+        };
+        (context, leader)
+    }
+
+    /// Passes an event to the leader. On other nodes, it changes nothing.
+    fn lead(&mut self, now: Now, observe: impl FnOnce(&mut Leader, &mut StepContext<'_>) -> Change) -> Change {
+        match self.parts(now) {
+            (mut context, Some(leader)) => observe(leader, &mut context),
+            (_, None) => Change::Nothing,
+        }
+    }
+
+    fn observe(&mut self, now: Now, event: Event) -> Change {
+        match event {
+            Event::Tick => self.tick(now),
+            Event::Observed(observation) => self.receive_observation(now, &observation),
+            Event::Reported { from, report } => self.observations.receive_report(now.at, from, report),
+            Event::Role(role) => self.change_role(now, role),
+            Event::Decoded(record) => {
+                self.decoded = Some(record);
+                Change::Nothing
+            }
+            Event::Committed { index, entry } => self.apply_committed(now, index, &entry),
+            Event::ProposalDropped => self.lead(now, Leader::proposal_dropped),
+            Event::StepFinished { operation, result } => {
+                self.lead(now, |leader, context| leader.step_finished(context, operation, result))
+            }
+            Event::ReadBack { operation, result } => {
+                self.lead(now, |leader, context| leader.receive_read_back(context, operation, &result))
+            }
+            Event::Reviewed { incident, plan, review } => {
+                self.lead(now, |leader, _| leader.receive_review(incident, plan, *review))
+            }
+            Event::OperatorAsked { ticket, request } => self.receive_request(now, ticket, request),
+            Event::Planned { ticket, request, planned } => self.receive_plan(now, ticket, *request, *planned),
+            Event::HistoryRebuilt => {
+                self.observations.history_rebuilt = true;
+                Change::OwnView
+            }
+            Event::LoginProblems(problems) => {
+                self.observations.login_problems = problems;
+                Change::Nothing
+            }
+            Event::PauseFile(file) => {
+                self.observations.pause_file = file;
+                Change::OwnView
+            }
+        }
+    }
+
+    fn tick(&mut self, now: Now) -> Change {
+        let update = self.observations.tracker.tick(now.at);
+        self.effects.extend(self.observations.metadata_log_line(now.at).map(Effect::Warn));
+        let change = self.apply_tracker_update(update);
+        change.max(self.lead(now, Leader::tick))
+    }
+
+    fn receive_observation(&mut self, now: Now, observation: &Observation) -> Change {
+        let update = self.observations.tracker.note(observation);
+        let change = self.apply_tracker_update(update);
+        change.max(self.lead(now, |leader, _| match observation.fact {
+            Fact::Quorum(_) => Change::RunningPlan,
+            // The other nodes' votes may have waited for this topology.
+            Fact::Topology(_) if leader.awaits_topology() => Change::Decision,
+            _ => Change::Nothing,
+        }))
+    }
+
+    /// Sends the probes that this node's tracker requests.
+    fn apply_tracker_update(&mut self, update: TrackerUpdate) -> Change {
+        // Only the leader needs log ends. The brokers are busy with the failover, so the other nodes do not ask.
+        let leads = self.leader.is_some();
+        let is_needed = |probe: &ProbeRequest| leads || !matches!(probe, ProbeRequest::Offsets { .. });
+        self.effects.extend(update.probes.into_iter().filter(is_needed).map(Effect::Probe));
+        if update.changed { Change::OwnView } else { Change::Nothing }
+    }
+
+    /// Sends this node's view to both other nodes, so that each of them can lead or answer `status`.
+    fn report(&mut self, now: Now) {
+        let report = self.observations.next_report(now.at, self.state.head, self.policy_digest);
+        for peer in self.options.voters.iter().filter(|peer| **peer != self.options.me) {
+            self.effects.push(Effect::Send { to: *peer, message: PeerMessage::Report(Box::new(report.clone())) });
+        }
+    }
+
+    fn apply_committed(&mut self, now: Now, index: RaftIndex, entry: &[u8]) -> Change {
+        let records = self.leader.as_mut().map(|leader| &mut leader.records);
+        let decoded = self.decoded.take().map(|record| *record);
+        match self.state.apply_predecoded(index, entry, |bytes| decoded.or_else(|| records?.take_decoded_intent(bytes)))
+        {
+            Ok(Some(committed)) => {
+                let (head, record) = (committed.head, committed.record.clone());
+                self.last_record_seen_at = now.at;
+                if record.body == (Body::AuditLogRebuilt { node: self.options.me }) {
+                    self.observations.history_rebuilt = false;
+                }
+                self.effects.push(Effect::StoreRecord(Box::new(committed)));
+                if matches!(record.body, Body::Change(_)) {
+                    self.use_changed_settings();
+                }
+                self.log_alert(&record);
+                self.lead(now, |leader, context| leader.record_committed(context, head, &record))
+            }
+            Ok(None) => Change::Nothing,
+            Err(error @ SkippedEntry::UnsupportedVersion(..)) => {
+                self.effects.push(Effect::Stop(error.to_string()));
+                Change::Nothing
+            }
+            Err(error @ (SkippedEntry::UnexpectedChunk(..) | SkippedEntry::Unreadable(..))) => {
+                self.effects.push(Effect::Warn(format!("a committed entry was skipped on every node: {error}")));
+                Change::Nothing
+            }
+        }
+    }
+
+    /// Logs an alert on every node, because the node that wrote it may be down.
+    ///
+    /// Before a node knows the leader, it only replays records from its own disk, which it has logged before.
+    fn log_alert(&mut self, record: &Record) {
+        let line = match &record.body {
+            _ if matches!(self.role, NodeRole::Leaderless(_)) => return,
+            Body::Alert { alert } => alert_log_line(alert),
+            Body::AlertEnded { key } => format!("alert {key} has ended"),
+            _ => return,
+        };
+        self.effects.push(Effect::Warn(line));
+    }
+
+    fn change_role(&mut self, now: Now, role: NodeRole) -> Change {
+        let before = std::mem::replace(&mut self.role, role);
+        if before == role {
+            return Change::Nothing;
+        }
+        self.stop_leading();
+        match role {
+            NodeRole::Leader(term) => {
+                let all_nodes_were_down = !self.has_followed;
+                let (mut context, _) = self.parts(now);
+                self.leader = Some(Leader::new(&mut context, term, all_nodes_were_down));
+            }
+            NodeRole::Follower { .. } => self.has_followed = true,
+            NodeRole::Leaderless(_) => {}
+        }
+        Change::RunningPlan
+    }
+
+    /// Tells waiting operators that this node does not know whether their records will be committed.
+    fn stop_leading(&mut self) {
+        for ticket in self.leader.take().into_iter().flat_map(Leader::into_tickets) {
+            self.effects.push(Effect::Answer { ticket, answer: Box::new(OperatorResponse::OutcomeUnknown) });
+        }
+    }
+
+    /// Answers questions on every node, and leaves commands to the leader.
+    fn receive_request(&mut self, now: Now, ticket: u64, request: OperatorRequest) -> Change {
+        let (role, since_record) = (self.role, now.at.since(self.last_record_seen_at));
+        let (mut context, leader) = self.parts(now);
+        let answer = match &request.body {
+            RequestBody::Status => {
+                let mut view = status(&mut context, role);
+                if leader.is_none() {
+                    // Without records, the time of the log stands still on this node.
+                    view.advance(since_record);
+                }
+                OperatorResponse::Status(Box::new(view))
+            }
+            RequestBody::PlanList => OperatorResponse::Plans(plans(&mut context)),
+            RequestBody::PlanShow { digest } => show_plan(&mut context, digest),
+            RequestBody::Maintenance => OperatorResponse::Maintenance(maintenance(&context)),
+            RequestBody::Change(ChangeCommand::Preview { .. } | ChangeCommand::Advise) => {
+                order_preview(&mut context, ticket, &request);
+                return Change::Nothing;
+            }
+            RequestBody::Change(command) => match (answer_question(&context, command), leader) {
+                (Some(answer), _) => answer,
+                (None, Some(leader)) => return leader.receive_request(ticket, request),
+                (None, None) => not_leading(&context, role),
+            },
+            body => match (body.rule().answered_by, leader) {
+                (AnsweredBy::LeadersController, Some(leader)) => return leader.receive_request(ticket, request),
+                (AnsweredBy::LeadersController, None) => not_leading(&context, role),
+                // These requests only arrive here if the part that answers them is not ready.
+                (AnsweredBy::AuditLog, _) => OperatorResponse::Refused(RequestRefusal::AuditRebuilding),
+                _ => OperatorResponse::Refused(RequestRefusal::NoMetadata),
+            },
+        };
+        context.answer(ticket, answer);
+        Change::Nothing
+    }
+
+    /// Answers questions with their plan, and leaves commands to the leader.
+    fn receive_plan(&mut self, now: Now, ticket: u64, request: OperatorRequest, planned: Planned) -> Change {
+        let role = self.role;
+        let (mut context, leader) = self.parts(now);
+        let answer = match (planned, leader) {
+            (Planned::Advice(advice), _) => answer_with_advice(advice),
+            (Planned::Change(plan), _) if request.body.rule().role == UserRole::Reader => {
+                answer_with_preview(&context, &request.by, plan)
+            }
+            (Planned::Change(plan), Some(leader)) => return leader.receive_planned_request(ticket, request, plan),
+            (Planned::Change(_), None) => not_leading(&context, role),
+        };
+        context.answer(ticket, answer);
+        Change::Nothing
+    }
+}
+
+/// Tells an operator which node leads, or which nodes are left if there is no majority.
+fn not_leading(context: &StepContext<'_>, role: NodeRole) -> OperatorResponse {
+    match role {
+        NodeRole::Follower { leader, .. } => OperatorResponse::NotLeader { leader },
+        NodeRole::Leader(term) | NodeRole::Leaderless(term) => {
+            let nodes: BTreeSet<NodeId> = context.reachable_nodes().collect();
+            OperatorResponse::NoQuorum { term, reachable_nodes: nodes.into_iter().collect() }
+        }
+    }
+}

@@ -1,0 +1,414 @@
+//! One decision round: from a finding to a verdict, and to the records that follow from it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::decide::detect::{has_failed_again, unreachable_for};
+use crate::decide::evaluate::{Evaluation, prune, prune_to_plan};
+use crate::decide::guard::guard;
+use crate::decide::plan::plan_digest;
+use crate::decide::policy::{Mode, PLAN_VALID_FOR, Policy};
+use tanist_model::finding::{Ballot, Finding, FindingKind};
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::observation::Reachability;
+use tanist_model::plan::{CandidateResult, Ineligible, Origin, Plan, PlanDigest, Risk};
+use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Resolution, Withdrawal};
+use tanist_model::review::ReviewOutcome;
+use tanist_model::ruling::Ruling;
+use tanist_model::snapshot::{MissingData, Snapshot};
+use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::topology::BrokerState;
+
+use super::context::StepContext;
+use super::incident::{InactionLog, InactionUpdate, IncidentMemories};
+use super::records::{IncidentRef, RecordWriter};
+use super::review::{PlanContext, awaited_outcome, review_outcome};
+use super::state::State;
+
+/// How long an `Unknown` or `ConflictingViews` finding must last to open an incident. At startup, and while a broker
+/// flaps, they take less.
+const TRANSIENT_FINDING_GRACE: Duration = Duration::from_secs(2);
+
+/// The same for a broker that answers but lags in the metadata log. A burst of records, or a search for the new active
+/// controller, takes a quarter of a second. A broker session takes at least 3 s.
+const METADATA_LAG_GRACE: Duration = Duration::from_millis(500);
+
+/// How long nodes may abstain before that opens an incident. After a short overload, a node's health
+/// score falls from 8 to below 4 in 5 s.
+const ABSTENTION_GRACE: Duration = Duration::from_secs(10);
+
+/// How many plans may run for one failure: the failover, its completion and one more.
+const ATTEMPTS_MAX: u16 = 3;
+
+/// How often `observe` mode records what it would do. The scores change a little in each round.
+const WOULD_ACT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long a plan waits for the log ends that were requested when the broker failed. They arrive within milliseconds,
+/// or within half a second on a busy machine.
+const LOG_ENDS_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// How long a request for approval waits until the failure is classified. Kafka writes two metadata records per second,
+/// so that it takes longer only if the controllers are electing or unreachable.
+const CLASSIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A plan that could run, with the guard's ruling.
+#[derive(Debug, Clone)]
+pub(super) enum Proposal {
+    /// The plan that answers a finding, or the reason why there is none.
+    FromFinding(Evaluation),
+    /// A failback or an undo.
+    Restore { plan: Plan, digest: PlanDigest, ruling: Ruling },
+}
+
+impl Proposal {
+    /// Lets the guard check a plan that restores replica orders.
+    pub(super) fn restore(plan: Plan, snapshot: &Snapshot, policy: &Policy) -> Self {
+        let ruling = guard(&plan, None, snapshot, policy);
+        Self::Restore { digest: plan_digest(&plan), plan, ruling }
+    }
+
+    pub(super) fn finding(&self) -> Option<&Finding> {
+        match self {
+            Self::FromFinding(evaluation) => Some(&evaluation.finding),
+            Self::Restore { .. } => None,
+        }
+    }
+
+    pub(super) fn plan(&self) -> Option<(&Plan, PlanDigest)> {
+        match self {
+            Self::FromFinding(evaluation) => evaluation.plan.as_ref().map(|(plan, digest)| (plan, *digest)),
+            Self::Restore { plan, digest, .. } => Some((plan, *digest)),
+        }
+    }
+
+    pub(super) fn ruling(&self) -> Option<&Ruling> {
+        match self {
+            Self::FromFinding(evaluation) => evaluation.ruling.as_ref(),
+            Self::Restore { ruling, .. } => Some(ruling),
+        }
+    }
+
+    /// Returns the plan with the guard's ruling, or the reason why there is no plan to run.
+    pub(super) fn executable_plan(&self) -> Result<(&Plan, PlanDigest, &Ruling), Inaction> {
+        if let Self::FromFinding(Evaluation { inaction: Some(why), .. }) = self {
+            return Err(why.clone());
+        }
+        let plan = self.plan().zip(self.ruling());
+        plan.map(|((plan, digest), ruling)| (plan, digest, ruling)).ok_or(Inaction::NoPlan(NoPlan::TopologyUnknown))
+    }
+
+    /// Returns the decision for the audit log, with the part of the snapshot that it depends on.
+    ///
+    /// `parent` is the earlier plan of the same incident.
+    pub(super) fn decision(
+        &self,
+        snapshot: &Snapshot,
+        verdict: DecisionVerdict,
+        review: Option<ReviewOutcome>,
+        parent: Option<PlanDigest>,
+    ) -> Decision {
+        let pruned = match self {
+            Self::FromFinding(evaluation) => prune(snapshot, evaluation),
+            Self::Restore { plan, .. } => prune_to_plan(snapshot, plan),
+        };
+        Decision {
+            finding: self.finding().cloned(),
+            snapshot: Box::new(pruned),
+            plan: self.plan().map(|(plan, _)| Plan { parent, ..plan.clone() }),
+            plan_digest: self.plan().map(|(_, digest)| digest),
+            ruling: self.ruling().cloned(),
+            review,
+            verdict,
+        }
+    }
+}
+
+/// For each broker, a finding that opens an incident only if it lasts, and when it began.
+pub(super) type TransientFindings = BTreeMap<BrokerId, (FindingKind, Timestamp)>;
+
+/// What one decision round reads and changes.
+pub(super) struct DecisionContext<'a, 'b> {
+    pub(super) step: &'a mut StepContext<'b>,
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) records: &'a mut RecordWriter,
+    pub(super) incidents: &'a mut IncidentMemories,
+    pub(super) transient_findings: &'a mut TransientFindings,
+    /// When the last plan of this leader ended.
+    pub(super) plan_ended_at: Option<Timestamp>,
+}
+
+impl<'b> DecisionContext<'_, 'b> {
+    /// Opens an incident for a finding, or decides what to do about the open one.
+    pub(super) fn answer(&mut self, evaluation: &Evaluation) {
+        let (finding, state) = (&evaluation.finding, self.step.state);
+        let proposal = || Proposal::FromFinding(evaluation.clone());
+        let Some((id, incident)) =
+            state.incidents.iter().find(|(_, incident)| incident.finding.broker == finding.broker)
+        else {
+            if self.opens_incident(finding) {
+                self.records.write(IncidentRef::New, Body::IncidentOpened(finding.clone()));
+                self.decide(IncidentRef::New, &proposal());
+            }
+            return;
+        };
+        let has_intent = state.intents.values().any(|intent| intent.incident == *id);
+        if has_left_cluster(finding, self.snapshot) {
+            if !has_intent {
+                self.close_incident(*id, Resolution::BrokerRemoved);
+            }
+            return;
+        }
+        if !has_intent && has_failed_again(finding.broker, self.snapshot, &self.step.options.policy) {
+            self.records.write(IncidentRef::Open(*id), Body::FailedAgain(finding.clone()));
+            // The new failure has attempts of its own, but only once it is recorded.
+            if incident.attempts < ATTEMPTS_MAX && !self.predates_last_plan() {
+                self.decide(IncidentRef::Open(*id), &proposal());
+            }
+            return;
+        }
+        // After a plan, the broker looks different because of the plan, so the incident keeps its finding.
+        let can_change = incident.last_plan.is_none() || incident.finding.kind == FindingKind::LeaderUnreachable;
+        if incident.finding.kind != finding.kind && can_change {
+            let body = Body::IncidentReclassified { from: incident.finding.kind, to: finding.clone() };
+            self.records.write(IncidentRef::Open(*id), body);
+        }
+        if !has_intent && !self.predates_last_plan() {
+            self.decide(IncidentRef::Open(*id), &proposal());
+        }
+    }
+
+    /// Returns whether the topology was read before the last plan ended. A new plan would repeat the last one.
+    ///
+    /// If the topology is too old for any plan, the guard says so.
+    pub(super) fn predates_last_plan(&self) -> bool {
+        let age = self.snapshot.topology_age;
+        let topology_age_max = self.step.options.policy.limits.topology_age_max;
+        self.plan_ended_at.map(|at| self.step.now.at.since(at)).is_some_and(|ago| ago < age && ago < topology_age_max)
+    }
+
+    fn opens_incident(&mut self, finding: &Finding) -> bool {
+        // Operators know that a broker in maintenance is down. If it still is when the maintenance ends, they must know.
+        if self.snapshot.constraints.maintenance.contains(&finding.broker) {
+            return false;
+        }
+        let grace = match finding.kind {
+            FindingKind::MetadataLagging => METADATA_LAG_GRACE,
+            FindingKind::Unknown | FindingKind::ConflictingViews if has_only_abstentions(finding) => ABSTENTION_GRACE,
+            FindingKind::Unknown | FindingKind::ConflictingViews => TRANSIENT_FINDING_GRACE,
+            _ => return true,
+        };
+        let (now, kind) = (self.step.now.at, finding.kind);
+        let since = self.transient_findings.entry(finding.broker).or_insert((kind, now));
+        if since.0 != kind {
+            *since = (kind, now);
+        }
+        grace <= now.since(since.1)
+    }
+
+    /// Decides about a plan and records the result, unless the same decision is already recorded.
+    pub(super) fn decide(&mut self, incident: IncidentRef, proposal: &Proposal) {
+        let (state, snapshot) = (self.step.state, self.snapshot);
+        self.records.withdraw_superseded(state, incident, proposal.plan().map(|(_, digest)| digest));
+        let (plan, digest, ruling) = match proposal.executable_plan() {
+            Ok(executable) => executable,
+            Err(why) => return self.record_inaction(incident, proposal, why),
+        };
+        let subject =
+            PlanContext { incident: incident.id(), finding: proposal.finding(), plan, digest, snapshot, change: None };
+        let Some((verdict, review)) = self.verdict(subject, ruling) else { return };
+        if let DecisionVerdict::DoNothing(why) = verdict {
+            return self.record_inaction(incident, proposal, why);
+        }
+        let parent = parent_plan(state, incident.id(), digest);
+        let decision = proposal.decision(snapshot, verdict, review, parent);
+        self.records.write(incident, Body::Decided(Box::new(decision)));
+    }
+
+    /// Returns the verdict and the outcome of the review.
+    ///
+    /// Returns nothing if the plan has to wait, or if the same verdict is already recorded.
+    fn verdict(
+        &mut self,
+        subject: PlanContext<'_>,
+        ruling: &Ruling,
+    ) -> Option<(DecisionVerdict, Option<ReviewOutcome>)> {
+        let policy = &self.step.options.policy;
+        let incident = subject.incident.and_then(|id| self.step.state.incidents.get(&id));
+        match (policy.mode, ruling) {
+            (_, Ruling::Held(objections)) => {
+                Some((DecisionVerdict::DoNothing(Inaction::Held(objections.clone())), None))
+            }
+            (Mode::Observe, Ruling::Allowed | Ruling::NeedsApproval { .. }) => {
+                let is_recorded = incident.is_some_and(|incident| incident.would_act == Some(subject.digest));
+                (!is_recorded && self.may_record_would_act(subject.incident))
+                    .then(|| (DecisionVerdict::WouldAct, Some(self.review_outcome(subject))))
+            }
+            (_, Ruling::NeedsApproval { .. }) if awaits_classification(subject, policy) => None,
+            (_, Ruling::NeedsApproval { .. }) => {
+                let verdict = self.approval_verdict(subject, ruling)?;
+                Some((verdict, Some(self.review_outcome(subject))))
+            }
+            (Mode::Approve | Mode::Auto, Ruling::Allowed) => {
+                let memory = subject.incident.and_then(|id| self.incidents.get(&id));
+                if memory.is_some_and(|memory| memory.is_backing_off(self.step.now.at)) {
+                    return None;
+                }
+                // A failback has its own attempts.
+                let attempts_max =
+                    if subject.finding.is_some() { ATTEMPTS_MAX } else { ATTEMPTS_MAX.saturating_mul(2) };
+                if incident.is_some_and(|incident| attempts_max <= incident.attempts) {
+                    return Some((DecisionVerdict::DoNothing(Inaction::RetriesExhausted), None));
+                }
+                // Nothing waits that brings partitions back.
+                let can_wait = matches!(subject.plan.origin, Origin::Failback { .. });
+                let outcome = match can_wait {
+                    true => awaited_outcome(self.step, self.incidents, subject)?,
+                    false => self.review_outcome(subject),
+                };
+                let verdict = match outcome {
+                    ReviewOutcome::Hold(_) if can_wait => {
+                        self.approval_verdict(subject, &needs_person(&self.step.options.policy, subject.plan.risk))?
+                    }
+                    _ => act_verdict(&self.step.options.policy, self.snapshot.taken_at),
+                };
+                Some((verdict, Some(outcome)))
+            }
+        }
+    }
+
+    fn review_outcome(&self, subject: PlanContext<'_>) -> ReviewOutcome {
+        review_outcome(self.step, self.incidents, subject)
+    }
+
+    /// Returns the verdict that asks for approval, unless the plan already waits for it or was rejected.
+    fn approval_verdict(&self, subject: PlanContext<'_>, ruling: &Ruling) -> Option<DecisionVerdict> {
+        let Ruling::NeedsApproval { approvals_needed, expires_in, .. } = ruling else { return None };
+        let state = self.step.state;
+        let incident = subject.incident.and_then(|id| state.incidents.get(&id));
+        let is_rejected = incident.is_some_and(|incident| incident.rejected_plans.contains(&subject.digest));
+        if is_rejected || state.pending_approvals.contains_key(&subject.digest) {
+            return None;
+        }
+        let expires_at = self.snapshot.taken_at.plus(*expires_in);
+        Some(DecisionVerdict::AwaitApproval { expires_at, approvals_needed: *approvals_needed })
+    }
+
+    fn may_record_would_act(&mut self, incident: Option<IncidentId>) -> bool {
+        let Some(id) = incident else { return true };
+        let (now, last) = (self.step.now.at, &mut self.incidents.entry(id).or_default().would_act_at);
+        if last.is_some_and(|last| now.since(last) < WOULD_ACT_INTERVAL) {
+            return false;
+        }
+        *last = Some(now);
+        true
+    }
+
+    /// Records why Tanist does not act, at first and then now and then.
+    fn record_inaction(&mut self, incident: IncidentRef, proposal: &Proposal, why: Inaction) {
+        let (state, now) = (self.step.state, self.step.now.at);
+        let parent = proposal.plan().and_then(|(_, digest)| parent_plan(state, incident.id(), digest));
+        let verdict = DecisionVerdict::DoNothing(why.clone());
+        let decision = || Body::Decided(Box::new(proposal.decision(self.snapshot, verdict, None, parent)));
+        let Some((id, open)) = incident.id().and_then(|id| Some((id, state.incidents.get(&id)?))) else {
+            return self.records.write(incident, decision());
+        };
+        let inaction = &mut self.incidents.entry(id).or_default().inaction;
+        if open.inaction.is_none() {
+            // Tanist has acted since, so the same reason is new again.
+            *inaction = None;
+        }
+        let is_recorded = open.inaction.as_ref().is_some_and(|recorded| recorded.same_kind(&why));
+        let log = inaction.get_or_insert_with(|| InactionLog::new(now, &why));
+        let update = log.record_round(now, &why, is_recorded);
+        match update {
+            InactionUpdate::New => self.records.write(incident, decision()),
+            InactionUpdate::Ongoing { rounds, lasted } => {
+                self.records.write(incident, Body::InactionRepeated { why: why.clone(), rounds, duration: lasted })
+            }
+            InactionUpdate::Nothing => {}
+        }
+    }
+
+    pub(super) fn close_incident(&mut self, id: IncidentId, resolution: Resolution) {
+        let incident = IncidentRef::Open(id);
+        let inaction = self.incidents.get_mut(&id).and_then(|memory| memory.inaction.take());
+        if let Some(body) = inaction.and_then(InactionLog::last_record) {
+            self.records.write(incident, body);
+        }
+        for (plan, _) in self.step.state.pending_approvals.iter().filter(|(_, pending)| pending.incident == id) {
+            self.records.write(incident, Body::Withdrawn { plan: *plan, why: Withdrawal::IncidentClosed });
+        }
+        self.records.write(incident, Body::IncidentClosed { resolution });
+    }
+}
+
+/// Returns the ruling for a plan that the language model doubts.
+fn needs_person(policy: &Policy, risk: Risk) -> Ruling {
+    Ruling::NeedsApproval { risk, approvals_needed: 1, expires_in: policy.act.approval_expires }
+}
+
+/// Returns the verdict that lets a plan run.
+pub(super) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecisionVerdict {
+    DecisionVerdict::Act {
+        valid_for: PLAN_VALID_FOR,
+        cool_down_until: taken_at.plus(policy.cool_down()),
+        deprioritized_until: taken_at.plus(policy.cool_down()),
+    }
+}
+
+/// Returns the plan that a new plan of the same incident follows: the one that waits for approval, or the last that
+/// ran.
+pub(super) fn parent_plan(state: &State, incident: Option<IncidentId>, digest: PlanDigest) -> Option<PlanDigest> {
+    let incident = incident?;
+    let pending =
+        state.pending_approvals.iter().filter(|(plan, pending)| pending.incident == incident && **plan != digest);
+    let newest = pending.max_by_key(|(plan, pending)| (pending.record, **plan)).map(|(plan, _)| *plan);
+    let last = || state.incidents.get(&incident)?.last_plan.map(|(plan, _)| plan);
+    newest.or_else(last).filter(|parent| *parent != digest)
+}
+
+/// Returns whether a broker was removed: it is not registered, and no partition has a replica on it.
+///
+/// If its process is still running, somebody has to restart or stop it, so the incident stays open.
+fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
+    let topology = &snapshot.topology;
+    let is_known = !snapshot.missing.contains(&MissingData::Topology) && !topology.partitions.is_empty();
+    let broker = topology.brokers.get(&finding.broker);
+    let is_registered = broker.is_some_and(|broker| broker.state != BrokerState::Unregistered);
+    let has_replicas = snapshot.loads.get(&finding.broker).is_some_and(|load| 0 < load.replicas);
+    is_known && !is_registered && !has_replicas && finding.kind != FindingKind::UnregisteredButRunning
+}
+
+/// Returns whether a plan skips a healthy replica only because its log end has not arrived yet.
+///
+/// This happens to topics that are a few seconds old, because the regular probe reads the log ends every 5 s.
+pub(super) fn awaits_log_ends(evaluation: &Evaluation, snapshot: &Snapshot) -> bool {
+    let Some((plan, _)) = &evaluation.plan else { return false };
+    let Some(own_report) = snapshot.reports.get(&snapshot.taken_by) else { return false };
+    let brokers = &own_report.report.brokers;
+    let has_just_failed =
+        brokers.get(&evaluation.finding.broker).is_some_and(|broker| broker.unchanged_for < LOG_ENDS_TIMEOUT);
+    let is_reachable = |id| brokers.get(&id).is_some_and(|broker| broker.reachability == Reachability::Reachable);
+    let mut candidates = plan.choices.iter().flat_map(|choice| &choice.candidates);
+    has_just_failed
+        && candidates.any(|candidate| {
+            candidate.result == CandidateResult::Ineligible(Ineligible::LogEndUnknown) && is_reachable(candidate.broker)
+        })
+}
+
+/// Returns whether the failure will soon be classified. The plan then changes, and an approval of this one would be
+/// lost.
+fn awaits_classification(subject: PlanContext<'_>, policy: &Policy) -> bool {
+    let unclassified = subject.finding.filter(|finding| finding.kind == FindingKind::LeaderUnreachable);
+    unclassified
+        .is_some_and(|finding| unreachable_for(finding.broker, subject.snapshot, policy) < CLASSIFICATION_TIMEOUT)
+}
+
+fn has_ballot(finding: &Finding, ballot: Ballot) -> bool {
+    finding.votes.values().any(|vote| vote.ballot == ballot)
+}
+
+/// Returns whether nodes abstain, and no node calls the broker unreachable.
+fn has_only_abstentions(finding: &Finding) -> bool {
+    has_ballot(finding, Ballot::Abstained) && !has_ballot(finding, Ballot::Unreachable)
+}

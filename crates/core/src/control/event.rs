@@ -1,0 +1,281 @@
+//! The events that the controller takes, and the effects that it returns. Production and the simulator share them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::kafka::ApplyError;
+pub use crate::kafka::ReadBackResult;
+use tanist_model::chain::ChainHead;
+use tanist_model::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term};
+use tanist_model::login::LoginProblems;
+use tanist_model::notification::Notification;
+use tanist_model::observation::{Observation, ProbeRequest, Report};
+use tanist_model::operator::{OperatorRequest, OperatorResponse};
+use tanist_model::plan::{PlanDigest, Step};
+pub use tanist_model::record::PauseFile;
+use tanist_model::record::{ChangesDenied, NotSentReason, Record, StepRefusal, StepStatus};
+use tanist_model::review::{Review, ReviewBrief};
+use tanist_model::sent_alert::SentAlerts;
+use tanist_model::time::OptionalMillis;
+pub use tanist_model::trio::NodeRole;
+
+use serde::{Deserialize, Serialize};
+
+use super::planning::{Planned, PlanningJob};
+
+/// Kafka's policies for topics can answer with any text.
+const KAFKA_MESSAGE_CHARS_MAX: usize = 500;
+
+/// An event for the controller.
+#[derive(Debug, Clone)]
+pub enum Event {
+    /// Time has passed.
+    Tick,
+    /// This node has observed something.
+    Observed(Observation),
+    /// Another node has sent its report.
+    Reported {
+        /// The node.
+        from: NodeId,
+        /// The report.
+        report: PeerReport,
+    },
+    /// This node's role in the trio has changed.
+    Role(NodeRole),
+    /// The record that the next committed entry completes. See [`Controller::large_record`](super::Controller).
+    Decoded(Box<Record>),
+    /// An entry of the Raft log is committed. Entries arrive in order, each of them once.
+    Committed {
+        /// Its index in the Raft log.
+        index: RaftIndex,
+        /// A record, or a part of a large one.
+        entry: Vec<u8>,
+    },
+    /// Raft has dropped this node's last proposal.
+    ProposalDropped,
+    /// A step has ended.
+    StepFinished {
+        /// The ID from [`Effect::Apply`].
+        operation: OperationId,
+        /// The result.
+        result: StepResult,
+    },
+    /// The result of a plan was read back.
+    ReadBack {
+        /// The ID from [`Effect::ReadBack`].
+        operation: OperationId,
+        /// The topologies, if brokers answered.
+        result: ReadBackResult,
+    },
+    /// The language model has reviewed a plan, or failed to.
+    Reviewed {
+        /// The incident of the plan.
+        incident: IncidentId,
+        /// The plan.
+        plan: PlanDigest,
+        /// The review, or why there is none.
+        review: Box<Review>,
+    },
+    /// An operator has sent a request.
+    OperatorAsked {
+        /// Identifies the operator's connection.
+        ticket: u64,
+        /// The request.
+        request: OperatorRequest,
+    },
+    /// An operator's request has its plan.
+    Planned {
+        /// The ticket from [`PlanningJob`].
+        ticket: u64,
+        /// The request.
+        request: Box<OperatorRequest>,
+        /// The result.
+        planned: Box<Planned>,
+    },
+    /// The pause file of this node has changed.
+    PauseFile(PauseFile),
+    /// The audit log of this node was damaged and is being rebuilt.
+    HistoryRebuilt,
+    /// The problems of this node with its logins to Kafka have changed.
+    LoginProblems(LoginProblems),
+}
+
+/// What an event has changed. Each variant includes the ones before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Change {
+    /// Nothing that a phase waits for.
+    Nothing,
+    /// Something that the running plan, an operator or a new leader waits for.
+    RunningPlan,
+    /// Something that can change a decision.
+    Decision,
+    /// This node's own view, which the other nodes need at once.
+    OwnView,
+}
+
+/// What a node regularly sends to the other nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerReport {
+    /// Its view of the brokers.
+    pub report: Report,
+    /// How long ago Kafka's active controller answered on the path that changes take.
+    #[serde(default, with = "OptionalMillis", rename = "controller_ok_ago_ms")]
+    pub controller_ok_ago: Option<Duration>,
+    /// Whether Kafka refuses its changes.
+    #[serde(default)]
+    pub changes_denied: ChangesDenied,
+    /// Its problems with logins to Kafka.
+    #[serde(default)]
+    pub login_problems: LoginProblems,
+    /// Its pause file.
+    pub pause_file: PauseFile,
+    /// Its newest record. A comparison shows whether records were removed.
+    pub head: ChainHead,
+    /// The digest of its own policy. Only the leader's policy applies.
+    pub policy: Digest,
+    /// Whether its audit log is being rebuilt, and no record says so yet.
+    pub history_rebuilt: bool,
+    /// The newest version of records that it can read.
+    #[serde(default)]
+    pub record_version: u16,
+}
+
+/// A message between nodes, apart from Raft.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PeerMessage {
+    /// The sender's report.
+    Report(Box<PeerReport>),
+    /// The nodes disagree about this broker. The receiver pings it at once.
+    Ping(BrokerId),
+    /// An operator's request, which the sender passes on to the leader.
+    Request {
+        /// Identifies the operator's connection at the sender.
+        ticket: u64,
+        /// The request.
+        request: Box<OperatorRequest>,
+    },
+    /// The leader's answer.
+    Answer {
+        /// The ticket of the request.
+        ticket: u64,
+        /// The answer.
+        answer: Box<OperatorResponse>,
+    },
+    /// Which alerts the sender knows, and what their receivers know.
+    SentAlerts(SentAlerts),
+}
+
+/// Connects an effect with the event that brings its result. The controller ignores results that it no longer expects.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct OperationId(pub u64);
+
+/// The result of a step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StepResult {
+    /// What the step changed.
+    pub status: StepStatus,
+    /// An error message for the log.
+    pub message: Option<String>,
+    /// Kafka's own words, if it refused the step.
+    pub kafka_message: Option<String>,
+}
+
+impl StepResult {
+    /// Converts the result of the actuator.
+    pub fn new(step: &Step, result: Result<StepStatus, ApplyError>) -> Self {
+        let status = match &result {
+            Ok(status) => status.clone(),
+            Err(ApplyError::Stale(_)) => StepStatus::Refused(StepRefusal::Stale),
+            Err(ApplyError::Refused(refusal, _)) => StepStatus::Refused(*refusal),
+            Err(ApplyError::Unreachable(_)) => StepStatus::NotSent(NotSentReason::Unreachable),
+            Err(ApplyError::Unanswered(_)) => StepStatus::Unanswered,
+            Err(ApplyError::Expired) => StepStatus::NotSent(NotSentReason::Expired),
+            Err(ApplyError::Deposed(_)) => StepStatus::NotSent(NotSentReason::TermChanged),
+        };
+        let kafka_message = match &result {
+            Err(ApplyError::Refused(_, message)) => Some(message.chars().take(KAFKA_MESSAGE_CHARS_MAX).collect()),
+            _ => None,
+        };
+        let message = result.err().map(|error| format!("step {} was not applied: {error}", step.action.name()));
+        Self { status, message, kafka_message }
+    }
+}
+
+/// Something that the driver does for the controller.
+#[derive(Debug, Clone)]
+pub enum Effect {
+    /// Propose these entries to Raft, in this order.
+    Propose(Vec<Vec<u8>>),
+    /// Store a committed record in the audit log.
+    StoreRecord(Box<CommittedRecord>),
+    /// Start an extra probe at once.
+    Probe(ProbeRequest),
+    /// Send a message to another node.
+    Send {
+        /// The node.
+        to: NodeId,
+        /// The message.
+        message: PeerMessage,
+    },
+    /// Send a step to Kafka.
+    Apply {
+        /// Connects the step with [`Event::StepFinished`].
+        operation: OperationId,
+        /// The step.
+        step: Box<Step>,
+        /// The term in which its intent was committed. In a later term, the step is not sent.
+        term: Term,
+        /// After this time, the step is not sent.
+        within: Duration,
+    },
+    /// Read the topology from two brokers.
+    ReadBack {
+        /// Connects the request with [`Event::ReadBack`].
+        operation: OperationId,
+        /// Brokers not to ask.
+        excluded: BTreeSet<BrokerId>,
+    },
+    /// Transfer Raft leadership.
+    TransferLeadership {
+        /// The new leader.
+        to: NodeId,
+    },
+    /// Ask the language model for a review.
+    RequestReview {
+        /// The incident of the plan.
+        incident: IncidentId,
+        /// The plan.
+        plan: PlanDigest,
+        /// What the language model learns about the plan.
+        brief: Box<ReviewBrief>,
+    },
+    /// Make a plan on another thread, and return it as [`Event::Planned`].
+    Plan(Box<PlanningJob>),
+    /// Answer an operator.
+    Answer {
+        /// The ticket of the request.
+        ticket: u64,
+        /// The answer.
+        answer: Box<OperatorResponse>,
+    },
+    /// Send these alerts to people. This is the complete list of active alerts, or `None` if another node sends them.
+    Notify(Option<Vec<Notification>>),
+    /// Log a warning.
+    Warn(String),
+    /// End the process for this reason, and do nothing else before.
+    Stop(String),
+}
+
+/// A committed record with its place in the audit log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommittedRecord {
+    /// The Raft index of the entry that completed it.
+    pub raft_index: RaftIndex,
+    /// Its index and hash.
+    pub head: ChainHead,
+    /// Its canonical bytes.
+    pub bytes: Vec<u8>,
+    /// The record.
+    pub record: Record,
+}

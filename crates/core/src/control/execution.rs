@@ -1,0 +1,507 @@
+//! The running plan: sends its steps one after the other, then verifies in Kafka what they did.
+//!
+//! It decides nothing. The plan and the results of the steps determine which step is next. If a step fails, the plan
+//! stops, and the leader makes a new plan from a new snapshot.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::decide::guard::recheck;
+use crate::decide::plan::is_written;
+use tanist_model::ids::{BrokerId, IncidentId, Person, Term};
+use tanist_model::observation::ProbeRequest;
+use tanist_model::plan::{Action, Origin, Plan, PlanDigest, Step, StepCondition};
+use tanist_model::record::{
+    Body, FailoverStage, Inaction, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
+    TimelineEntry,
+};
+use tanist_model::ruling::Objection;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{PartitionSet, Topology};
+
+use super::context::StepContext;
+use super::event::{Effect, OperationId, ReadBackResult, StepResult};
+use super::state::Incident;
+use super::verification::{MissingEffects, missing_effects, outcome_status};
+
+/// How often the leader reads the result back until it is as planned.
+const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// When the leader stops reading the result back. Kafka's own failover would have ended by then.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The same if Kafka has confirmed all steps, so that the brokers only show them late. On a busy machine with thousands of
+/// partitions, they take more than 5 s. Another plan would then be based on outdated metadata.
+const LATE_METADATA_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long the followers of a new leader may take to copy a record from it. If they contact it too early, they wait for a
+/// second (`replica.fetch.backoff.ms`).
+const COPY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long after the removal of a broker the first read-back starts, for each changed partition. Before that, hardly any
+/// has its new leader, and a read-back costs the brokers time that they need for the failover.
+const READ_BACK_DELAY_PER_PARTITION: Duration = Duration::from_millis(1);
+
+/// The limits of that delay.
+const READ_BACK_DELAY_MIN: Duration = Duration::from_millis(150);
+const READ_BACK_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The state of the running plan.
+#[derive(Debug)]
+pub(super) struct PlanExecution {
+    pub(super) incident: IncidentId,
+    pub(super) digest: PlanDigest,
+    pub(super) plan: Plan,
+    /// The term in which the intent was committed.
+    term: Term,
+    /// The failed broker, if the plan answers a finding.
+    pub(super) broker: Option<BrokerId>,
+    /// No step is sent after this time.
+    valid_until: Timestamp,
+    /// How much time each extension of the intent adds.
+    valid_for: Duration,
+    /// The results of the finished steps.
+    step_outcomes: Vec<StepOutcome>,
+    /// Kafka's words about the step that has just ended.
+    kafka_message: Option<String>,
+    /// How many of them were verified in Kafka.
+    steps_verified: usize,
+    phase: ExecutionPhase,
+    timeline: Vec<TimelineEntry>,
+    /// When a node first suspected the broker. The timeline starts here.
+    suspected_at: Timestamp,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum ExecutionPhase {
+    /// The next step can be sent.
+    Next,
+    AwaitingStep(OperationId),
+    /// The result is read back from Kafka: now, if there is an operation, or else when it is due.
+    Verifying {
+        operation: Option<OperationId>,
+        since: Timestamp,
+        due_at: Timestamp,
+    },
+    /// After the first partition of a failback has moved, its followers must copy from the new leader.
+    AwaitingCopies {
+        since: Timestamp,
+        /// When the ends of the logs were requested last.
+        requested_at: Option<Timestamp>,
+        /// The first log end of the new leader.
+        leader_end: Option<u64>,
+    },
+    /// The record that extends the intent is being committed.
+    AwaitingExtension,
+    Extended,
+    RecordingOutcome,
+}
+
+impl PlanExecution {
+    /// Starts a plan whose intent is committed. The commit took `commit_time`.
+    pub(super) fn new(
+        context: &StepContext<'_>,
+        term: Term,
+        (incident, digest, plan): (IncidentId, PlanDigest, Plan),
+        valid_for: Duration,
+        (unreachable_for, commit_time): (Duration, Duration),
+    ) -> Self {
+        let now = context.now.at;
+        let broker = match &plan.origin {
+            Origin::Finding { broker, .. } => Some(*broker),
+            Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => None,
+        };
+        let suspected_at = now.minus(commit_time).minus(unreachable_for);
+        let mut execution = Self {
+            incident,
+            digest,
+            plan,
+            term,
+            broker,
+            valid_until: now.plus(valid_for),
+            valid_for,
+            step_outcomes: Vec::new(),
+            kafka_message: None,
+            steps_verified: 0,
+            phase: ExecutionPhase::Next,
+            timeline: Vec::new(),
+            suspected_at,
+        };
+        execution.mark(suspected_at, FailoverStage::Suspected);
+        execution.mark(now.minus(commit_time), FailoverStage::Confirmed);
+        execution.mark(now, FailoverStage::Committed);
+        execution
+    }
+
+    /// Continues as far as the present facts allow. Returns the record that the plan needs before it can continue.
+    pub(super) fn advance(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
+        let now = context.now.at;
+        match self.phase {
+            ExecutionPhase::Next | ExecutionPhase::Extended => self.send_next_step(context),
+            ExecutionPhase::Verifying { operation: None, since, due_at } if due_at <= now => {
+                self.read_back(context, since);
+                None
+            }
+            ExecutionPhase::AwaitingCopies { .. } => self.check_copies(context),
+            ExecutionPhase::AwaitingStep(_)
+            | ExecutionPhase::Verifying { .. }
+            | ExecutionPhase::AwaitingExtension
+            | ExecutionPhase::RecordingOutcome => None,
+        }
+    }
+
+    /// Lets the next steps be sent, because the record that extends the intent is committed.
+    pub(super) fn extended(&mut self, now: Timestamp, plan: PlanDigest, valid_for: Duration) {
+        if self.digest == plan && self.phase == ExecutionPhase::AwaitingExtension {
+            self.valid_until = now.plus(valid_for);
+            self.phase = ExecutionPhase::Extended;
+        }
+    }
+
+    /// Takes the result of the step that was sent.
+    pub(super) fn step_finished(
+        &mut self,
+        context: &mut StepContext<'_>,
+        operation: OperationId,
+        result: StepResult,
+    ) -> Option<Body> {
+        if self.phase != ExecutionPhase::AwaitingStep(operation) {
+            return None;
+        }
+        let number = self.next_step()?.number;
+        self.mark(context.now.at, FailoverStage::Answered(number));
+        if let Some(message) = result.message {
+            context.effects.push(Effect::Warn(format!("step {number}: {message}")));
+        }
+        self.kafka_message = result.kafka_message;
+        match result.status {
+            StepStatus::Done { .. } | StepStatus::DryRun => {
+                self.finish_step(number, result.status);
+                self.phase = ExecutionPhase::Next;
+                None
+            }
+            // Kafka may have applied the step. Send nothing else before the read-back shows it.
+            StepStatus::Unanswered => {
+                self.finish_step(number, result.status);
+                self.verify(context)
+            }
+            StepStatus::NotSent(NotSentReason::Expired) => self.intent_expired(context, number),
+            StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::NotConfirmed => {
+                self.stop(context, number, result.status)
+            }
+        }
+    }
+
+    /// Compares what the brokers show with what the sent steps should have changed.
+    pub(super) fn receive_read_back(
+        &mut self,
+        context: &StepContext<'_>,
+        operation: OperationId,
+        result: &ReadBackResult,
+    ) -> Option<Body> {
+        let now = context.now.at;
+        let ExecutionPhase::Verifying { operation: Some(awaited), since, .. } = self.phase else { return None };
+        if awaited != operation {
+            return None;
+        }
+        let missing = self.missing_effects(&result.topologies);
+        let is_verified = result.is_complete() && missing.as_ref().is_some_and(MissingEffects::is_complete);
+        let is_confirmed = self.unverified().all(|outcome| matches!(outcome.status, StepStatus::Done { .. }));
+        let shows_old_state = missing.as_ref().is_some_and(|missing| !missing.is_complete());
+        let is_late = is_confirmed && shows_old_state && !self.delays_a_failover(context);
+        let timeout = if is_late { LATE_METADATA_TIMEOUT } else { VERIFY_TIMEOUT };
+        if !is_verified && now.since(since) < timeout {
+            self.phase = ExecutionPhase::Verifying { operation: None, since, due_at: now.plus(VERIFY_INTERVAL) };
+            return None;
+        }
+        match missing {
+            Some(missing) if missing.is_complete() => {
+                let by_one_broker = result.topologies.len() < 2;
+                let stage = if by_one_broker { FailoverStage::VerifiedByOne } else { FailoverStage::Verified };
+                self.mark(now, stage);
+                self.verified(now, &missing)
+            }
+            Some(missing) => {
+                self.retract_refused(&missing);
+                for (step, partitions) in &missing.pending {
+                    self.retract(*step, partitions, StepRefusal::NotConfirmed);
+                }
+                Some(self.finish(None))
+            }
+            None => Some(self.finish(Some(OutcomeStatus::Unknown))),
+        }
+    }
+
+    fn send_next_step(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
+        let Some(step) = self.next_step().cloned() else { return self.verify(context) };
+        match step.when {
+            StepCondition::AfterPreviousStep if self.phase != ExecutionPhase::Extended => self.verify(context),
+            StepCondition::Immediately | StepCondition::AfterPreviousStep => self.send_step(context, &step),
+        }
+    }
+
+    fn send_step(&mut self, context: &mut StepContext<'_>, step: &Step) -> Option<Body> {
+        let now = context.now.at;
+        if self.valid_until <= now {
+            return self.intent_expired(context, step.number);
+        }
+        let objections = recheck(step, &self.plan, &context.assemble(), &context.options.policy);
+        let not_sent = if objections.contains(&Objection::Paused) {
+            Some(NotSentReason::Paused)
+        } else if objections.contains(&Objection::ControllerUnreachable) {
+            Some(NotSentReason::Unreachable)
+        } else {
+            (!objections.is_empty()).then_some(NotSentReason::PreconditionFailed)
+        };
+        if let Some(reason) = not_sent {
+            return self.stop(context, step.number, StepStatus::NotSent(reason));
+        }
+        self.mark(now, FailoverStage::Sent(step.number));
+        let operation = context.next_operation();
+        self.phase = ExecutionPhase::AwaitingStep(operation);
+        let within = self.valid_until.since(now);
+        context.effects.push(Effect::Apply { operation, step: Box::new(step.clone()), term: self.term, within });
+        None
+    }
+
+    fn verify(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
+        let since = context.now.at;
+        let due_at = since.plus(self.read_back_delay());
+        self.phase = ExecutionPhase::Verifying { operation: None, since, due_at };
+        if due_at <= since {
+            self.read_back(context, since);
+        }
+        None
+    }
+
+    fn read_back(&mut self, context: &mut StepContext<'_>, since: Timestamp) {
+        let (now, operation) = (context.now.at, context.next_operation());
+        self.phase = ExecutionPhase::Verifying { operation: Some(operation), since, due_at: now };
+        // Only brokers that follow the metadata log can confirm a result.
+        let unhealthy = context.observations.tracker.unhealthy_brokers(now);
+        let excluded = self.broker.into_iter().chain(unhealthy).collect();
+        context.effects.push(Effect::ReadBack { operation, excluded });
+    }
+
+    fn verified(&mut self, now: Timestamp, missing: &MissingEffects) -> Option<Body> {
+        self.mark_verified();
+        self.retract_refused(missing);
+        if self.step_outcomes.len() == 1 && self.returns_leadership() {
+            self.phase = ExecutionPhase::AwaitingCopies { since: now, requested_at: None, leader_end: None };
+            return None;
+        }
+        Some(self.continue_or_finish())
+    }
+
+    fn continue_or_finish(&mut self) -> Body {
+        let can_continue = self.next_step().is_some() && !self.has_failed();
+        if can_continue { self.extend() } else { self.finish(None) }
+    }
+
+    /// Returns whether a recovered broker leads again. The other brokers may be unable to copy from it, for example
+    /// because it has a new address.
+    fn returns_leadership(&self) -> bool {
+        match &self.plan.origin {
+            Origin::Failback { .. } => true,
+            Origin::Undo { by, .. } => *by != Person::tanist(),
+            Origin::Finding { .. } | Origin::Change { .. } => false,
+        }
+    }
+
+    /// Waits until all in-sync followers of the first moved partition have copied a new record from its new leader. If
+    /// one stays behind, stops the plan.
+    fn check_copies(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
+        let ExecutionPhase::AwaitingCopies { since, requested_at, leader_end } = self.phase else { return None };
+        if self.delays_a_failover(context) {
+            if let Some(number) = self.next_step().map(|step| step.number) {
+                self.finish_step(number, StepStatus::NotSent(NotSentReason::PreconditionFailed));
+            }
+            return Some(self.finish(None));
+        }
+        let first = self.plan.steps.first().and_then(|step| Some((step.number, step.action.moves().first()?)));
+        let Some((step, id, old_leader, leader)) = first
+            .and_then(|(step, moved)| Some((step, moved.partitions.iter().next()?, moved.leader, moved.new_leader)))
+        else {
+            return Some(self.continue_or_finish());
+        };
+        if requested_at.is_none() && !is_written(&id, old_leader, &context.assemble()) {
+            return Some(self.continue_or_finish());
+        }
+        let (now, readings) = (context.now.at, context.observations.tracker.readings());
+        let log_end = |broker: BrokerId| {
+            let (end, requested_at) = readings.log_ends.get(&broker)?.get(&id)?;
+            (since <= requested_at).then_some(end.offset.0)
+        };
+        let leader_end = leader_end.or_else(|| log_end(leader));
+        let has_grown = |broker: BrokerId| leader_end.zip(log_end(broker)).is_some_and(|(first, end)| first < end);
+        let is_behind = |broker: BrokerId| {
+            !has_grown(broker) && log_end(broker).zip(log_end(leader)).is_some_and(|(own, leaders)| own < leaders)
+        };
+        let partition = readings.topology.as_ref().and_then(|current| current.topology.partitions.get(&id));
+        let mut isr = partition.into_iter().flat_map(|partition| partition.isr.iter().copied());
+        let has_timed_out = COPY_TIMEOUT <= now.since(since);
+        if has_timed_out && isr.clone().any(is_behind) {
+            self.retract(step, &[id].into_iter().collect(), StepRefusal::NotCopied);
+            return Some(self.finish(None));
+        }
+        // If clients have stopped writing, there is nothing to copy.
+        if has_timed_out || isr.all(has_grown) {
+            return Some(self.continue_or_finish());
+        }
+        if requested_at.is_none_or(|at| VERIFY_INTERVAL <= now.since(at)) {
+            let request = ProbeRequest::Offsets { excluded: BTreeSet::new(), partitions: [id].into() };
+            context.effects.push(Effect::Probe(request));
+            self.phase = ExecutionPhase::AwaitingCopies { since, requested_at: Some(now), leader_end };
+        }
+        None
+    }
+
+    /// Returns whether Tanist cannot replace a failed broker until this plan has ended.
+    fn delays_a_failover(&self, context: &StepContext<'_>) -> bool {
+        let waits = |incident: &&Incident| match &incident.inaction {
+            Some(Inaction::Held(why)) => why.contains(&Objection::PlanInFlight(self.incident)),
+            _ => false,
+        };
+        let waiting = context.state.incidents.values().filter(waits);
+        let waiting: BTreeSet<BrokerId> = waiting.map(|incident| incident.finding.broker).collect();
+        context.observations.tracker.unreachable_brokers().any(|broker| waiting.contains(&broker))
+    }
+
+    /// Asks for the record that lets the next steps be sent. Its commit proves that this node still leads.
+    fn extend(&mut self) -> Body {
+        self.phase = ExecutionPhase::AwaitingExtension;
+        let (plan, steps, valid_for) = (self.digest, self.step_outcomes.clone(), self.valid_for);
+        Body::IntentExtended { plan, steps, valid_for }
+    }
+
+    /// Verifies what was done so far. The intent is then extended, but only if there was something to verify.
+    fn intent_expired(&mut self, context: &mut StepContext<'_>, number: u16) -> Option<Body> {
+        if self.unverified().next().is_some() {
+            return self.verify(context);
+        }
+        self.stop(context, number, StepStatus::NotSent(NotSentReason::Expired))
+    }
+
+    /// Stops the plan, because a step failed. Verifies what was done before.
+    fn stop(&mut self, context: &mut StepContext<'_>, number: u16, status: StepStatus) -> Option<Body> {
+        self.finish_step(number, status);
+        self.skip_remaining_steps();
+        if self.may_have_changed_kafka() { self.verify(context) } else { Some(self.finish(None)) }
+    }
+
+    fn finish(&mut self, status: Option<OutcomeStatus>) -> Body {
+        self.skip_remaining_steps();
+        self.phase = ExecutionPhase::RecordingOutcome;
+        Body::Outcome(Outcome {
+            plan: self.digest,
+            status: status.unwrap_or_else(|| outcome_status(&self.step_outcomes)),
+            steps: self.step_outcomes.clone(),
+            timeline: self.timeline.clone(),
+        })
+    }
+
+    fn mark(&mut self, at: Timestamp, stage: FailoverStage) {
+        let after = at.since(self.suspected_at);
+        self.timeline.push(TimelineEntry { stage, after_us: u64::try_from(after.as_micros()).unwrap_or(u64::MAX) });
+    }
+
+    fn next_step(&self) -> Option<&Step> {
+        self.plan.steps.iter().find(|step| !self.is_finished(step))
+    }
+
+    fn is_finished(&self, step: &Step) -> bool {
+        self.step_outcomes.iter().any(|outcome| outcome.step == step.number)
+    }
+
+    fn finish_step(&mut self, step: u16, status: StepStatus) {
+        self.step_outcomes.push(StepOutcome { step, status, kafka_message: self.kafka_message.take() });
+    }
+
+    fn skip_remaining_steps(&mut self) {
+        while let Some(number) = self.next_step().map(|step| step.number) {
+            self.finish_step(number, StepStatus::NotSent(NotSentReason::EarlierStepFailed));
+        }
+    }
+
+    fn has_failed(&self) -> bool {
+        self.step_outcomes.iter().any(|step| {
+            matches!(
+                step.status,
+                StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::Unanswered | StepStatus::NotConfirmed
+            )
+        })
+    }
+
+    fn may_have_changed_kafka(&self) -> bool {
+        self.step_outcomes.iter().any(|step| may_have_changed_kafka(&step.status))
+    }
+
+    /// Returns how long the first read-back waits: only after a failed broker was removed from the ISRs, until the
+    /// partitions have new leaders.
+    fn read_back_delay(&self) -> Duration {
+        if !self.plan.steps.iter().any(|step| matches!(step.action, Action::RemoveFromIsr { .. })) {
+            return Duration::ZERO;
+        }
+        let partitions = |step: &Step| step.action.moves().iter().map(|moved| moved.partitions.len()).sum::<usize>();
+        let most = self.plan.steps.iter().map(partitions).max().unwrap_or_default();
+        READ_BACK_DELAY_PER_PARTITION
+            .saturating_mul(u32::try_from(most).unwrap_or(u32::MAX))
+            .clamp(READ_BACK_DELAY_MIN, READ_BACK_DELAY_MAX)
+    }
+
+    /// Returns the results that are not verified yet, of steps that may have changed Kafka.
+    fn unverified(&self) -> impl Iterator<Item = &StepOutcome> {
+        let outcomes = self.step_outcomes.iter().skip(self.steps_verified);
+        outcomes.filter(|outcome| may_have_changed_kafka(&outcome.status))
+    }
+
+    /// Returns which effects of the unverified steps are missing in Kafka. Returns nothing if no broker answered.
+    fn missing_effects(&self, topologies: &[Topology]) -> Option<MissingEffects> {
+        let mut sent: Vec<(&Step, &StepStatus)> = self
+            .unverified()
+            .filter_map(|outcome| {
+                let step = self.plan.steps.iter().find(|step| step.number == outcome.step)?;
+                Some((step, &outcome.status))
+            })
+            .collect();
+        sent.sort_by_key(|(step, _)| step.number);
+        topologies.iter().map(|topology| missing_effects(&sent, topology)).reduce(MissingEffects::merge)
+    }
+
+    fn retract_refused(&mut self, missing: &MissingEffects) {
+        for ((step, why), partitions) in &missing.refused {
+            self.retract(*step, partitions, *why);
+        }
+    }
+
+    /// Corrects the result of a step that Kafka answered with success, but whose effects are missing.
+    fn retract(&mut self, step: u16, missing: &PartitionSet, why: StepRefusal) {
+        for outcome in self.step_outcomes.iter_mut().filter(|outcome| outcome.step == step) {
+            let StepStatus::Done { applied, refused } = &mut outcome.status else { continue };
+            if missing.is_empty() {
+                outcome.status = StepStatus::NotConfirmed;
+            } else {
+                *applied = applied.iter().filter(|id| !missing.contains(id)).collect();
+                refused.push((why, missing.clone()));
+            }
+        }
+    }
+
+    /// Notes that all sent steps had their effects, also the unanswered ones.
+    fn mark_verified(&mut self) {
+        self.steps_verified = self.step_outcomes.len();
+        for outcome in self.step_outcomes.iter_mut().filter(|outcome| outcome.status == StepStatus::Unanswered) {
+            let step = self.plan.steps.iter().find(|step| step.number == outcome.step);
+            if step.is_some_and(|step| matches!(step.action, Action::Change(_))) {
+                continue; // Metadata does not show everything that a change does.
+            }
+            let moves = step.into_iter().flat_map(|step| step.action.moves());
+            let applied = moves.flat_map(|moved| moved.partitions.iter()).collect();
+            outcome.status = StepStatus::Done { applied, refused: Vec::new() };
+        }
+    }
+}
+
+fn may_have_changed_kafka(status: &StepStatus) -> bool {
+    matches!(status, StepStatus::Done { .. } | StepStatus::Unanswered)
+}

@@ -1,0 +1,254 @@
+//! What the Raft leader remembers about an incident. The next leader starts without it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::decide::change::ThrottleWatch;
+use tanist_model::ids::IncidentId;
+use tanist_model::plan::{Origin, PlanDigest};
+use tanist_model::record::{Body, Inaction, Outcome, OutcomeStatus};
+use tanist_model::review::Review;
+use tanist_model::time::Timestamp;
+
+/// The first and the longest pause after a plan that changed nothing. The pause doubles each time.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
+
+/// The same if Kafka refused a step. Usually, a person has to grant a missing permission.
+const BACKOFF_REFUSED: (Duration, Duration) = (BACKOFF.0, Duration::from_secs(60));
+
+/// The same if the result of a failback is unknown. It is not urgent, and the cause should pass before the attempts
+/// are used up.
+const BACKOFF_UNKNOWN: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(240));
+
+/// When a reason for not acting is recorded again, counted from its first record.
+const REPEAT_AFTER: [Duration; 3] = [Duration::from_mins(1), Duration::from_mins(10), Duration::from_hours(1)];
+
+/// How often it is recorded after that.
+const REPEAT_INTERVAL: Duration = Duration::from_hours(24);
+
+/// If a reason returns, it is recorded again once it has lasted this long.
+const PERSISTENT_AFTER: Duration = Duration::from_secs(10);
+
+/// A shorter time without action adds nothing to the other records of a closed incident.
+const UNWRITTEN_MIN: Duration = Duration::from_secs(1);
+
+/// The memories of all incidents.
+pub(super) type IncidentMemories = BTreeMap<IncidentId, IncidentMemory>;
+
+/// What the Raft leader remembers about one incident.
+#[derive(Debug, Default)]
+pub(super) struct IncidentMemory {
+    /// Limits how often "did not act" is recorded.
+    pub(super) inaction: Option<InactionLog>,
+    /// No plan runs before this time, because the last one changed nothing. With the length of the pause.
+    backoff: Option<(Timestamp, Duration)>,
+    /// When `observe` mode last recorded what it would do.
+    pub(super) would_act_at: Option<Timestamp>,
+    /// Reviews by the language model. They are kept until the answer is recorded, even if the incident is closed.
+    pub(super) reviews: BTreeMap<PlanDigest, ReviewRequest>,
+    /// Since when a plan waits for its review, and when it last did.
+    pub(super) awaits_review: Option<(Timestamp, Timestamp)>,
+    /// Only for a change that copies data under a limit.
+    pub(super) throttle: Option<ThrottleWatch>,
+}
+
+/// A review that the language model was asked for.
+#[derive(Debug, Clone)]
+pub(super) struct ReviewRequest {
+    pub(super) requested_at: Timestamp,
+    /// The answer, once it has arrived.
+    pub(super) review: Option<Review>,
+}
+
+impl IncidentMemory {
+    pub(super) fn is_backing_off(&self, now: Timestamp) -> bool {
+        self.backoff.is_some_and(|(until, _)| now < until)
+    }
+
+    /// Sets the pause before the next plan, after a plan has ended.
+    pub(super) fn back_off_after(&mut self, now: Timestamp, origin: &Origin, outcome: &Outcome) {
+        let (min, max) = if matches!(origin, Origin::Failback { .. }) && outcome.status == OutcomeStatus::Unknown {
+            BACKOFF_UNKNOWN
+        } else if !outcome.changed_nothing()
+            && (outcome.status == OutcomeStatus::Done || !matches!(origin, Origin::Change { .. }))
+        {
+            self.backoff = None;
+            return;
+        } else if outcome.is_refused() {
+            BACKOFF_REFUSED
+        } else {
+            BACKOFF
+        };
+        let pause = self.backoff.map_or(min, |(_, last)| last.saturating_mul(2).clamp(min, max));
+        self.backoff = Some((now.plus(pause), pause));
+    }
+
+    pub(super) fn awaits_review(&self) -> bool {
+        self.reviews.values().any(|request| request.review.is_none())
+    }
+}
+
+/// Limits how often "did not act" is recorded.
+///
+/// A new reason is recorded at once, and then less and less often. Two reasons that alternate every few seconds would
+/// otherwise fill the audit log.
+#[derive(Debug, Clone)]
+pub(super) struct InactionLog {
+    /// The reason in the latest decision round, and since when it has not changed.
+    reason: Inaction,
+    reason_since: Timestamp,
+    last_round_at: Timestamp,
+    /// How many rounds no record covers yet.
+    rounds_unwritten: u64,
+    /// When the last record was written, and when the last one with a new reason.
+    written_at: Timestamp,
+    changed_at: Timestamp,
+    /// The recorded reasons, the newest last.
+    written_reasons: Vec<Inaction>,
+}
+
+/// What a decision round adds to the audit log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum InactionUpdate {
+    /// A new reason.
+    New,
+    /// The same reason again, with the number of rounds and the time since the last record.
+    Ongoing {
+        rounds: u64,
+        lasted: Duration,
+    },
+    Nothing,
+}
+
+impl InactionUpdate {
+    /// Returns the number of rounds and the time that a repeated reason covers.
+    pub(super) fn repetition(self) -> Option<(u64, Duration)> {
+        match self {
+            Self::New => Some((1, Duration::ZERO)),
+            Self::Ongoing { rounds, lasted } => Some((rounds, lasted)),
+            Self::Nothing => None,
+        }
+    }
+}
+
+impl InactionLog {
+    pub(super) fn new(now: Timestamp, why: &Inaction) -> Self {
+        Self {
+            reason: why.clone(),
+            reason_since: now,
+            last_round_at: now,
+            rounds_unwritten: 0,
+            written_at: now,
+            changed_at: now,
+            written_reasons: Vec::new(),
+        }
+    }
+
+    /// Counts a round without action. `is_recorded` tells whether the newest record of the incident has the same
+    /// reason.
+    pub(super) fn record_round(&mut self, now: Timestamp, why: &Inaction, is_recorded: bool) -> InactionUpdate {
+        if !self.reason.same_kind(why) {
+            (self.reason, self.reason_since) = (why.clone(), now);
+        }
+        (self.rounds_unwritten, self.last_round_at) = (self.rounds_unwritten.saturating_add(1), now);
+        let was_written = self.written_reasons.iter().any(|written| written.same_kind(why));
+        if !is_recorded && (!was_written || PERSISTENT_AFTER <= self.reason_lasted(now)) {
+            self.written_reasons.retain(|written| !written.same_kind(why));
+            self.written_reasons.push(why.clone());
+            (self.rounds_unwritten, self.written_at, self.changed_at) = (0, now, now);
+            return InactionUpdate::New;
+        }
+        if now < self.repeat_at() {
+            return InactionUpdate::Nothing;
+        }
+        let update = InactionUpdate::Ongoing { rounds: self.rounds_unwritten, lasted: now.since(self.written_at) };
+        (self.rounds_unwritten, self.written_at) = (0, now);
+        update
+    }
+
+    fn repeat_at(&self) -> Timestamp {
+        let written_after = self.written_at.since(self.changed_at);
+        let next = REPEAT_AFTER.into_iter().find(|after| written_after < *after);
+        next.map_or_else(|| self.written_at.plus(REPEAT_INTERVAL), |after| self.changed_at.plus(after))
+    }
+
+    /// Returns whether this reason was recorded last.
+    pub(super) fn last_wrote(&self, why: &Inaction) -> bool {
+        self.written_reasons.last().is_some_and(|written| written.same_kind(why))
+    }
+
+    /// Returns for how long the reason has not changed.
+    fn reason_lasted(&self, now: Timestamp) -> Duration {
+        now.since(self.reason_since)
+    }
+
+    /// Returns the record for the rounds since the last one, when the incident is closed.
+    pub(super) fn last_record(self) -> Option<Body> {
+        let duration = self.last_round_at.since(self.written_at);
+        (1 < self.rounds_unwritten && UNWRITTEN_MIN <= duration).then_some(Body::InactionRepeated {
+            why: self.reason,
+            rounds: self.rounds_unwritten,
+            duration,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::finding::FindingKind;
+    use tanist_model::record::NoPlan;
+
+    const ONE: Inaction = Inaction::NoPlan(NoPlan::TopologyUnknown);
+    const OTHER: Inaction = Inaction::NothingToDo(FindingKind::BrokerRecovering);
+
+    fn after(ms: u64) -> Timestamp {
+        Timestamp(0).plus(Duration::from_millis(ms))
+    }
+
+    /// Runs a decision round every 250 ms. Returns the second of each record, and whether its reason is new.
+    fn records(reason: impl Fn(u64) -> Inaction, seconds: u64) -> Vec<(u64, bool)> {
+        let mut log = InactionLog::new(after(0), &reason(0));
+        let mut recorded: Option<Inaction> = None;
+        let mut records = Vec::new();
+        for ms in (0..seconds * 1000).step_by(250) {
+            let why = reason(ms);
+            let is_recorded = recorded.as_ref().is_some_and(|recorded| recorded.same_kind(&why));
+            let update = log.record_round(after(ms), &why, is_recorded);
+            if update == InactionUpdate::New {
+                recorded = Some(why);
+            }
+            if update != InactionUpdate::Nothing {
+                records.push((ms / 1000, update == InactionUpdate::New));
+            }
+        }
+        records
+    }
+
+    #[test]
+    fn lasting_reason_is_recorded_less_and_less_often() {
+        let day = 24 * 3600;
+        let expected = [(0, true), (60, false), (600, false), (3600, false), (3600 + day, false)];
+        assert_eq!(records(|_| ONE, day + 7200), expected);
+    }
+
+    #[test]
+    fn alternating_reasons_are_recorded_once_each() {
+        let alternating = |ms: u64| if (ms / 2000).is_multiple_of(2) { ONE } else { OTHER };
+        assert_eq!(records(alternating, 700), [(0, true), (2, true), (62, false), (602, false)]);
+    }
+
+    #[test]
+    fn reason_that_returns_and_lasts_is_recorded_again() {
+        let reason = |ms: u64| if (5000..8000).contains(&ms) { OTHER } else { ONE };
+        assert_eq!(records(reason, 30), [(0, true), (5, true), (18, true)]);
+    }
+
+    #[test]
+    fn reason_recorded_by_another_leader_is_not_repeated() {
+        let mut log = InactionLog::new(after(0), &ONE);
+        assert_eq!(log.record_round(after(0), &ONE, true), InactionUpdate::Nothing);
+        assert_eq!(log.record_round(after(250), &OTHER, false), InactionUpdate::New);
+        assert_eq!(log.last_record(), None);
+    }
+}

@@ -1,0 +1,451 @@
+//! What only the Raft leader does. Everything here is volatile: the next leader starts with an empty `Leader`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::decide::evaluate::evaluate;
+use tanist_model::chain::ChainHead;
+use tanist_model::change::{ChangeId, ChangeRecord, ChangeStatus};
+use tanist_model::ids::{BrokerId, IncidentId, NodeId, Term};
+use tanist_model::notification::Notification;
+use tanist_model::observation::ProbeRequest;
+use tanist_model::operator::OperatorRequest;
+use tanist_model::plan::{Origin, PlanDigest};
+use tanist_model::record::{Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, Record, Withdrawal};
+use tanist_model::review::Review;
+use tanist_model::snapshot::Snapshot;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
+
+use super::alerts::{AlertTracker, Situation};
+use super::change_requests::answer_repeated;
+use super::changes::run_changes;
+use super::context::StepContext;
+use super::decision::{DecisionContext, TransientFindings, awaits_log_ends};
+use super::event::{Change, Effect, OperationId, ReadBackResult, StepResult};
+use super::execution::PlanExecution;
+use super::failback::fail_back;
+use super::incident::IncidentMemories;
+use super::leadership_transfer::LeadershipTransfer;
+use super::lost_replicas::LostReplicas;
+use super::operator_requests::{RequestContext, needs_committed_records};
+use super::planning::NewPlan;
+use super::probe_requests::ProbeRequests;
+use super::records::{IncidentRef, RecordWriter};
+use super::review::{PlanContext, receive_review, request_review_once};
+use super::verification::reconciled_outcome;
+
+/// How often the leader decides if nothing changes.
+const DECISION_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long the leader does not decide after it made a plan, for each partition of the cluster. Planning takes 0.4 µs
+/// per partition, and after a failure in a large cluster, many reports arrive at once.
+const PLANNING_PAUSE_PER_PARTITION: Duration = Duration::from_nanos(500);
+
+/// Shorter pauses are left out.
+const PLANNING_PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// How long the leader does not decide while another node takes over. An election takes no longer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long another node may still report what a record already says.
+const REPORT_REPEATED_MAX: Duration = Duration::from_secs(10);
+
+/// The volatile state of the Raft leader.
+#[derive(Debug)]
+pub(super) struct Leader {
+    pub(super) records: RecordWriter,
+    incidents: IncidentMemories,
+    transient_findings: TransientFindings,
+    execution: Option<PlanExecution>,
+    /// When the last plan of this leader ended. An older topology does not show what the plan changed.
+    plan_ended_at: Option<Timestamp>,
+    /// Intents of earlier leaders whose results are being read back.
+    reconciling: BTreeMap<OperationId, PlanDigest>,
+    probe_requests: ProbeRequests,
+    transfer: LeadershipTransfer,
+    alerts: AlertTracker,
+    lost_replicas: LostReplicas,
+    requests: Vec<WaitingRequest>,
+    decision_due_at: Timestamp,
+    decide_not_before: Timestamp,
+}
+
+/// An operator's request that is not carried out yet.
+#[derive(Debug)]
+struct WaitingRequest {
+    /// Identifies the operator's connection.
+    ticket: u64,
+    request: OperatorRequest,
+    /// Only requests about changes need a plan.
+    plan: Option<NewPlan>,
+}
+
+/// How much waits at a leader. The simulator checks that nothing grows without limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Backlog {
+    /// Records that wait for the next batch.
+    pub records: usize,
+    /// Operators who wait for an answer.
+    pub operators: usize,
+    /// The most reviews that the leader remembers for one incident.
+    pub reviews: usize,
+}
+
+impl Leader {
+    /// Starts to lead. If all nodes were down, approvals are no longer valid.
+    pub(super) fn new(context: &mut StepContext<'_>, term: Term, all_nodes_were_down: bool) -> Self {
+        let (now, state) = (context.now.at, context.state);
+        let mut leader = Self {
+            records: RecordWriter::new(term, now, state.last_record_at),
+            incidents: BTreeMap::new(),
+            transient_findings: BTreeMap::new(),
+            execution: None,
+            plan_ended_at: None,
+            reconciling: BTreeMap::new(),
+            probe_requests: ProbeRequests::default(),
+            transfer: LeadershipTransfer::default(),
+            alerts: AlertTracker::default(),
+            lost_replicas: LostReplicas::default(),
+            requests: Vec::new(),
+            decision_due_at: now,
+            decide_not_before: now,
+        };
+        leader.records.write(IncidentRef::None, Body::LeaderElected);
+        if state.policy != Some(context.policy_digest) {
+            let settings = context.options.policy.settings();
+            leader.records.write(IncidentRef::None, Body::PolicyChanged { settings });
+        }
+        if all_nodes_were_down {
+            for (plan, pending) in &state.pending_approvals {
+                let body = Body::Withdrawn { plan: *plan, why: Withdrawal::AllNodesDown };
+                leader.records.write(IncidentRef::Open(pending.incident), body);
+            }
+            for (id, change) in &state.changes {
+                if matches!(change.status, ChangeStatus::AwaitingApproval { .. }) {
+                    let expired =
+                        ChangeRecord::StatusChanged { status: ChangeStatus::Expired, by: None, request: None };
+                    leader.records.write(IncidentRef::Open(id.0), Body::Change(expired));
+                }
+            }
+        }
+        for digest in state.intents.keys() {
+            leader.reconcile(context, *digest);
+        }
+        leader
+    }
+
+    /// Returns the tickets of all operators who still wait for an answer.
+    pub(super) fn into_tickets(self) -> impl Iterator<Item = u64> {
+        self.requests.into_iter().map(|waiting| waiting.ticket).chain(self.records.into_tickets())
+    }
+
+    pub(super) fn backlog(&self) -> Backlog {
+        Backlog {
+            records: self.records.queue_len(),
+            operators: self.records.waiting_operator_count().saturating_add(self.requests.len()),
+            reviews: self.incidents.values().map(|memory| memory.reviews.len()).max().unwrap_or_default(),
+        }
+    }
+
+    pub(super) fn tick(&mut self, context: &mut StepContext<'_>) -> Change {
+        let now = context.now.at;
+        if self.records.commit_timed_out(now) {
+            self.records.forget_batch();
+            let warning = "a batch of records was not committed in time: proposing from fresh facts";
+            context.effects.push(Effect::Warn(warning.to_owned()));
+        }
+        if self.decision_due_at <= now { Change::Decision } else { Change::RunningPlan }
+    }
+
+    /// Forgets a dropped batch. The next decision writes its records again if they are still needed.
+    ///
+    /// It waits for the next tick, because Raft refuses all proposals while leadership is transferred.
+    pub(super) fn proposal_dropped(&mut self, context: &mut StepContext<'_>) -> Change {
+        self.records.forget_batch();
+        self.records.answer_unknown(context, |_| true);
+        Change::Nothing
+    }
+
+    /// Takes over a committed record, if this leader wrote it.
+    pub(super) fn record_committed(
+        &mut self,
+        context: &mut StepContext<'_>,
+        head: ChainHead,
+        record: &Record,
+    ) -> Change {
+        if record.written_by != context.options.me || record.term != self.records.term {
+            return Change::Nothing;
+        }
+        self.records.committed();
+        match &record.body {
+            Body::Decided(decision) => self.decision_committed(context, record, decision),
+            Body::IntentExtended { plan, valid_for, .. } => {
+                if let Some(execution) = self.execution.as_mut() {
+                    execution.extended(context.now.at, *plan, *valid_for);
+                }
+            }
+            Body::Outcome(outcome) => self.outcome_committed(context, outcome),
+            Body::LeadershipTransferred { to, .. } => self.transfer_leadership(context, *to),
+            _ => {}
+        }
+        self.records.answer_committed(context, head.index, record);
+        Change::Decision
+    }
+
+    /// Starts the plan of a committed intent, and requests a review if one is missing.
+    fn decision_committed(&mut self, context: &mut StepContext<'_>, record: &Record, decision: &Decision) {
+        let (Some(plan), Some(digest), Some(incident)) = (&decision.plan, decision.plan_digest, record.incident) else {
+            return;
+        };
+        let (finding, snapshot) = (decision.finding.as_ref(), &decision.snapshot);
+        let subject = PlanContext { incident: Some(incident), finding, plan, digest, snapshot, change: None };
+        match decision.verdict {
+            DecisionVerdict::Act { valid_for, .. } => {
+                let unreachable_for = finding.map_or(Duration::ZERO, |finding| finding.unreachable_for);
+                let commit_time = context.log_time.since(record.at);
+                let plan = (incident, digest, plan.clone());
+                let times = (unreachable_for, commit_time);
+                self.execution = Some(PlanExecution::new(context, self.records.term, plan, valid_for, times));
+            }
+            DecisionVerdict::AwaitApproval { .. } | DecisionVerdict::WouldAct => {}
+            DecisionVerdict::DoNothing(_) => return,
+        }
+        // People have seen the whole change.
+        if !matches!(subject.plan.origin, Origin::Change { .. }) {
+            request_review_once(context, &mut self.incidents, subject);
+        }
+    }
+
+    fn outcome_committed(&mut self, context: &mut StepContext<'_>, outcome: &Outcome) {
+        if let Some(ended) = self.execution.take_if(|execution| execution.digest == outcome.plan) {
+            self.plan_ended_at = Some(context.now.at);
+            let excluded = ended.broker.into_iter().collect();
+            context.effects.push(Effect::Probe(ProbeRequest::Topology { excluded, attempt: 0 }));
+        }
+    }
+
+    fn transfer_leadership(&mut self, context: &mut StepContext<'_>, to: NodeId) {
+        self.decide_not_before = context.now.at.plus(TRANSFER_TIMEOUT);
+        context.effects.push(Effect::TransferLeadership { to });
+    }
+
+    /// Continues the running plan as far as the facts allow.
+    pub(super) fn execute(&mut self, context: &mut StepContext<'_>) {
+        let record = self.execution.as_mut().and_then(|execution| execution.advance(context));
+        self.write_for_plan(context, record);
+    }
+
+    pub(super) fn step_finished(
+        &mut self,
+        context: &mut StepContext<'_>,
+        operation: OperationId,
+        result: StepResult,
+    ) -> Change {
+        let change = context.observations.note_step(context.now.at, &result.status);
+        let record = self.execution.as_mut().and_then(|execution| execution.step_finished(context, operation, result));
+        self.write_for_plan(context, record);
+        change
+    }
+
+    pub(super) fn receive_read_back(
+        &mut self,
+        context: &mut StepContext<'_>,
+        operation: OperationId,
+        result: &ReadBackResult,
+    ) -> Change {
+        if let Some(digest) = self.reconciling.remove(&operation) {
+            let answers = result.topologies.iter().cloned().map(Arc::new);
+            let topology = Topology::merge_answers(answers).filter(|_| result.is_complete());
+            self.close_reconciled_intent(context, digest, topology.as_deref());
+        } else if let Some(execution) = self.execution.as_mut() {
+            let record = execution.receive_read_back(context, operation, result);
+            self.write_for_plan(context, record);
+        }
+        Change::RunningPlan
+    }
+
+    /// Writes the record that the running plan needs before it can continue or end.
+    fn write_for_plan(&mut self, context: &mut StepContext<'_>, body: Option<Body>) {
+        let (Some(execution), Some(body)) = (&self.execution, body) else { return };
+        let (id, incident) = (execution.incident, IncidentRef::Open(execution.incident));
+        if let Body::Outcome(outcome) = &body {
+            let (plan, status) = (outcome.plan, outcome.status);
+            if status != OutcomeStatus::Done {
+                context.effects.push(Effect::Warn(format!("plan {} of {id} ended {status:?}", plan.short())));
+            }
+            let memory = self.incidents.entry(id).or_default();
+            memory.back_off_after(context.now.at, &execution.plan.origin, outcome);
+        }
+        self.records.write(incident, body);
+    }
+
+    /// Reads back from Kafka what became of an earlier leader's plan. None of its steps is sent again.
+    fn reconcile(&mut self, context: &mut StepContext<'_>, digest: PlanDigest) {
+        let operation = context.next_operation();
+        self.reconciling.insert(operation, digest);
+        context.effects.push(Effect::ReadBack { operation, excluded: BTreeSet::new() });
+    }
+
+    fn close_reconciled_intent(
+        &mut self,
+        context: &mut StepContext<'_>,
+        digest: PlanDigest,
+        topology: Option<&Topology>,
+    ) {
+        let Some(intent) = context.state.intents.get(&digest) else { return };
+        let Some(topology) = topology else { return self.reconcile(context, digest) };
+        let outcome = reconciled_outcome(&intent.plan, digest, topology);
+        self.records.write(IncidentRef::Open(intent.incident), Body::Outcome(outcome));
+    }
+
+    pub(super) fn awaits_topology(&self) -> bool {
+        self.probe_requests.awaits_topology()
+    }
+
+    pub(super) fn receive_review(&mut self, incident: IncidentId, plan: PlanDigest, review: Review) -> Change {
+        let is_awaited = receive_review(&mut self.records, &mut self.incidents, (incident, plan), review);
+        if is_awaited { Change::Decision } else { Change::Nothing }
+    }
+
+    pub(super) fn receive_request(&mut self, ticket: u64, request: OperatorRequest) -> Change {
+        self.requests.push(WaitingRequest { ticket, request, plan: None });
+        Change::RunningPlan
+    }
+
+    pub(super) fn receive_planned_request(&mut self, ticket: u64, request: OperatorRequest, plan: NewPlan) -> Change {
+        self.requests.push(WaitingRequest { ticket, request, plan: Some(plan) });
+        Change::RunningPlan
+    }
+
+    /// Carries out operators' requests, except those that have to wait until all records are committed.
+    pub(super) fn answer_operators(&mut self, context: &mut StepContext<'_>) {
+        for waiting in std::mem::take(&mut self.requests) {
+            let (ticket, request) = (waiting.ticket, &waiting.request);
+            if context.state.has_seen_request(&request.by, request.id) {
+                context.answer(ticket, answer_repeated(context, request));
+                continue;
+            }
+            if needs_committed_records(&request.body) && !self.records.has_committed_all() {
+                self.requests.push(waiting);
+                continue;
+            }
+            let (records, incidents) = (&mut self.records, &self.incidents);
+            let answer =
+                RequestContext { step: context, records, incidents, ticket, request, plan: waiting.plan }.carry_out();
+            if let Some(answer) = answer {
+                context.answer(ticket, answer);
+            }
+        }
+    }
+
+    /// Returns whether the leader may decide now, and sets when it decides again.
+    pub(super) fn may_decide(&mut self, now: Timestamp) -> bool {
+        if !self.records.has_committed_all() {
+            return false;
+        }
+        let may_decide = self.decide_not_before <= now;
+        self.decision_due_at = if may_decide { now.plus(DECISION_INTERVAL) } else { self.decide_not_before };
+        may_decide
+    }
+
+    /// One decision round.
+    pub(super) fn decide(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
+        if self.transfer.begin(context, &mut self.records) {
+            return; // Another node is about to lead.
+        }
+        self.write_changes(context, snapshot);
+        self.probe_requests.send(context, snapshot);
+        let evaluations = evaluate(snapshot, &context.options.policy);
+        if evaluations.iter().any(|evaluation| evaluation.plan.is_some()) {
+            self.pause_after_planning(context.now.at, snapshot.topology.partitions.len());
+        }
+        let found: Vec<BrokerId> = evaluations.iter().map(|evaluation| evaluation.finding.broker).collect();
+        let mut round = DecisionContext {
+            step: context,
+            snapshot,
+            records: &mut self.records,
+            incidents: &mut self.incidents,
+            transient_findings: &mut self.transient_findings,
+            plan_ended_at: self.plan_ended_at,
+        };
+        for evaluation in evaluations.iter().filter(|evaluation| !awaits_log_ends(evaluation, snapshot)) {
+            round.answer(evaluation);
+        }
+        fail_back(&mut round, &found);
+        run_changes(&mut round);
+        let request = self.lost_replicas.request(&round, &found);
+        // The request comes from Tanist itself, so the answer goes to no client.
+        self.requests.extend(request.map(|request| WaitingRequest { ticket: u64::MAX, request, plan: None }));
+        self.forget_ended(context, &found);
+        self.write_alerts(context, snapshot);
+    }
+
+    /// Records which alerts began, changed or ended.
+    fn write_alerts(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
+        if !self.alerts.is_check_due(context.now.at) {
+            return;
+        }
+        let (state, policy) = (context.state, &context.options.policy);
+        let reports = &context.observations.reports;
+        let readings = context.observations.tracker.readings();
+        let situation = Situation { snapshot, state, policy, minority: None, reports, readings };
+        let active = self.alerts.check(context.now, situation, &state.alerts);
+        let incident = |alert: &Notification| alert.incident.map_or(IncidentRef::None, IncidentRef::Open);
+        for alert in active.values().filter(|alert| state.alerts.get(&alert.key) != Some(*alert)) {
+            self.records.write(incident(alert), Body::Alert { alert: alert.clone() });
+        }
+        for (key, alert) in state.alerts.iter().filter(|(key, _)| !active.contains_key(*key)) {
+            self.records.write(incident(alert), Body::AlertEnded { key: key.clone() });
+        }
+    }
+
+    /// Proposes the records that were written.
+    pub(super) fn record(&mut self, context: &mut StepContext<'_>) {
+        self.records.propose(context);
+    }
+
+    /// Forgets closed incidents and findings that have passed.
+    fn forget_ended(&mut self, context: &StepContext<'_>, found: &[BrokerId]) {
+        let open = &context.state.incidents;
+        self.transient_findings.retain(|broker, _| found.contains(broker));
+        let runs = |id: &IncidentId| context.state.changes.get(&ChangeId(*id)).is_some_and(|change| change.is_active());
+        self.incidents.retain(|id, memory| open.contains_key(id) || runs(id) || memory.awaits_review());
+    }
+
+    /// Records what has changed apart from findings: the cluster ID, pause files, rebuilt audit logs, expired
+    /// approvals.
+    fn write_changes(&mut self, context: &StepContext<'_>, snapshot: &Snapshot) {
+        let (state, observations, cluster) = (context.state, &context.observations, &snapshot.topology.cluster);
+        if state.cluster_id.is_none() && !cluster.0.is_empty() {
+            self.records.write(IncidentRef::None, Body::Initialized { cluster: cluster.clone() });
+        }
+        for (node, file) in observations.changed_pause_files(state) {
+            self.records.write(IncidentRef::None, Body::PauseFileChanged { node, file });
+        }
+        let is_recorded = |node: &NodeId| {
+            // The node repeats its report until it has this record.
+            let recorded_at = state.rebuilt_audit_logs.get(node);
+            recorded_at.is_some_and(|at| snapshot.taken_at.since(*at) < REPORT_REPEATED_MAX)
+        };
+        for (node, (_, report)) in &observations.reports {
+            if report.history_rebuilt && !is_recorded(node) {
+                self.records.write(IncidentRef::None, Body::AuditLogRebuilt { node: *node });
+            }
+        }
+        for (plan, pending) in &state.pending_approvals {
+            if pending.expires_at <= snapshot.taken_at {
+                let body = Body::Withdrawn { plan: *plan, why: Withdrawal::Expired };
+                self.records.write(IncidentRef::Open(pending.incident), body);
+            }
+        }
+    }
+
+    fn pause_after_planning(&mut self, now: Timestamp, partitions: usize) {
+        let pause = PLANNING_PAUSE_PER_PARTITION.saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX));
+        if PLANNING_PAUSE_MIN <= pause {
+            self.decide_not_before = now.plus(pause);
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Transfers Raft leadership to a fitter node: if the leader cannot reach Kafka's controller, or is unhealthy itself.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::decide::transfer_target::{transfer_target, unfit_to_lead};
+use tanist_model::ids::NodeId;
+use tanist_model::record::{Body, LeaderFitness, UnfitToLead};
+use tanist_model::time::{Timestamp, truncate_to_ms};
+
+use super::context::StepContext;
+use super::event::PeerReport;
+use super::records::{IncidentRef, RecordWriter};
+
+/// How long a leader may be unhealthy before it transfers its leadership. After a short overload, the health score
+/// falls from 8 to below 4 in 5 s.
+const UNHEALTHY_LEADER_GRACE: Duration = Duration::from_secs(6);
+
+/// When the leader tries again if no node took over.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+
+/// The leader's attempts to transfer its leadership.
+#[derive(Debug, Default)]
+pub(super) struct LeadershipTransfer {
+    unfit_since: Option<Timestamp>,
+    last_attempt: Option<Timestamp>,
+}
+
+impl LeadershipTransfer {
+    /// Records a transfer if this node is unfit to lead, another one is fitter, and no plan is running.
+    ///
+    /// Returns whether it did. The transfer begins once the record is committed.
+    pub(super) fn begin(&mut self, context: &mut StepContext<'_>, records: &mut RecordWriter) -> bool {
+        let (me, now, limits) = (context.options.me, context.now.at, &context.options.policy.limits);
+        let fitness = leader_fitness(context);
+        let Some(why) = fitness.get(&me).and_then(|own| unfit_to_lead(own, limits)) else {
+            self.unfit_since = None;
+            return false;
+        };
+        let unfit_since = *self.unfit_since.get_or_insert(now);
+        // A closed connection to the controller needs no grace: eight readings have failed before it counts as closed.
+        let grace = if why == UnfitToLead::Unhealthy { UNHEALTHY_LEADER_GRACE } else { Duration::ZERO };
+        let is_retry_due = self.last_attempt.is_none_or(|at| RETRY_AFTER <= now.since(at));
+        if now.since(unfit_since) < grace || !is_retry_due || !context.state.intents.is_empty() {
+            return false;
+        }
+        let Some(to) = transfer_target(me, &fitness, limits) else { return false };
+        self.last_attempt = Some(now);
+        records.write(IncidentRef::None, Body::LeadershipTransferred { to, why, fitness });
+        true
+    }
+}
+
+/// Returns how fit each node is to lead, according to its latest report.
+fn leader_fitness(context: &StepContext<'_>) -> BTreeMap<NodeId, LeaderFitness> {
+    let (me, now) = (context.options.me, context.now.at);
+    let max_age = context.options.policy.limits.report_age_max;
+    let fitness = |(node, (at, peer)): (&NodeId, &(Timestamp, PeerReport))| {
+        let age = if *node == me { Duration::ZERO } else { now.since(*at) };
+        let controller_ok_ago = peer.controller_ok_ago.map(|ago| truncate_to_ms(ago.saturating_add(age)));
+        let (local_health, changes_denied) = (peer.report.local_health, peer.changes_denied);
+        let fitness = LeaderFitness { local_health, controller_ok_ago, changes_denied };
+        (age <= max_age).then_some((*node, fitness))
+    };
+    context.observations.reports.iter().filter_map(fitness).collect()
+}

@@ -1,0 +1,109 @@
+//! Requests the replicas that partitions have lost, as a person would with `tanist change replicas`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::decide::partition_health::partitions_with_lost_replicas;
+use crate::decide::policy::Mode;
+use tanist_model::change::{Change, ChangeCommand, ChangeRequest, ChangeStatus};
+use tanist_model::ids::{BrokerId, PartitionId, Person, RequestId, TopicId};
+use tanist_model::operator::{OperatorRequest, RequestBody};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
+
+use super::change_effects::is_idle;
+use super::decision::DecisionContext;
+
+/// How long a partition must have too few replicas while all brokers work. Another tool may be changing the topic step by
+/// step.
+const LOST_FOR: Duration = Duration::from_mins(2);
+
+/// How long after such a change the same one may be requested again.
+const REPEAT_AFTER: Duration = Duration::from_hours(1);
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Remembers since when topics have had partitions with too few replicas.
+#[derive(Debug, Default)]
+pub(super) struct LostReplicas {
+    check_due_at: Timestamp,
+    since: BTreeMap<TopicId, Timestamp>,
+}
+
+impl LostReplicas {
+    /// Returns a request for the lost replicas of one topic, once all brokers work. `found` are those with a failure.
+    pub(super) fn request(&mut self, round: &DecisionContext<'_, '_>, found: &[BrokerId]) -> Option<OperatorRequest> {
+        let (now, state, snapshot) = (round.step.now.at, round.step.state, round.snapshot);
+        if now < self.check_due_at {
+            return None;
+        }
+        self.check_due_at = now.plus(CHECK_INTERVAL);
+        let lost = partitions_with_lost_replicas(&snapshot.topology, state.replicas_before_incidents());
+        let requests = replica_requests(&lost, &snapshot.topology);
+        let is_calm = found.is_empty() && is_idle(round);
+        self.since.retain(|topic, _| is_calm && requests.contains_key(topic));
+        for topic in requests.keys() {
+            self.since.entry(*topic).or_insert(now);
+        }
+        let may_act = round.step.options.policy.mode != Mode::Observe && !snapshot.constraints.paused;
+        if !may_act || !state.queue().is_empty() || !is_calm {
+            return None;
+        }
+        // If such a change has failed or was rejected, people know about it. If it was done a moment ago, another tool takes the
+        // replicas away again.
+        let is_known = |request: &ChangeRequest| {
+            let counts = |change: &Change| match change.status {
+                ChangeStatus::OutOfDate { .. } | ChangeStatus::Expired => false,
+                ChangeStatus::Done => change.ended_at.is_some_and(|at| round.step.log_time.since(at) < REPEAT_AFTER),
+                _ => true,
+            };
+            state.changes.values().any(|change| change.plan.request == *request && counts(change))
+        };
+        let is_due = |topic: &TopicId| self.since.get(topic).is_some_and(|since| LOST_FOR <= now.since(*since));
+        let (topic, request) = requests.into_iter().find(|(topic, request)| is_due(topic) && !is_known(request))?;
+        // If Tanist must not change this topic, the next one gets its turn.
+        self.since.insert(topic, now);
+        Some(OperatorRequest {
+            id: RequestId(state.head.index.0),
+            by: Person::tanist(),
+            body: RequestBody::Change(ChangeCommand::Propose { request }),
+        })
+    }
+}
+
+/// Returns the request that gives each of these topics its lost replicas. Leaves out topics in which another partition has
+/// more replicas, because the request would remove them.
+pub(super) fn replica_requests(
+    lost: &BTreeMap<PartitionId, usize>,
+    topology: &Topology,
+) -> BTreeMap<TopicId, ChangeRequest> {
+    let topics: BTreeMap<TopicId, usize> = lost.iter().map(|(id, count)| (id.topic, *count)).collect();
+    let request = |(id, count): (TopicId, usize)| {
+        let topic = topology.topics.get(&id)?;
+        if topology.partitions_of(id).any(|(_, partition)| count < partition.replicas.len()) {
+            return None;
+        }
+        let (count, internal) = (u16::try_from(count).ok()?, topic.internal);
+        Some((id, ChangeRequest::Replicas { topic: topic.name.parse().ok()?, count, internal }))
+    };
+    topics.into_iter().filter_map(request).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::decide::fixture::parse;
+
+    #[test]
+    fn lost_replicas_are_requested_only_if_no_other_partition_would_lose_one() {
+        let requested = |more: &str| {
+            let lines = "p0..p2 led b1 of 1,2,3 isr 1,2,3\np3 led b1 of 1 isr 1\n";
+            let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\nbroker b4\n{lines}{more}"));
+            let lost = partitions_with_lost_replicas(&snapshot.topology, []);
+            assert_eq!(lost.values().collect::<Vec<_>>(), [&3]);
+            replica_requests(&lost, &snapshot.topology).into_values().collect::<Vec<_>>()
+        };
+        let [ChangeRequest::Replicas { count: 3, .. }] = requested("")[..] else { panic!("{:?}", requested("")) };
+        assert_eq!(requested("p4 led b1 of 1,2,3,4 isr 1,2,3,4\n"), []);
+    }
+}

@@ -1,0 +1,75 @@
+//! Tells the driver which alerts to send to people, and whether this node or another one sends them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_model::ids::NodeId;
+use tanist_model::notification::Notification;
+use tanist_model::time::Timestamp;
+
+use super::alerts::{AlertTracker, Situation};
+use super::context::StepContext;
+use super::event::{Effect, NodeRole};
+
+/// How long a node without a leader leaves the alerts to the next leader. An election takes about a second.
+const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The alerts that this node sends.
+#[derive(Debug, Default)]
+pub(super) struct NotificationSender {
+    /// What the driver was told last: all active alerts, or `None` while another node sends them.
+    published: Option<BTreeMap<String, Notification>>,
+    /// Without a leader, nothing can be recorded. This node then finds out by itself which alerts are active.
+    leaderless: Option<Leaderless>,
+}
+
+#[derive(Debug)]
+struct Leaderless {
+    since: Timestamp,
+    tracker: AlertTracker,
+    alerts: BTreeMap<String, Notification>,
+}
+
+impl NotificationSender {
+    /// Publishes the active alerts if they have changed. The leader sends them. Without a majority, the reachable node
+    /// with the lowest ID does.
+    pub(super) fn update(&mut self, context: &mut StepContext<'_>, role: NodeRole) {
+        let (state, own) = (context.state, self.alerts_without_leader(context, role));
+        let alerts = if matches!(role, NodeRole::Leader(_)) { Some(&state.alerts) } else { own.as_ref() };
+        if self.published.as_ref() != alerts {
+            self.published = alerts.cloned();
+            let list = self.published.as_ref().map(|alerts| alerts.values().cloned().collect());
+            context.effects.push(Effect::Notify(list));
+        }
+    }
+
+    fn alerts_without_leader(
+        &mut self,
+        context: &mut StepContext<'_>,
+        role: NodeRole,
+    ) -> Option<BTreeMap<String, Notification>> {
+        let now = context.now.at;
+        if !matches!(role, NodeRole::Leaderless(_)) {
+            self.leaderless = None;
+            return None;
+        }
+        let leaderless = self.leaderless.get_or_insert_with(|| Leaderless {
+            since: now,
+            tracker: AlertTracker::default(),
+            alerts: context.state.alerts.clone(),
+        });
+        let reachable: BTreeSet<NodeId> = context.reachable_nodes().collect();
+        if now.since(leaderless.since) < ELECTION_TIME_MAX || reachable.first() != Some(&context.options.me) {
+            return None;
+        }
+        if leaderless.tracker.is_check_due(now) {
+            let snapshot = context.assemble();
+            let (state, policy) = (context.state, &context.options.policy);
+            let (minority, reports) = (Some(&reachable), &context.observations.reports);
+            let readings = context.observations.tracker.readings();
+            let situation = Situation { snapshot: &snapshot, state, policy, minority, reports, readings };
+            leaderless.alerts = leaderless.tracker.check(context.now, situation, &leaderless.alerts);
+        }
+        Some(leaderless.alerts.clone())
+    }
+}

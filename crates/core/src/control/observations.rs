@@ -1,0 +1,195 @@
+//! What this node knows without the log: its own view of the brokers, the other nodes' reports and the pause files.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::decide::tracker::BrokerTracker;
+use tanist_model::chain::ChainHead;
+use tanist_model::ids::{Digest, NodeId};
+use tanist_model::login::LoginProblems;
+use tanist_model::observation::{ProbeKind, Report};
+use tanist_model::record::{ChangesDenied, RECORD_VERSION, StepRefusal, StepStatus};
+use tanist_model::time::Timestamp;
+use tanist_text::render::probe_error_line;
+
+use super::event::{Change, PauseFile, PeerReport};
+use super::state::{PausedByFile, State};
+
+/// How often a node sends its report if nothing changes.
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long `status` shows a report. For decisions, the policy sets a shorter limit.
+const REPORT_KEPT_FOR: Duration = Duration::from_secs(10);
+
+/// After how long without metadata a node logs a warning. Restarts of a broker or of this node take less.
+const MISSING_METADATA_AFTER: Duration = Duration::from_secs(5);
+
+/// How long a refused change counts. An operator may have granted the right since.
+const DENIED_FOR: Duration = Duration::from_mins(10);
+
+/// Everything that this node has observed or received in reports.
+#[derive(Debug)]
+pub(super) struct Observations {
+    me: NodeId,
+    voters: BTreeSet<NodeId>,
+    /// This node's own view of the brokers.
+    pub(super) tracker: BrokerTracker,
+    /// The newest report of each node and when it arrived.
+    pub(super) reports: BTreeMap<NodeId, (Timestamp, PeerReport)>,
+    pub(super) pause_file: PauseFile,
+    /// Whether this node's audit log was damaged, and no record says so yet.
+    pub(super) history_rebuilt: bool,
+    pub(super) login_problems: LoginProblems,
+    /// When Kafka last refused a change because of a missing right.
+    denied_at: Option<Timestamp>,
+    report_due_at: Timestamp,
+    missing_metadata_logged: bool,
+}
+
+impl Observations {
+    pub(super) fn new(voters: BTreeSet<NodeId>, tracker: BrokerTracker, pause_file: PauseFile) -> Self {
+        Self {
+            me: tracker.node(),
+            voters,
+            tracker,
+            reports: BTreeMap::new(),
+            pause_file,
+            history_rebuilt: false,
+            login_problems: LoginProblems::default(),
+            denied_at: None,
+            report_due_at: Timestamp(0),
+            missing_metadata_logged: false,
+        }
+    }
+
+    pub(super) fn report_is_due(&self, now: Timestamp) -> bool {
+        self.report_due_at <= now
+    }
+
+    /// Returns this node's report for the other nodes, and drops the reports of nodes that are silent.
+    pub(super) fn next_report(&mut self, now: Timestamp, head: ChainHead, policy: Digest) -> PeerReport {
+        self.report_due_at = now.plus(REPORT_INTERVAL);
+        self.reports.retain(|_, (at, _)| now.since(*at) < REPORT_KEPT_FOR);
+        let report = self.own_report(now, head, policy);
+        self.reports.insert(self.me, (now, report.clone()));
+        report
+    }
+
+    pub(super) fn update_own_report(&mut self, now: Timestamp, head: ChainHead, policy: Digest) {
+        self.reports.insert(self.me, (now, self.own_report(now, head, policy)));
+    }
+
+    fn own_report(&self, now: Timestamp, head: ChainHead, policy: Digest) -> PeerReport {
+        PeerReport {
+            report: self.tracker.report(now),
+            controller_ok_ago: self.tracker.readings().controller_ok_ago(now),
+            changes_denied: self.changes_denied(now),
+            login_problems: self.login_problems.clone(),
+            pause_file: self.pause_file,
+            head,
+            policy,
+            history_rebuilt: self.history_rebuilt,
+            record_version: RECORD_VERSION,
+        }
+    }
+
+    /// Returns the newest version of records that a node can read, or 0 if the node is silent.
+    pub(super) fn readable_version(&self, node: NodeId) -> u16 {
+        self.reports.get(&node).map_or(0, |(_, report)| report.record_version)
+    }
+
+    /// Learns from a step whether Kafka accepts this node's changes. The other nodes must know it at once. Otherwise,
+    /// they may give the leadership back to this node.
+    pub(super) fn note_step(&mut self, now: Timestamp, status: &StepStatus) -> Change {
+        let before = self.changes_denied(now);
+        match status {
+            StepStatus::Refused(StepRefusal::Denied) => self.denied_at = Some(now),
+            StepStatus::Done { .. } => self.denied_at = None,
+            _ => {}
+        }
+        if self.changes_denied(now) == before { Change::RunningPlan } else { Change::OwnView }
+    }
+
+    fn changes_denied(&self, now: Timestamp) -> ChangesDenied {
+        let is_denied = self.login_problems.lacks_rights || self.denied_at.is_some_and(|at| now.since(at) < DENIED_FOR);
+        if is_denied { ChangesDenied::Yes } else { ChangesDenied::No }
+    }
+
+    /// Stores another node's report.
+    pub(super) fn receive_report(&mut self, now: Timestamp, from: NodeId, report: PeerReport) -> Change {
+        if from == self.me || !self.voters.contains(&from) {
+            return Change::Nothing;
+        }
+        let changes_decision = self.reports.get(&from).is_none_or(|(_, old)| {
+            old.pause_file != report.pause_file || can_change_decision(&old.report, &report.report)
+        });
+        self.reports.insert(from, (now, report));
+        if changes_decision { Change::Decision } else { Change::Nothing }
+    }
+
+    /// Returns a node whose pause file pauses the trio, this node first.
+    ///
+    /// If a node is silent, its last recorded pause file counts, so a pause does not end because a node fails.
+    pub(super) fn paused_by_file(&self, state: &State) -> Option<(NodeId, PauseFile)> {
+        let others = self.voters.iter().filter(|node| **node != self.me);
+        std::iter::once(&self.me)
+            .chain(others)
+            .filter_map(|node| {
+                let file = self.reported_pause_file(*node).or_else(|| state.pause_files.get(node).copied())?;
+                Some((*node, file))
+            })
+            .find(|(_, file)| file.pauses())
+    }
+
+    pub(super) fn file_pause(&self, state: &State) -> PausedByFile {
+        if self.paused_by_file(state).is_some() { PausedByFile::Yes } else { PausedByFile::No }
+    }
+
+    /// Returns the pause files that differ from the recorded ones.
+    pub(super) fn changed_pause_files(&self, state: &State) -> Vec<(NodeId, PauseFile)> {
+        let recorded = |node: &NodeId| state.pause_files.get(node).copied().unwrap_or_default();
+        let reported = self.voters.iter().filter_map(|node| Some((*node, self.reported_pause_file(*node)?)));
+        reported.filter(|(node, file)| recorded(node) != *file).collect()
+    }
+
+    fn reported_pause_file(&self, node: NodeId) -> Option<PauseFile> {
+        if node == self.me {
+            return Some(self.pause_file);
+        }
+        self.reports.get(&node).map(|(_, report)| report.pause_file)
+    }
+
+    /// Returns a log line if this node has had no metadata for `MISSING_METADATA_AFTER`, or has it again.
+    pub(super) fn metadata_log_line(&mut self, now: Timestamp) -> Option<String> {
+        let readings = self.tracker.readings();
+        // If the brokers send no metadata, the metadata log may still provide it.
+        let topology = readings.topology.as_ref();
+        if topology.is_some_and(|topology| now.since(topology.confirmed_at) < MISSING_METADATA_AFTER) {
+            return std::mem::take(&mut self.missing_metadata_logged)
+                .then(|| "the cluster's metadata is available again".to_owned());
+        }
+        let (since, error) = readings.probe_errors.get(&ProbeKind::Metadata)?;
+        if self.missing_metadata_logged || now.since(*since) < MISSING_METADATA_AFTER {
+            return None;
+        }
+        self.missing_metadata_logged = true;
+        Some(probe_error_line(ProbeKind::Metadata, *error))
+    }
+}
+
+/// Returns whether two reports of a node differ in a field that can change a decision.
+fn can_change_decision(old: &Report, new: &Report) -> bool {
+    let key = |report: &Report| {
+        let brokers: Vec<_> = report
+            .brokers
+            .iter()
+            .map(|(id, broker)| {
+                let lag = &broker.metadata_lag;
+                let since_unreachable = (lag.records_since_unreachable, lag.lagged_since_unreachable);
+                (*id, broker.reachability, lag.state, since_unreachable, broker.client_traffic)
+            })
+            .collect();
+        (report.reaches_controller, report.local_health, brokers)
+    };
+    key(old) != key(new)
+}

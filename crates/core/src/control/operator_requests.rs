@@ -1,0 +1,312 @@
+//! Carries out what operators request: approve, reject, undo, pause, resume.
+//!
+//! The API has already checked the operator's role. The answer follows once the record is committed.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::decide::evaluate::evaluate_broker;
+use crate::decide::plan::{plan_failback, plan_undo};
+use crate::decide::policy::Mode;
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::maintenance::{MAINTENANCE_MAX, Maintenance};
+use tanist_model::operator::risk::FailureTarget;
+use tanist_model::operator::{
+    AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
+};
+use tanist_model::plan::{Origin, PlanDigest};
+use tanist_model::record::{Body, DecisionVerdict, Withdrawal};
+use tanist_model::ruling::Ruling;
+use tanist_model::snapshot::Snapshot;
+
+use super::change_requests::copying_change;
+use super::context::StepContext;
+use super::decision::{Proposal, act_verdict, parent_plan};
+use super::incident::IncidentMemories;
+use super::planning::NewPlan;
+use super::records::{IncidentRef, RecordWriter};
+use super::review::{PlanContext, review_outcome};
+use super::state::PendingApproval;
+use super::status::{differences, maintenance};
+
+/// An operator's request, and what it reads and changes.
+pub(super) struct RequestContext<'a, 'b> {
+    pub(super) step: &'a mut StepContext<'b>,
+    pub(super) records: &'a mut RecordWriter,
+    pub(super) incidents: &'a IncidentMemories,
+    pub(super) ticket: u64,
+    pub(super) request: &'a OperatorRequest,
+    /// The plan of a requested change, once it is made.
+    pub(super) plan: Option<NewPlan>,
+}
+
+/// Returns whether a request depends on records that may still be being committed.
+///
+/// Otherwise, one of two approvals could be lost.
+pub(super) fn needs_committed_records(body: &RequestBody) -> bool {
+    matches!(body, RequestBody::Approve { .. } | RequestBody::Undo { .. } | RequestBody::Change(_))
+}
+
+impl RequestContext<'_, '_> {
+    /// Carries out the request. Returns the answer if it does not depend on the commit of a record.
+    pub(super) fn carry_out(&mut self) -> Option<OperatorResponse> {
+        let (by, request) = (self.request.by.clone(), self.request.id);
+        match &self.request.body {
+            RequestBody::Approve { digest } => self.approve(digest),
+            RequestBody::Reject { digest, reason } => self.reject(digest, reason.text()),
+            RequestBody::Undo { incident } => self.undo(*incident),
+            RequestBody::Pause { reason } => {
+                let body = Body::Paused { by, reason: reason.text().to_owned(), request };
+                let answer = OperatorResponse::Done { record: None, plan: None, copying: copying_change(self.step) };
+                self.record_and_answer(IncidentRef::None, body, answer)
+            }
+            RequestBody::Resume => self.resume(),
+            RequestBody::BeginMaintenance { brokers, lasts, reason } => {
+                self.begin_maintenance(brokers, *lasts, reason.text())
+            }
+            RequestBody::EndMaintenance { brokers } => self.end_maintenance(brokers),
+            RequestBody::Change(command) => self.carry_out_change(command),
+            // These change nothing, and other parts of Tanist answer them.
+            other => {
+                debug_assert_ne!(
+                    other.rule().answered_by,
+                    AnsweredBy::LeadersController,
+                    "{other:?} is not carried out"
+                );
+                None
+            }
+        }
+    }
+
+    /// Writes a record, and answers "done" once it is committed.
+    fn record(&mut self, incident: IncidentRef, body: Body, plan: Option<PlanDigest>) -> Option<OperatorResponse> {
+        self.record_and_answer(incident, body, OperatorResponse::Done { record: None, plan, copying: None })
+    }
+
+    pub(super) fn record_and_answer(
+        &mut self,
+        incident: IncidentRef,
+        body: Body,
+        answer: OperatorResponse,
+    ) -> Option<OperatorResponse> {
+        self.records.write_for(self.ticket, incident, body, answer);
+        None
+    }
+
+    fn resume(&mut self) -> Option<OperatorResponse> {
+        if self.step.state.operator_pause.is_some() {
+            let body = Body::Resumed { by: self.request.by.clone(), request: self.request.id };
+            return self.record(IncidentRef::None, body, None);
+        }
+        Some(match self.step.observations.paused_by_file(self.step.state) {
+            Some((node, _)) => OperatorResponse::Refused(RequestRefusal::PausedByFile { node }),
+            None => OperatorResponse::Done { record: None, plan: None, copying: None },
+        })
+    }
+
+    /// Begins the maintenance of brokers. Answers with all brokers that are then in maintenance.
+    fn begin_maintenance(
+        &mut self,
+        brokers: &BTreeSet<BrokerId>,
+        lasts: Duration,
+        reason: &str,
+    ) -> Option<OperatorResponse> {
+        let topology = self.step.observations.tracker.readings().topology.as_ref();
+        let known = topology.map(|reading| reading.topology.brokers.keys().copied().collect::<BTreeSet<_>>());
+        // If the metadata is not known yet, trust the operator.
+        let known = known.filter(|known| !known.is_empty()).unwrap_or_else(|| brokers.clone());
+        if let Some(unknown) = brokers.difference(&known).next() {
+            let (target, known) =
+                (FailureTarget::Broker(*unknown), known.into_iter().map(FailureTarget::Broker).collect());
+            return Some(OperatorResponse::NotFound(NotFound::FailureTarget { target, known }));
+        }
+        let (by, reason, lasts) = (self.request.by.clone(), reason.to_owned(), lasts.min(MAINTENANCE_MAX));
+        let lasts_ms = u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX);
+        let new = Maintenance {
+            by: by.clone(),
+            reason: reason.clone(),
+            until: self.step.log_time.plus(lasts),
+            until_wall_ms: self.step.now.wall_ms.saturating_add(lasts_ms),
+        };
+        let mut all = maintenance(self.step);
+        all.extend(brokers.iter().map(|broker| (*broker, new.clone())));
+        let body = Body::MaintenanceBegan { brokers: brokers.clone(), lasts, by, reason, request: self.request.id };
+        self.record_and_answer(IncidentRef::None, body, OperatorResponse::Maintenance(all))
+    }
+
+    fn end_maintenance(&mut self, brokers: &BTreeSet<BrokerId>) -> Option<OperatorResponse> {
+        let mut all = maintenance(self.step);
+        if let Some(other) = brokers.iter().find(|broker| !all.contains_key(broker)) {
+            return Some(OperatorResponse::NotFound(NotFound::Maintenance(*other)));
+        }
+        all.retain(|broker, _| !brokers.contains(broker));
+        let (by, request) = (self.request.by.clone(), self.request.id);
+        let body = Body::MaintenanceEnded { brokers: brokers.clone(), by, request };
+        self.record_and_answer(IncidentRef::None, body, OperatorResponse::Maintenance(all))
+    }
+
+    fn reject(&mut self, prefix: &DigestPrefix, reason: &str) -> Option<OperatorResponse> {
+        let (plan, pending) = match self.find_pending_approval(prefix) {
+            Ok(found) => found,
+            Err(answer) => return Some(answer),
+        };
+        let (by, request) = (self.request.by.clone(), self.request.id);
+        let body = Body::Rejected { plan, by, reason: reason.to_owned(), request };
+        self.record(IncidentRef::Open(pending.incident), body, Some(plan))
+    }
+
+    /// Approves a plan. If enough people have approved it, records the intent to run it.
+    fn approve(&mut self, prefix: &DigestPrefix) -> Option<OperatorResponse> {
+        let refused = |why| Some(OperatorResponse::Refused(why));
+        let (policy, by) = (&self.step.options.policy, &self.request.by);
+        if policy.mode == Mode::Observe {
+            return refused(RequestRefusal::ObserveOnly);
+        }
+        let (plan, pending) = match self.find_pending_approval(prefix) {
+            Ok(found) => found,
+            Err(answer) => return Some(answer),
+        };
+        if pending.expires_at <= self.step.log_time {
+            return refused(RequestRefusal::Expired { plan });
+        }
+        if pending.approvals.contains(by) {
+            return refused(RequestRefusal::AlreadyApproved { by: by.clone() });
+        }
+        let is_own = matches!(&pending.plan.origin, Origin::Undo { by: requester, .. } if requester == by);
+        if policy.approval.second_person && is_own {
+            return refused(RequestRefusal::OwnRequest { by: by.clone() });
+        }
+        let snapshot = self.step.assemble();
+        let new = self.plan_again(pending, &snapshot);
+        let Some(proposal) = new.as_ref().filter(|new| new.plan().is_some_and(|(_, digest)| digest == plan)) else {
+            return self.answer_superseded(plan, pending, new.as_ref());
+        };
+        if let Some(Ruling::Held(objections)) = proposal.ruling() {
+            return refused(RequestRefusal::Held(objections.clone()));
+        }
+        let incident = IncidentRef::Open(pending.incident);
+        let approved = Body::Approved { plan, by: by.clone(), request: self.request.id };
+        let approvals = u8::try_from(pending.approvals.len()).unwrap_or(u8::MAX).saturating_add(1);
+        let missing = pending.approvals_required.saturating_sub(approvals);
+        if 0 < missing {
+            let answer = OperatorResponse::MoreApprovalsNeeded { plan, missing };
+            return self.record_and_answer(incident, approved, answer);
+        }
+        let _ = self.record(incident, approved, Some(plan));
+        let decision = self.decision(pending.incident, proposal, &snapshot, act_verdict(policy, snapshot.taken_at));
+        self.record(incident, decision, Some(plan))
+    }
+
+    /// Returns the plan that Tanist would propose now. If its digest is still the same, nothing relevant has changed.
+    fn plan_again(&self, pending: &PendingApproval, snapshot: &Snapshot) -> Option<Proposal> {
+        let policy = &self.step.options.policy;
+        let original = self.step.state.original_orders_of(pending.incident);
+        let plan = match &pending.plan.origin {
+            Origin::Finding { broker, .. } => {
+                return evaluate_broker(*broker, snapshot, policy).map(Proposal::FromFinding);
+            }
+            Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &original, snapshot, policy),
+            Origin::Undo { incident, by } => plan_undo(*incident, by, &original, snapshot, policy),
+            // A change is approved as a whole, before its first step.
+            Origin::Change { .. } => return None,
+        };
+        plan.ok().map(|plan| Proposal::restore(plan, snapshot, policy))
+    }
+
+    fn answer_superseded(
+        &mut self,
+        plan: PlanDigest,
+        pending: &PendingApproval,
+        new: Option<&Proposal>,
+    ) -> Option<OperatorResponse> {
+        let new = new.and_then(Proposal::plan);
+        let by = new.map(|(_, digest)| digest);
+        let difference = differences(&pending.plan, new.map(|(plan, _)| plan));
+        let body = Body::Withdrawn { plan, why: Withdrawal::Superseded { by } };
+        let answer = OperatorResponse::Superseded { plan, by, difference };
+        self.record_and_answer(IncidentRef::Open(pending.incident), body, answer)
+    }
+
+    /// Restores the replica orders from before an incident, after an approval if the guard asks for one.
+    fn undo(&mut self, id: IncidentId) -> Option<OperatorResponse> {
+        let refused = |why| Some(OperatorResponse::Refused(why));
+        let policy = &self.step.options.policy;
+        if policy.mode == Mode::Observe {
+            return refused(RequestRefusal::ObserveOnly);
+        }
+        let original = self.step.state.original_orders_of(id);
+        if original.is_empty() {
+            return Some(OperatorResponse::NotFound(NotFound::Incident(id)));
+        }
+        let snapshot = self.step.assemble();
+        let proposal = match plan_undo(id, &self.request.by, &original, &snapshot, policy) {
+            Ok(plan) => Proposal::restore(plan, &snapshot, policy),
+            Err(why) => return refused(RequestRefusal::NoPlan(why)),
+        };
+        let Ok((_, plan, ruling)) = proposal.executable_plan() else {
+            return Some(OperatorResponse::NotFound(NotFound::Incident(id)));
+        };
+        let (verdict, answer) = match ruling {
+            Ruling::Held(objections) => return refused(RequestRefusal::Held(objections.clone())),
+            Ruling::Allowed => (
+                act_verdict(policy, snapshot.taken_at),
+                OperatorResponse::Done { record: None, plan: Some(plan), copying: None },
+            ),
+            Ruling::NeedsApproval { approvals_needed, expires_in, .. } => {
+                let (expires_at, approvals_needed) = (snapshot.taken_at.plus(*expires_in), *approvals_needed);
+                (
+                    DecisionVerdict::AwaitApproval { expires_at, approvals_needed },
+                    OperatorResponse::PendingApproval { plan, approvals_needed },
+                )
+            }
+        };
+        let decision = self.decision(id, &proposal, &snapshot, verdict);
+        self.record_and_answer(IncidentRef::Open(id), decision, answer)
+    }
+
+    /// Returns the record of a decision that an operator has made.
+    fn decision(&self, id: IncidentId, proposal: &Proposal, snapshot: &Snapshot, verdict: DecisionVerdict) -> Body {
+        let (mut review, mut parent) = (None, None);
+        if let Some((plan, digest)) = proposal.plan() {
+            let subject =
+                PlanContext { incident: Some(id), finding: proposal.finding(), plan, digest, snapshot, change: None };
+            review = Some(review_outcome(self.step, self.incidents, subject));
+            parent = parent_plan(self.step.state, Some(id), digest);
+        }
+        Body::Decided(Box::new(proposal.decision(snapshot, verdict, review, parent)))
+    }
+}
+
+impl<'b> RequestContext<'_, 'b> {
+    /// Finds the plan that waits for approval and whose digest has this prefix.
+    fn find_pending_approval(
+        &self,
+        prefix: &DigestPrefix,
+    ) -> Result<(PlanDigest, &'b PendingApproval), OperatorResponse> {
+        let state = self.step.state;
+        let found: Vec<_> = state.pending_approvals.iter().filter(|(plan, _)| prefix.matches(plan)).collect();
+        match found.as_slice() {
+            [] => Err(self.explain_missing(prefix)),
+            [(plan, pending)] => Ok((**plan, pending)),
+            plans => {
+                let plans = plans.iter().map(|(plan, _)| **plan).collect();
+                Err(OperatorResponse::NotFound(NotFound::Ambiguous(plans)))
+            }
+        }
+    }
+
+    /// Tells why a plan does not wait for approval: it was replaced, has expired, or never existed.
+    fn explain_missing(&self, prefix: &DigestPrefix) -> OperatorResponse {
+        let state = self.step.state;
+        let Some(withdrawn) = state.withdrawn_plans.iter().rev().find(|plan| prefix.matches(&plan.digest)) else {
+            return OperatorResponse::NotFound(NotFound::Plan(prefix.clone()));
+        };
+        let plan = withdrawn.digest;
+        if withdrawn.reason == Withdrawal::Expired {
+            return OperatorResponse::Refused(RequestRefusal::Expired { plan });
+        }
+        let new = state.pending_approvals.iter().find(|(_, pending)| pending.incident == withdrawn.incident);
+        let difference = differences(&withdrawn.plan, new.map(|(_, pending)| &pending.plan));
+        OperatorResponse::Superseded { plan, by: new.map(|(digest, _)| *digest), difference }
+    }
+}

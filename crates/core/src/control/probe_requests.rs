@@ -1,0 +1,99 @@
+//! Extra probes that the leader requests because a decision waits for them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::decide::detect::{awaiting_topology, conflicting_brokers, is_unreachable, unreachable_for};
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::ProbeRequest;
+use tanist_model::snapshot::Snapshot;
+use tanist_model::time::Timestamp;
+
+use super::context::StepContext;
+use super::event::{Effect, PeerMessage};
+
+/// How often all nodes ping a broker about which they disagree. The regular pings come four times as often.
+const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the leader waits for requested metadata before it asks other brokers. Except in the largest clusters, a
+/// healthy broker has answered by then.
+const TOPOLOGY_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The extra probes that the leader requested last.
+#[derive(Debug, Default)]
+pub(super) struct ProbeRequests {
+    /// When all nodes were asked to ping a broker about which they disagree.
+    conflict_probed_at: BTreeMap<BrokerId, Timestamp>,
+    /// When metadata was requested that shows whether a broker has crashed or was shut down.
+    topology_requested_at: BTreeMap<BrokerId, Timestamp>,
+    /// How many requests for that metadata were sent before the last one.
+    topology_retries: usize,
+}
+
+impl ProbeRequests {
+    /// Requests what a decision on this snapshot lacks.
+    pub(super) fn send(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
+        self.probe_conflicting_views(context, snapshot);
+        self.request_topology(context, snapshot);
+    }
+
+    pub(super) fn awaits_topology(&self) -> bool {
+        !self.topology_requested_at.is_empty()
+    }
+
+    /// Lets all nodes ping the brokers about which they disagree.
+    fn probe_conflicting_views(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
+        let (now, options) = (context.now.at, context.options);
+        let brokers = conflicting_brokers(snapshot, &options.policy);
+        self.conflict_probed_at
+            .retain(|broker, at| brokers.contains(broker) && now.since(*at) < CONFLICT_PROBE_INTERVAL);
+        for broker in brokers {
+            if self.conflict_probed_at.contains_key(&broker) {
+                continue;
+            }
+            self.conflict_probed_at.insert(broker, now);
+            context.effects.push(Effect::Probe(ProbeRequest::Ping(broker)));
+            for to in options.voters.iter().filter(|node| **node != options.me) {
+                context.effects.push(Effect::Send { to: *to, message: PeerMessage::Ping(broker) });
+            }
+        }
+    }
+
+    /// Requests the metadata that shows whether a broker has crashed or was shut down.
+    ///
+    /// A node requests it by itself when a broker refuses its connection. The leader requests it if the other nodes saw
+    /// the failure first, or if the answer was lost. Each request goes to other brokers than the last one.
+    fn request_topology(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
+        let (now, policy) = (context.now.at, &context.options.policy);
+        let awaited = awaiting_topology(snapshot, policy);
+        let own_report = snapshot.reports.get(&context.options.me).map(|received| &received.report.brokers);
+        let unreachable_for_me = |broker: &BrokerId| {
+            own_report.and_then(|brokers| brokers.get(broker)).filter(|broker| broker.reachability.is_unreachable())
+        };
+        let requested_by_me = |broker: &BrokerId| {
+            // Metadata from before the failure does not help.
+            unreachable_for_me(broker).is_some_and(|observation| {
+                observation.unchanged_for < TOPOLOGY_REQUEST_INTERVAL
+                    && observation.unchanged_for <= unreachable_for(*broker, snapshot, policy)
+            })
+        };
+        self.topology_requested_at.retain(|broker, _| awaited.contains(broker));
+        let is_recent = |at: &Timestamp| now.since(*at) < TOPOLOGY_REQUEST_INTERVAL;
+        if awaited
+            .iter()
+            .all(|broker| requested_by_me(broker) || self.topology_requested_at.get(broker).is_some_and(is_recent))
+        {
+            return;
+        }
+        self.topology_retries = if self.topology_requested_at.is_empty() {
+            // The request that this node sent when it saw the failure was the first.
+            usize::from(awaited.iter().any(|broker| unreachable_for_me(broker).is_some()))
+        } else {
+            self.topology_retries.saturating_add(1)
+        };
+        let brokers = snapshot.topology.brokers.keys().copied();
+        let excluded: BTreeSet<BrokerId> = brokers.filter(|broker| is_unreachable(*broker, snapshot, policy)).collect();
+        self.topology_requested_at = awaited.into_iter().map(|broker| (broker, now)).collect();
+        context.effects.push(Effect::Probe(ProbeRequest::Topology { excluded, attempt: self.topology_retries }));
+    }
+}

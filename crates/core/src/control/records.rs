@@ -1,0 +1,338 @@
+//! Writes the leader's records in batches, and answers the operators who wait for one.
+//!
+//! Only one batch is committed at a time. The leader therefore knows the index of each record when it proposes it, and
+//! can use the index of an incident's first record as the incident ID.
+
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::chain::chunk::to_entries;
+use tanist_model::change::{ChangeId, ChangeRecord};
+use tanist_model::ids::{IncidentId, RecordIndex, Term};
+use tanist_model::operator::OperatorResponse;
+use tanist_model::plan::{Origin, PlanDigest};
+use tanist_model::record::{Body, DecisionVerdict, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, Withdrawal};
+use tanist_model::time::{LogTime, Timestamp};
+
+use super::context::StepContext;
+use super::event::Effect;
+use super::state::State;
+
+/// How long the leader waits for the commit of a batch before it decides again.
+///
+/// Raft reports a dropped batch, so this only matters if the report is lost. It is longer than an election, so that a
+/// slow batch is not proposed twice.
+const BATCH_COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The records that the leader writes, from the queue to the commit.
+#[derive(Debug)]
+pub(super) struct RecordWriter {
+    pub(super) term: Term,
+    /// Log time when this node became the leader, and the same moment on its own clock.
+    started_at: (LogTime, Timestamp),
+    batch: Option<RecordBatch>,
+    queue: VecDeque<QueuedRecord>,
+    intent: Option<PredecodedIntent>,
+    waiting_operators: Vec<WaitingOperator>,
+}
+
+/// The incident to which a record belongs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IncidentRef {
+    None,
+    Open(IncidentId),
+    /// The incident that this record opens, or the last `IncidentOpened` before it in the batch.
+    New,
+}
+
+impl IncidentRef {
+    /// Returns the ID, unless the incident is still being opened.
+    pub(super) fn id(self) -> Option<IncidentId> {
+        match self {
+            Self::Open(id) => Some(id),
+            Self::None | Self::New => None,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct RecordBatch {
+    records_left: u64,
+    proposed_at: Timestamp,
+}
+
+#[derive(Debug)]
+struct QueuedRecord {
+    incident: IncidentRef,
+    body: Body,
+    /// The request of the operator who waits for this record.
+    ticket: Option<u64>,
+}
+
+/// An operator who gets an answer when a record is committed.
+#[derive(Debug)]
+struct WaitingOperator {
+    ticket: u64,
+    /// The last record of the request and its index, once it is proposed. The index alone is not enough: a batch that
+    /// the leader gave up can still be committed in its place.
+    last_record: Option<(RecordIndex, Record)>,
+    answer: OperatorResponse,
+}
+
+/// A proposed intent, which the leader decodes while the other nodes store it.
+///
+/// The state must come from the committed bytes, because the record in memory can be more precise than they are.
+/// Decoding an intent for thousands of partitions (200 kB) takes 20 to 50 ms on a busy machine.
+#[derive(Debug)]
+struct PredecodedIntent {
+    bytes: Vec<u8>,
+    record: Option<Record>,
+}
+
+impl RecordWriter {
+    pub(super) fn new(term: Term, now: Timestamp, log_time: LogTime) -> Self {
+        Self {
+            term,
+            started_at: (log_time, now),
+            batch: None,
+            queue: VecDeque::new(),
+            intent: None,
+            waiting_operators: Vec::new(),
+        }
+    }
+
+    /// Returns the log time: the time of the newest record before this leader, plus the time since then.
+    pub(super) fn log_time(&self, now: Timestamp) -> LogTime {
+        self.started_at.0.plus(now.since(self.started_at.1))
+    }
+
+    /// Returns whether no record is queued or being committed, so that the state is up to date.
+    pub(super) fn has_committed_all(&self) -> bool {
+        self.batch.is_none() && self.queue.is_empty()
+    }
+
+    pub(super) fn queue_len(&self) -> usize {
+        self.queue.len()
+    }
+
+    pub(super) fn waiting_operator_count(&self) -> usize {
+        self.waiting_operators.len()
+    }
+
+    /// Adds a record to the next batch.
+    pub(super) fn write(&mut self, incident: IncidentRef, body: Body) {
+        self.queue.push_back(QueuedRecord { incident, body, ticket: None });
+    }
+
+    /// Adds a record to the next batch. The operator gets the answer when the last record of the request is committed.
+    pub(super) fn write_for(&mut self, ticket: u64, incident: IncidentRef, body: Body, answer: OperatorResponse) {
+        if !self.waiting_operators.iter().any(|operator| operator.ticket == ticket) {
+            self.waiting_operators.push(WaitingOperator { ticket, last_record: None, answer });
+        }
+        self.queue.push_back(QueuedRecord { incident, body, ticket: Some(ticket) });
+    }
+
+    /// Withdraws the plans of an incident that wait for approval, except `by`, which replaces them.
+    ///
+    /// Plans that an operator asked for stay.
+    pub(super) fn withdraw_superseded(&mut self, state: &State, incident: IncidentRef, by: Option<PlanDigest>) {
+        let Some(id) = incident.id() else { return };
+        for (plan, pending) in &state.pending_approvals {
+            if pending.incident == id && !matches!(pending.plan.origin, Origin::Undo { .. }) && Some(*plan) != by {
+                self.write(incident, Body::Withdrawn { plan: *plan, why: Withdrawal::Superseded { by } });
+            }
+        }
+    }
+
+    /// Writes the policy before the first record that depends on it, so that each decision can be replayed.
+    fn write_new_policy(&mut self, context: &StepContext<'_>) {
+        let is_written = |queued: &QueuedRecord| matches!(queued.body, Body::PolicyChanged { .. });
+        if context.state.policy != Some(context.policy_digest) && !self.queue.iter().any(is_written) {
+            let body = Body::PolicyChanged { settings: context.options.policy.settings() };
+            self.queue.push_front(QueuedRecord { incident: IncidentRef::None, body, ticket: None });
+        }
+    }
+
+    /// Proposes the queued records as one batch, unless another batch is being committed.
+    pub(super) fn propose(&mut self, context: &mut StepContext<'_>) {
+        if self.batch.is_some() {
+            return;
+        }
+        self.write_new_policy(context);
+        if self.queue.is_empty() {
+            return;
+        }
+        let readable = context.options.voters.iter().map(|node| context.observations.readable_version(*node));
+        let version = version_to_write(context.state.record_version, readable, OLDEST_RECORD_VERSION..=RECORD_VERSION);
+        let (mut entries, mut count, mut opened) = (Vec::new(), 0_u64, None);
+        let mut plan_in_flight = !context.state.intents.is_empty();
+        for queued in std::mem::take(&mut self.queue) {
+            let is_intent = is_intent(&queued.body);
+            if is_intent && std::mem::replace(&mut plan_in_flight, true) {
+                // Only one plan runs at a time. After its outcome, the leader decides again.
+                self.answer_unknown(context, |ticket| Some(ticket) == queued.ticket);
+                continue;
+            }
+            let index = context.state.head.index.0.saturating_add(count).saturating_add(1);
+            if matches!(queued.body, Body::IncidentOpened(_) | Body::Change(ChangeRecord::Requested { .. })) {
+                opened = Some(IncidentId(index));
+            }
+            let record = Record {
+                version,
+                at: context.log_time,
+                wall_ms: context.now.wall_ms,
+                written_by: context.options.me,
+                term: self.term,
+                policy: context.policy_digest,
+                incident: if queued.incident == IncidentRef::New { opened } else { queued.incident.id() },
+                body: queued.body,
+            };
+            let bytes = to_canonical_bytes(&record).map_err(|error| error.to_string());
+            if let (Ok(bytes), true) = (&bytes, is_intent) {
+                self.intent = Some(PredecodedIntent { bytes: bytes.clone(), record: None });
+            }
+            match bytes.and_then(|bytes| to_entries(bytes).map_err(|error| error.to_string())) {
+                Ok(chunks) => {
+                    entries.extend(chunks);
+                    count = count.saturating_add(1);
+                    for operator in &mut self.waiting_operators {
+                        if Some(operator.ticket) == queued.ticket {
+                            operator.last_record = Some((RecordIndex(index), record.clone()));
+                        }
+                    }
+                }
+                Err(error) => context.effects.push(Effect::Warn(format!(
+                    "a {} record cannot be written and is left out: {error}",
+                    record.body.kind()
+                ))),
+            }
+        }
+        if 0 < count {
+            self.batch = Some(RecordBatch { records_left: count, proposed_at: context.now.at });
+            context.effects.push(Effect::Propose(entries));
+        }
+    }
+
+    /// Notes that a record of this leader is committed.
+    pub(super) fn committed(&mut self) {
+        if let Some(batch) = self.batch.as_mut() {
+            batch.records_left = batch.records_left.saturating_sub(1);
+        }
+        self.batch.take_if(|batch| batch.records_left == 0);
+    }
+
+    /// Answers the operators whose last record is committed. If another record took its index, the outcome is unknown.
+    pub(super) fn answer_committed(&mut self, context: &mut StepContext<'_>, index: RecordIndex, record: &Record) {
+        let is_due = |operator: &mut WaitingOperator| {
+            operator.last_record.as_ref().is_some_and(|(expected, _)| *expected == index)
+        };
+        let due: Vec<WaitingOperator> = self.waiting_operators.extract_if(.., is_due).collect();
+        let (done, replaced): (Vec<_>, Vec<_>) = due
+            .into_iter()
+            .partition(|operator| operator.last_record.as_ref().is_some_and(|(_, expected)| expected == record));
+        for WaitingOperator { ticket, mut answer, .. } in done {
+            match &mut answer {
+                OperatorResponse::Done { record, .. } => *record = Some(index),
+                OperatorResponse::Change(view) if view.summary.id.is_none() => {
+                    view.summary.id = Some(ChangeId(IncidentId(index.0)));
+                }
+                _ => {}
+            }
+            context.answer(ticket, answer);
+        }
+        for operator in replaced {
+            context.answer(operator.ticket, OperatorResponse::OutcomeUnknown);
+        }
+    }
+
+    /// Tells waiting operators that their records may or may not be committed, by their tickets.
+    pub(super) fn answer_unknown(&mut self, context: &mut StepContext<'_>, is_affected: impl Fn(u64) -> bool) {
+        for operator in self.waiting_operators.extract_if(.., |operator| is_affected(operator.ticket)) {
+            context.answer(operator.ticket, OperatorResponse::OutcomeUnknown);
+        }
+    }
+
+    /// Returns the tickets of the operators who still wait for an answer.
+    pub(super) fn into_tickets(self) -> impl Iterator<Item = u64> {
+        self.waiting_operators.into_iter().map(|operator| operator.ticket)
+    }
+
+    pub(super) fn commit_timed_out(&self, now: Timestamp) -> bool {
+        self.batch.as_ref().is_some_and(|batch| BATCH_COMMIT_TIMEOUT <= now.since(batch.proposed_at))
+    }
+
+    /// Stops waiting for the commit of the current batch.
+    pub(super) fn forget_batch(&mut self) {
+        (self.batch, self.intent) = (None, None);
+    }
+
+    /// Decodes the proposed intent, if there is one. Errors are reported when it is committed.
+    pub(super) fn decode_intent(&mut self) {
+        if let Some(intent) = self.intent.as_mut().filter(|intent| intent.record.is_none()) {
+            intent.record = from_canonical_bytes(&intent.bytes).ok();
+        }
+    }
+
+    pub(super) fn has_decoded_intent(&self) -> bool {
+        self.intent.as_ref().is_some_and(|intent| intent.record.is_some())
+    }
+
+    /// Returns the intent that was decoded from exactly these bytes.
+    pub(super) fn take_decoded_intent(&mut self, committed: &[u8]) -> Option<Record> {
+        self.intent.take_if(|intent| intent.bytes == committed)?.record
+    }
+}
+
+/// Returns the version of the records that the leader writes: the newest one that all nodes can read.
+///
+/// `committed` is the newest version in the log. All nodes could read it, even if one of them is down now.
+fn version_to_write(committed: u16, readable: impl Iterator<Item = u16>, supported: RangeInclusive<u16>) -> u16 {
+    let common = readable.min().unwrap_or_default().max(committed);
+    common.max(*supported.start()).min(*supported.end())
+}
+
+/// Returns whether a record lets a plan run.
+fn is_intent(body: &Body) -> bool {
+    matches!(body, Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::ids::{Digest, NodeId};
+
+    #[test]
+    fn new_version_is_written_once_all_nodes_can_read_it() {
+        let version = |committed, readable: [u16; 3]| version_to_write(committed, readable.into_iter(), 2..=3);
+        assert_eq!(version(2, [3, 2, 3]), 2);
+        assert_eq!(version(2, [3, 0, 3]), 2, "a node is silent, and may have the old version");
+        assert_eq!(version(2, [3, 4, 3]), 3);
+        assert_eq!(version(3, [3, 0, 3]), 3, "a node that is down does not bring back the old version");
+        assert_eq!(version(0, [0; 3]), 2, "the first record");
+    }
+
+    #[test]
+    fn decoded_intent_is_reused_if_the_bytes_are_equal() {
+        let record = Record {
+            version: RECORD_VERSION,
+            at: LogTime(7),
+            wall_ms: 5,
+            written_by: NodeId(1),
+            term: Term(2),
+            policy: Digest([0; 32]),
+            incident: None,
+            body: Body::LeaderElected,
+        };
+        let bytes = to_canonical_bytes(&record).unwrap();
+        let mut records = RecordWriter::new(Term(2), Timestamp(0), LogTime(0));
+        let intent = || Some(PredecodedIntent { bytes: bytes.clone(), record: None });
+        records.intent = intent();
+        assert_eq!(records.take_decoded_intent(&bytes), None, "not decoded yet");
+        records.intent = intent();
+        records.decode_intent();
+        assert_eq!(records.take_decoded_intent(b"{}"), None);
+        assert_eq!(records.take_decoded_intent(&bytes), Some(record));
+    }
+}

@@ -1,0 +1,134 @@
+//! Asks for reviews and records them. A failover never waits for its review. Plans that can wait do so for some seconds, and a
+//! doubt leaves them to a person.
+
+use std::time::Duration;
+
+use crate::decide::review::{apply_review, build_brief, build_change_brief};
+use tanist_model::change::{ChangeId, ChangePlan};
+use tanist_model::finding::Finding;
+use tanist_model::ids::IncidentId;
+use tanist_model::plan::{Plan, PlanDigest};
+use tanist_model::record::Body;
+use tanist_model::review::{HoldReason, NoReview, ProceedReason, Review, ReviewOutcome};
+use tanist_model::snapshot::Snapshot;
+
+use super::context::{LlmReview, StepContext};
+use super::event::Effect;
+use super::incident::{IncidentMemories, ReviewRequest};
+use super::records::{IncidentRef, RecordWriter};
+
+/// How many questions are remembered. In observe mode, a long incident leads to a new one every ten seconds.
+const REVIEWS_MAX: usize = 64;
+
+/// A plan that waits is checked several times a second.
+const WAIT_GAP_MAX: Duration = Duration::from_secs(5);
+
+/// A plan and the facts behind it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PlanContext<'a> {
+    /// Its incident; `None` while the incident is being opened.
+    pub(super) incident: Option<IncidentId>,
+    /// The finding that the plan answers, if any.
+    pub(super) finding: Option<&'a Finding>,
+    pub(super) plan: &'a Plan,
+    pub(super) digest: PlanDigest,
+    /// The snapshot on which it is based.
+    pub(super) snapshot: &'a Snapshot,
+    /// The change of which it is the first step.
+    pub(super) change: Option<&'a ChangePlan>,
+}
+
+/// Asks for a review of a plan that does not wait for it.
+pub(super) fn request_review_once(
+    context: &mut StepContext<'_>,
+    incidents: &mut IncidentMemories,
+    subject: PlanContext<'_>,
+) {
+    if context.options.llm_review != LlmReview::Off && request_for(incidents, subject).is_none() {
+        request_review(context, incidents, subject);
+    }
+}
+
+fn request_for<'a>(incidents: &'a IncidentMemories, subject: PlanContext<'_>) -> Option<&'a ReviewRequest> {
+    incidents.get(&subject.incident?)?.reviews.get(&subject.digest)
+}
+
+/// Returns what the review says about a plan, if it has arrived.
+pub(super) fn review_outcome(
+    context: &StepContext<'_>,
+    incidents: &IncidentMemories,
+    subject: PlanContext<'_>,
+) -> ReviewOutcome {
+    if context.options.llm_review == LlmReview::Off {
+        return ReviewOutcome::Proceed(ProceedReason::NoReviewer);
+    }
+    let review = request_for(incidents, subject).and_then(|request| request.review.as_ref());
+    review.map_or(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview), apply_review)
+}
+
+/// Lets a plan wait for its review that is not urgent and that no person has seen. Returns `None` while it waits, and then
+/// what follows. A doubt about an earlier plan of the incident counts, too: after a doubtful failover, a person decides
+/// about the failback.
+pub(super) fn awaited_outcome(
+    context: &mut StepContext<'_>,
+    incidents: &mut IncidentMemories,
+    subject: PlanContext<'_>,
+) -> Option<ReviewOutcome> {
+    let (LlmReview::On { timeout }, Some(incident)) = (context.options.llm_review, subject.incident) else {
+        return Some(review_outcome(context, incidents, subject));
+    };
+    request_review_once(context, incidents, subject);
+    let (now, state) = (context.now.at, context.state);
+    let change = state.changes.get(&ChangeId(incident)).and_then(|change| change.review.as_deref());
+    let is_doubted = state.incidents.get(&incident).is_some_and(|incident| incident.doubted);
+    let doubt = change.map(apply_review).filter(|outcome| matches!(outcome, ReviewOutcome::Hold(_)));
+    if let Some(doubt) = doubt.or(is_doubted.then_some(ReviewOutcome::Hold(HoldReason::Vetoed))) {
+        return Some(doubt);
+    }
+    let memory = incidents.entry(incident).or_default();
+    // If the plan was not possible for a while, it waits again.
+    let since =
+        memory.awaits_review.filter(|(_, last)| now.since(*last) < WAIT_GAP_MAX).map_or(now, |(since, _)| since);
+    memory.awaits_review = Some((since, now));
+    let waits = memory.reviews.get(&subject.digest).is_some_and(|request| request.review.is_none());
+    match waits {
+        true if now.since(since) < timeout => None,
+        true => Some(ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline))),
+        false => Some(review_outcome(context, incidents, subject)),
+    }
+}
+
+fn request_review(context: &mut StepContext<'_>, incidents: &mut IncidentMemories, subject: PlanContext<'_>) {
+    let Some(incident) = subject.incident else { return };
+    let brief = match subject.change {
+        Some(change) => build_change_brief(change),
+        None => build_brief(subject.finding, subject.plan, subject.snapshot),
+    };
+    // Without facts, no answer could count.
+    if brief.statements.is_empty() {
+        return;
+    }
+    let reviews = &mut incidents.entry(incident).or_default().reviews;
+    if REVIEWS_MAX <= reviews.len()
+        && let Some(oldest) =
+            reviews.iter().min_by_key(|(plan, request)| (request.requested_at, **plan)).map(|(plan, _)| *plan)
+    {
+        reviews.remove(&oldest);
+    }
+    reviews.insert(subject.digest, ReviewRequest { requested_at: context.now.at, review: None });
+    context.effects.push(Effect::RequestReview { incident, plan: subject.digest, brief: Box::new(brief) });
+}
+
+/// Records a review. Returns whether it was awaited.
+pub(super) fn receive_review(
+    records: &mut RecordWriter,
+    incidents: &mut IncidentMemories,
+    (incident, plan): (IncidentId, PlanDigest),
+    review: Review,
+) -> bool {
+    let request = incidents.get_mut(&incident).and_then(|memory| memory.reviews.get_mut(&plan));
+    let Some(request) = request.filter(|request| request.review.is_none()) else { return false };
+    request.review = Some(review.clone());
+    records.write(IncidentRef::Open(incident), Body::Review(Box::new(review)));
+    true
+}

@@ -1,0 +1,557 @@
+//! The replicated state. Every node derives it from the committed records, and gets the same state.
+//!
+//! It uses neither a clock nor settings: everything that a rule needs, such as an expiry, is in the record.
+
+mod changes;
+mod parts;
+mod snapshot;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::decide::partition_health::has_only_some_of;
+use crate::decide::review::apply_review;
+use tanist_model::canonical_json::from_canonical_bytes;
+use tanist_model::chain::ChainHead;
+use tanist_model::chain::chunk::Assembler;
+use tanist_model::change::{Change, ChangeId};
+use tanist_model::finding::Finding;
+use tanist_model::ids::{BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex, RequestId};
+use tanist_model::maintenance::{Maintenance, Maintenances};
+use tanist_model::notification::Notification;
+use tanist_model::operator::view::Mode;
+use tanist_model::plan::{Origin, OriginalAssignment, Plan, PlanDigest};
+use tanist_model::record::{
+    Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, PauseFile, RECORD_VERSION, Record, Resolution,
+    StepRefusal, StepStatus, Withdrawal,
+};
+use tanist_model::review::ReviewOutcome;
+use tanist_model::snapshot::{ActiveConstraints, CoolDown, OpenIncident};
+use tanist_model::tanist_setting::ChangedSettings;
+use tanist_model::time::LogTime;
+use tanist_model::topology::Topology;
+
+use super::event::CommittedRecord;
+pub use parts::{
+    ClosedIncident, Incident, Intent, OperatorPause, OriginalPartitionOrder, PausedByFile, PendingApproval, Restored,
+    SkippedEntry, WithdrawnPlan,
+};
+pub use snapshot::SnapshotError;
+
+/// How many operator requests are remembered to recognise a repeated one. A request is repeated within seconds, if its
+/// answer was lost.
+const REQUESTS_MAX: usize = 1024;
+
+/// Failures that begin this soon after each other probably have the same cause, so people get one alert for them.
+const SAME_ALERT_WITHIN: Duration = Duration::from_secs(30);
+
+/// How many withdrawn plans are remembered, to tell an operator who approves one what replaced it.
+const WITHDRAWN_PLANS_MAX: usize = 16;
+
+/// The state after all committed records.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct State {
+    /// The index and hash of the newest record.
+    pub head: ChainHead,
+    /// The newest applied entry of the Raft log.
+    pub applied: RaftIndex,
+    /// The log time of the newest record.
+    pub last_record_at: LogTime,
+    /// The newest version of a record so far.
+    #[serde(default)]
+    pub record_version: u16,
+    /// The Kafka cluster that the trio watches.
+    pub cluster_id: Option<ClusterId>,
+    /// The digest of the leader's policy.
+    pub policy: Option<Digest>,
+    /// The leader's mode.
+    pub mode: Option<Mode>,
+    /// The settings of Tanist that people have changed.
+    #[serde(default)]
+    pub settings: ChangedSettings,
+    /// The pause that an operator requested.
+    pub operator_pause: Option<OperatorPause>,
+    /// Brokers in maintenance, also those whose maintenance has ended since the last record.
+    pub maintenance: Maintenances,
+    /// The nodes with a pause file, according to their last reports.
+    pub pause_files: BTreeMap<NodeId, PauseFile>,
+    /// The open incidents.
+    pub incidents: BTreeMap<IncidentId, Incident>,
+    /// Plans that wait for approval.
+    pub pending_approvals: BTreeMap<PlanDigest, PendingApproval>,
+    /// Plans that no longer wait for approval, oldest first.
+    pub withdrawn_plans: VecDeque<WithdrawnPlan>,
+    /// Intents without an outcome.
+    pub intents: BTreeMap<PlanDigest, Intent>,
+    /// The replica orders from before Tanist changed them, until they are restored.
+    pub original_orders: BTreeMap<PartitionId, OriginalPartitionOrder>,
+    /// Cool-downs by broker.
+    pub cool_downs: BTreeMap<BrokerId, CoolDown>,
+    /// Brokers that lost leadership through a plan. Until then, they are the last choice as leaders.
+    pub demoted: BTreeMap<BrokerId, CoolDown>,
+    /// The active alerts by their keys.
+    pub alerts: BTreeMap<String, Notification>,
+    /// By broker, the last incident if it is closed and people still have its alert.
+    pub closed_incidents: BTreeMap<BrokerId, ClosedIncident>,
+    /// The nodes whose audit log was damaged, and when they rebuilt it.
+    pub rebuilt_audit_logs: BTreeMap<NodeId, LogTime>,
+    /// The requested changes. Only the newest that have ended are kept.
+    pub changes: BTreeMap<ChangeId, Change>,
+    /// When assistants have suggested changes, oldest first.
+    #[serde(default)]
+    pub suggested_at: VecDeque<LogTime>,
+    /// The latest operator requests, oldest first.
+    pub recent_requests: VecDeque<(Person, RequestId)>,
+    /// The entries of a record that is not complete yet.
+    #[serde(skip)]
+    partial_record: Assembler,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self {
+            head: ChainHead::GENESIS,
+            applied: RaftIndex::default(),
+            last_record_at: LogTime::default(),
+            record_version: 0,
+            cluster_id: None,
+            policy: None,
+            mode: None,
+            settings: ChangedSettings::new(),
+            operator_pause: None,
+            maintenance: Maintenances::new(),
+            pause_files: BTreeMap::new(),
+            incidents: BTreeMap::new(),
+            pending_approvals: BTreeMap::new(),
+            withdrawn_plans: VecDeque::new(),
+            intents: BTreeMap::new(),
+            original_orders: BTreeMap::new(),
+            cool_downs: BTreeMap::new(),
+            demoted: BTreeMap::new(),
+            alerts: BTreeMap::new(),
+            closed_incidents: BTreeMap::new(),
+            rebuilt_audit_logs: BTreeMap::new(),
+            changes: BTreeMap::new(),
+            suggested_at: VecDeque::new(),
+            recent_requests: VecDeque::new(),
+            partial_record: Assembler::default(),
+        }
+    }
+}
+
+impl State {
+    /// Applies a committed entry. Returns the record that it completes.
+    ///
+    /// If the entry is not a valid record, every node skips it. But a node that meets a record of a newer version must
+    /// stop: the other nodes may have applied it.
+    pub fn apply(&mut self, index: RaftIndex, entry: &[u8]) -> Result<Option<CommittedRecord>, SkippedEntry> {
+        self.apply_predecoded(index, entry, |_| None)
+    }
+
+    /// Does the same, but takes the record from `decoded` if these bytes were decoded before.
+    pub(super) fn apply_predecoded(
+        &mut self,
+        index: RaftIndex,
+        entry: &[u8],
+        decoded: impl FnOnce(&[u8]) -> Option<Record>,
+    ) -> Result<Option<CommittedRecord>, SkippedEntry> {
+        self.applied = index;
+        if entry.is_empty() {
+            return Ok(None);
+        }
+        let complete = self.partial_record.push_entry(entry);
+        let Some(bytes) = complete.map_err(|error| SkippedEntry::UnexpectedChunk(index, error))? else {
+            return Ok(None);
+        };
+        let record = decoded(&bytes).map_or_else(|| from_canonical_bytes::<Record>(&bytes), Ok);
+        let version = record.as_ref().map_or_else(|_| version_of(&bytes), |record| record.version);
+        if RECORD_VERSION < version {
+            return Err(SkippedEntry::UnsupportedVersion(index, version));
+        }
+        let record = record.map_err(|error| SkippedEntry::Unreadable(index, error))?;
+        self.record_version = self.record_version.max(version);
+        self.head = self.head.extend(&bytes);
+        // Log time never goes back.
+        self.last_record_at = self.last_record_at.max(record.at);
+        self.drop_expired();
+        self.apply_record(&record);
+        Ok(Some(CommittedRecord { raft_index: index, head: self.head, bytes, record }))
+    }
+
+    /// Returns a function that decodes the record which this entry completes, if the record has several chunks.
+    ///
+    /// A plan for 30,000 partitions has about 3 MB, which takes too long for the event loop.
+    pub(super) fn large_record(&self, entry: &[u8]) -> Option<impl FnOnce() -> Option<Record> + Send + use<>> {
+        let (mut chunks, last) =
+            Assembler::is_last_chunk(entry).then(|| (self.partial_record.clone(), entry.to_vec()))?;
+        // Errors are reported when the entry is applied.
+        Some(move || from_canonical_bytes(&chunks.push_entry(&last).ok()??).ok())
+    }
+
+    /// Returns the pauses, cool-downs and open incidents that limit decisions.
+    pub fn active_constraints(&self, pause: PausedByFile, now: LogTime) -> ActiveConstraints {
+        let incidents = self.incidents.iter().map(|(id, incident)| {
+            let open = OpenIncident {
+                id: *id,
+                kind: incident.finding.kind,
+                acted: incident.last_plan.is_some(),
+                unanswered: 1 < incident.attempts
+                    && incident.last_plan.is_some_and(|(_, status)| status == Some(OutcomeStatus::Unknown)),
+                failed_at: Some(incident.failed_at),
+            };
+            (incident.finding.broker, open)
+        });
+        ActiveConstraints {
+            paused: self.operator_pause.is_some() || pause == PausedByFile::Yes,
+            cool_downs: self.cool_downs.clone(),
+            deprioritized: self.demoted.clone(),
+            maintenance: self.active_maintenance(now),
+            in_flight: self.intents.values().map(|intent| intent.incident).next(),
+            incidents: incidents.collect(),
+        }
+    }
+
+    /// Returns the brokers in maintenance.
+    pub fn active_maintenance(&self, now: LogTime) -> BTreeSet<BrokerId> {
+        self.maintenance.iter().filter(|(_, work)| now < work.until).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the replica orders from before an incident, with the partitions that share them.
+    pub fn original_orders_of(&self, incident: IncidentId) -> Vec<OriginalAssignment> {
+        let mut groups: BTreeMap<(Vec<BrokerId>, Option<BrokerId>), Vec<PartitionId>> = BTreeMap::new();
+        for (partition, order) in self.original_orders.iter().filter(|(_, order)| order.incident == incident) {
+            groups.entry((order.replicas.clone(), order.leader)).or_default().push(*partition);
+        }
+        let group = |((replicas, leader), partitions): (_, Vec<PartitionId>)| OriginalAssignment {
+            partitions: partitions.into_iter().collect(),
+            replicas,
+            leader,
+        };
+        groups.into_iter().map(group).collect()
+    }
+
+    /// Returns the replicas that partitions had before the open incidents.
+    pub(super) fn replicas_before_incidents(&self) -> impl Iterator<Item = (&PartitionId, &[BrokerId])> {
+        self.original_orders.iter().map(|(partition, order)| (partition, order.replicas.as_slice()))
+    }
+
+    /// Returns whether partitions lack replicas that they had before an incident.
+    pub(super) fn has_lost_replicas_in(&self, incident: IncidentId, topology: &Topology) -> bool {
+        let mut orders = self.original_orders.iter().filter(|(_, order)| order.incident == incident);
+        orders.any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
+    }
+
+    /// Returns whether a request was already carried out.
+    pub fn has_seen_request(&self, by: &Person, request: RequestId) -> bool {
+        self.recent_requests.iter().any(|(person, id)| person == by && *id == request)
+    }
+
+    fn apply_record(&mut self, record: &Record) {
+        match &record.body {
+            Body::Initialized { cluster } => self.cluster_id = Some(cluster.clone()),
+            Body::PolicyChanged { settings } => {
+                let mode = settings.get("mode").and_then(|mode| mode.trim_matches('"').parse().ok());
+                (self.policy, self.mode) = (Some(record.policy), mode);
+            }
+            Body::IncidentOpened(finding) => self.open_incident(record, finding),
+            Body::FailedAgain(finding) => self.update_incident(record.incident, |incident| {
+                incident.failures = incident.failures.saturating_add(1);
+                incident.note_finding(finding);
+                (incident.failed_at, incident.attempts) = (record.at, 0);
+                incident.began_wall_ms = began_wall_ms(record, finding);
+                (incident.last_plan, incident.inaction, incident.failed_over_after) = (None, None, None);
+                (incident.failed_failback, incident.doubted) = (None, false);
+            }),
+            Body::IncidentReclassified { from, to } => self.update_incident(record.incident, |incident| {
+                incident.note_finding(to);
+                // A broker that only lagged, for example, has answered until now.
+                if !from.has_stopped() && to.kind.has_stopped() {
+                    incident.failed_at = record.at;
+                }
+            }),
+            Body::Decided(decision) => self.apply_decision(record, decision),
+            Body::Outcome(outcome) => self.close_intent(record.at, outcome),
+            Body::Approved { plan, by, request } => {
+                if let Some(pending) = self.pending_approvals.get_mut(plan) {
+                    pending.approvals.insert(by.clone());
+                }
+                self.remember_request(by, *request);
+            }
+            Body::Rejected { plan, by, request, .. } => {
+                self.pending_approvals.remove(plan);
+                self.update_incident(record.incident, |incident| {
+                    incident.rejected_plans.insert(*plan);
+                });
+                self.remember_request(by, *request);
+            }
+            Body::Withdrawn { plan, why } => self.withdraw_plan(plan, why),
+            Body::Paused { by, reason, request } => {
+                self.operator_pause = Some(OperatorPause {
+                    by: by.clone(),
+                    reason: reason.clone(),
+                    since: record.at,
+                    wall_ms: record.wall_ms,
+                });
+                self.remember_request(by, *request);
+            }
+            Body::Resumed { by, request } => {
+                self.operator_pause = None;
+                self.remember_request(by, *request);
+            }
+            Body::MaintenanceBegan { brokers, lasts, by, reason, request } => {
+                let maintenance = Maintenance {
+                    by: by.clone(),
+                    reason: reason.clone(),
+                    until: record.at.plus(*lasts),
+                    until_wall_ms: record.wall_ms.saturating_add(u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX)),
+                };
+                self.maintenance.extend(brokers.iter().map(|broker| (*broker, maintenance.clone())));
+                self.remember_request(by, *request);
+            }
+            Body::MaintenanceEnded { brokers, by, request } => {
+                self.maintenance.retain(|broker, _| !brokers.contains(broker));
+                self.remember_request(by, *request);
+            }
+            Body::PauseFileChanged { node, file } if file.pauses() => {
+                self.pause_files.insert(*node, *file);
+            }
+            Body::PauseFileChanged { node, .. } => {
+                self.pause_files.remove(node);
+            }
+            Body::Alert { alert } => {
+                self.alerts.insert(alert.key.clone(), alert.clone());
+            }
+            Body::AlertEnded { key } => {
+                self.alerts.remove(key);
+                self.closed_incidents.retain(|_, closed| closed.alert.to_string() != *key);
+            }
+            Body::AuditLogRebuilt { node } => {
+                self.rebuilt_audit_logs.insert(*node, record.at);
+            }
+            Body::Review(review) => {
+                let change = record.incident.and_then(|id| self.changes.get_mut(&ChangeId(id)));
+                if let Some(change) = change.filter(|change| change.steps_done == 0) {
+                    change.review = Some(review.clone());
+                }
+                let doubts = matches!(apply_review(review), ReviewOutcome::Hold(_));
+                self.update_incident(record.incident, |incident| incident.doubted |= doubts);
+            }
+            Body::IncidentClosed { resolution } => self.close_incident(record.incident, *resolution),
+            Body::InactionRepeated { why, .. } => self.hold_change(record.incident, Some(why)),
+            Body::Change(change) => self.apply_change(record, change),
+            Body::LeaderElected | Body::LeadershipTransferred { .. } | Body::IntentExtended { .. } => {}
+        }
+    }
+
+    /// Drops what has expired. Otherwise the state grows with every broker that has ever failed.
+    fn drop_expired(&mut self) {
+        let now = self.last_record_at;
+        self.maintenance.retain(|_, maintenance| now < maintenance.until);
+        self.cool_downs.retain(|_, cool_down| now < cool_down.until);
+        self.demoted.retain(|_, cool_down| now < cool_down.until);
+    }
+
+    fn open_incident(&mut self, record: &Record, finding: &Finding) {
+        // The index of this record is the incident ID.
+        let id = IncidentId(self.head.index.0);
+        let previous = self.incidents.values().next_back();
+        let previous = previous.filter(|previous| record.at.since(previous.opened_at) < SAME_ALERT_WITHIN);
+        let last = self.closed_incidents.remove(&finding.broker);
+        let incident = Incident {
+            finding: finding.clone(),
+            // Failures that begin together share an alert, even if the broker still has one from an earlier failure.
+            alert: previous.map(|previous| previous.alert).or(last.map(|last| last.alert)).unwrap_or(id),
+            opened_at: record.at,
+            began_wall_ms: began_wall_ms(record, finding),
+            failures: last.map_or(0, |last| last.failures).saturating_add(1),
+            failed_at: record.at,
+            failed_over_after: None,
+            last_plan: None,
+            restored: Restored::No,
+            attempts: 0,
+            rejected_plans: BTreeSet::new(),
+            would_act: None,
+            inaction: None,
+            failed_failback: None,
+            doubted: false,
+        };
+        self.incidents.insert(id, incident);
+    }
+
+    fn update_incident(&mut self, id: Option<IncidentId>, change: impl FnOnce(&mut Incident)) {
+        if let Some(incident) = id.and_then(|id| self.incidents.get_mut(&id)) {
+            change(incident);
+        }
+    }
+
+    fn apply_decision(&mut self, record: &Record, decision: &Decision) {
+        match (&decision.verdict, &decision.plan, decision.plan_digest, record.incident) {
+            (DecisionVerdict::Act { .. }, Some(plan), Some(digest), Some(incident)) => {
+                let (term, node) = (record.term, record.written_by);
+                let intent = Intent { incident, plan: plan.clone(), term, node, record: self.head.index };
+                self.apply_intent(intent, digest, &decision.verdict);
+            }
+            (
+                DecisionVerdict::AwaitApproval { expires_at, approvals_needed },
+                Some(plan),
+                Some(digest),
+                Some(incident),
+            ) => {
+                let pending = PendingApproval {
+                    incident,
+                    plan: plan.clone(),
+                    expires_at: *expires_at,
+                    approvals_required: *approvals_needed,
+                    approvals: BTreeSet::new(),
+                    record: self.head.index,
+                };
+                self.pending_approvals.insert(digest, pending);
+                self.update_incident(Some(incident), |incident| incident.inaction = None);
+            }
+            (DecisionVerdict::WouldAct, _, digest, incident) => self.update_incident(incident, |incident| {
+                (incident.would_act, incident.inaction) = (digest, None);
+            }),
+            (DecisionVerdict::DoNothing(why), _, _, incident) => {
+                self.update_incident(incident, |incident| incident.inaction = Some(why.clone()))
+            }
+            // Tanist never writes these decisions without a plan and an incident.
+            (DecisionVerdict::Act { .. } | DecisionVerdict::AwaitApproval { .. }, _, _, _) => {}
+        }
+    }
+
+    fn apply_intent(&mut self, intent: Intent, digest: PlanDigest, verdict: &DecisionVerdict) {
+        let DecisionVerdict::Act { cool_down_until, deprioritized_until, .. } = verdict else {
+            return;
+        };
+        let incident = intent.incident;
+        self.hold_change(Some(incident), None);
+        let until = |until: &LogTime| CoolDown { incident, until: *until };
+        if let Origin::Finding { broker, .. } = &intent.plan.origin {
+            for order in &intent.plan.undo {
+                let original =
+                    OriginalPartitionOrder { incident, replicas: order.replicas.clone(), leader: order.leader };
+                for partition in order.partitions.iter() {
+                    let known = self.original_orders.entry(partition).or_insert_with(|| original.clone());
+                    // Somebody has moved the partition to other brokers since its last failover. If it has only lost
+                    // replicas, they are added again.
+                    if !original.replicas.iter().all(|broker| known.replicas.contains(broker)) {
+                        known.clone_from(&original);
+                    }
+                }
+            }
+            self.cool_downs.insert(*broker, until(cool_down_until));
+            self.demoted.insert(*broker, until(deprioritized_until));
+        }
+        self.update_incident(Some(incident), |incident| {
+            incident.last_plan = Some((digest, None));
+            incident.attempts = incident.attempts.saturating_add(1);
+            incident.inaction = None;
+        });
+        self.pending_approvals.remove(&digest);
+        self.intents.insert(digest, intent);
+    }
+
+    fn close_intent(&mut self, at: LogTime, outcome: &Outcome) {
+        let Some(intent) = self.intents.remove(&outcome.plan) else { return };
+        // A failback that restored something is not a failed attempt, even if it needs another plan.
+        let has_failed_back = matches!(intent.plan.origin, Origin::Failback { .. }) && outcome.changed_something();
+        let is_uncounted = outcome.changed_nothing() || has_failed_back;
+        self.update_incident(Some(intent.incident), |incident| {
+            incident.last_plan = Some((outcome.plan, Some(outcome.status)));
+            incident.attempts = incident.attempts.saturating_sub(u16::from(is_uncounted));
+            if outcome.status == OutcomeStatus::Done && matches!(intent.plan.origin, Origin::Finding { .. }) {
+                incident.failed_over_after = incident.failed_over_after.or_else(|| outcome.verified_after());
+            }
+        });
+        // If the outcome is unknown, the original orders stay. The next failback finds out which are restored.
+        let restored = match &intent.plan.origin {
+            Origin::Finding { .. } => return,
+            Origin::Change { change, stage, .. } => {
+                return self.finish_change_step(at, *change, *stage, outcome);
+            }
+            // The original orders are still to be restored.
+            Origin::Undo { by, .. } if *by == Person::tanist() => return,
+            Origin::Failback { .. } => Restored::ByFailback,
+            Origin::Undo { .. } => Restored::ByOperator,
+        };
+        let failed_failback = uncopied_partition(&intent.plan, outcome);
+        self.update_incident(Some(intent.incident), |incident| incident.failed_failback = failed_failback);
+        if matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
+            for step in &outcome.steps {
+                if let StepStatus::Done { applied, .. } = &step.status {
+                    self.original_orders.retain(|partition, _| !applied.contains(partition));
+                }
+            }
+            self.update_incident(Some(intent.incident), |incident| incident.restored = restored);
+        }
+    }
+
+    fn close_incident(&mut self, id: Option<IncidentId>, resolution: Resolution) {
+        let Some(id) = id else { return };
+        if resolution == Resolution::FailedBack {
+            // The broker has recovered, and may be the only one left when the next one fails.
+            self.demoted.retain(|_, demoted| demoted.incident != id);
+        }
+        if let Some(Incident { finding, alert, failures, .. }) = self.incidents.remove(&id)
+            && self.alerts.contains_key(&alert.to_string())
+        {
+            self.closed_incidents.insert(finding.broker, ClosedIncident { alert, failures });
+        }
+        self.pending_approvals.retain(|_, pending| pending.incident != id);
+        self.original_orders.retain(|_, order| order.incident != id);
+    }
+
+    fn withdraw_plan(&mut self, digest: &PlanDigest, why: &Withdrawal) {
+        let Some(pending) = self.pending_approvals.remove(digest) else { return };
+        self.withdrawn_plans.push_back(WithdrawnPlan {
+            digest: *digest,
+            plan: pending.plan,
+            incident: pending.incident,
+            reason: why.clone(),
+        });
+        while WITHDRAWN_PLANS_MAX < self.withdrawn_plans.len() {
+            self.withdrawn_plans.pop_front();
+        }
+    }
+
+    fn remember_request(&mut self, by: &Person, request: RequestId) {
+        self.recent_requests.push_back((by.clone(), request));
+        while REQUESTS_MAX < self.recent_requests.len() {
+            self.recent_requests.pop_front();
+        }
+    }
+}
+
+/// Returns the version of a record that this build may not be able to read. 0 if there is none.
+fn version_of(record: &[u8]) -> u16 {
+    #[derive(Deserialize)]
+    struct Versioned {
+        version: u16,
+    }
+    serde_json::from_slice(record).map_or(0, |Versioned { version }| version)
+}
+
+/// Returns the partition whose followers did not copy from its new leader, with the replicas and the leader from before
+/// the plan.
+fn uncopied_partition(plan: &Plan, outcome: &Outcome) -> Option<OriginalAssignment> {
+    let mut refused = outcome.steps.iter().filter_map(|step| match &step.status {
+        StepStatus::Done { refused, .. } => refused.iter().find(|(why, _)| *why == StepRefusal::NotCopied),
+        _ => None,
+    });
+    let (_, partitions) = refused.next_back()?;
+    let moves = || plan.steps.iter().flat_map(|step| step.action.moves());
+    let moved = moves().find(|moved| partitions.iter().any(|id| moved.partitions.contains(&id)))?;
+    // After a failover by Kafka, the leader is not the first replica.
+    let others = moved.old_replicas.iter().copied().filter(|replica| Some(*replica) != moved.leader);
+    Some(OriginalAssignment {
+        partitions: partitions.clone(),
+        replicas: moved.leader.into_iter().chain(others).collect(),
+        leader: moved.leader,
+    })
+}
+/// Returns when clients noticed a failure, as wall-clock time.
+fn began_wall_ms(record: &Record, finding: &Finding) -> u64 {
+    record.wall_ms.saturating_sub(u64::try_from(finding.unreachable_for.as_millis()).unwrap_or_default())
+}

@@ -1,0 +1,357 @@
+//! How the records about requested changes alter the replicated state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::decide::change::drains;
+use tanist_model::change::{Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStage, ChangeStatus};
+use tanist_model::ids::IncidentId;
+use tanist_model::record::{Inaction, Outcome, OutcomeStatus, Record, StepStatus};
+use tanist_model::tanist_setting::ChangedSetting;
+use tanist_model::time::LogTime;
+
+use super::State;
+
+/// How long a change that was carried out is kept, so that people can undo it, and how many there are at most.
+const CARRIED_OUT_KEPT_FOR: Duration = Duration::from_hours(30 * 24);
+const CARRIED_OUT_MAX: usize = 500;
+
+/// See [`State::may_suggest`].
+const SUGGESTIONS_COUNT_FOR: Duration = Duration::from_hours(1);
+const SUGGESTIONS_MAX: usize = 20;
+
+/// How many of the other changes that have ended are kept. People only want to know what became of them.
+const ENDED_CHANGES_MAX: usize = 30;
+
+/// How many partitions the plans of these changes concern together, and also those of drained brokers. Otherwise, the
+/// replicated state of a large cluster does not fit into a Raft snapshot.
+const PLANNED_PARTITIONS_MAX: usize = 30_000;
+
+/// How many attempts in a row may fail before a change ends.
+const FAILED_ATTEMPTS_MAX: u16 = 4;
+
+/// The same for the removal of a throttle, which must not stay. The attempts take about an hour.
+const CLEANUP_ATTEMPTS_MAX: u16 = 360;
+
+impl State {
+    /// Returns the changes that move partitions, in the order in which they do it. Only the first one runs.
+    pub(in crate::control) fn queue(&self) -> Vec<(ChangeId, &Change)> {
+        let moves = |(_, change): &(&ChangeId, &Change)| change.is_active() && 0 < change.plan.partition_count();
+        let mut queue: Vec<(ChangeId, &Change)> =
+            self.changes.iter().filter(moves).map(|(id, change)| (*id, change)).collect();
+        queue.sort_by_key(|(id, change)| (!change.has_begun(), *id));
+        queue
+    }
+
+    /// Returns the plans that will have been carried out when a new change moves partitions.
+    pub(in crate::control) fn queued_plans(&self) -> Vec<Arc<ChangePlan>> {
+        let running = self.queue().into_iter().filter(|(_, change)| change.status == ChangeStatus::Running);
+        running.map(|(_, change)| Arc::clone(&change.plan)).collect()
+    }
+
+    /// Returns the plans of the changes that were carried out, or will be.
+    pub(in crate::control) fn past_changes(&self) -> BTreeMap<ChangeId, Arc<ChangePlan>> {
+        let is_past = |change: &Change| 0 < change.steps_done || change.status == ChangeStatus::Running;
+        let carried_out = self.changes.iter().filter(|(_, change)| is_past(change));
+        carried_out.map(|(id, change)| (*id, Arc::clone(&change.plan))).collect()
+    }
+
+    /// Returns whether assistants may suggest another change now. A plan can take a megabyte of the audit log, and an
+    /// assistant in a loop would fill the disk.
+    pub(in crate::control) fn may_suggest(&self, now: LogTime) -> bool {
+        self.suggested_at.iter().filter(|at| now.since(**at) < SUGGESTIONS_COUNT_FOR).count() < SUGGESTIONS_MAX
+    }
+
+    pub(super) fn apply_change(&mut self, record: &Record, change: &ChangeRecord) {
+        match change {
+            ChangeRecord::Requested { plan, approvals_needed, expires_at, by, request, replaces, by_assistant } => {
+                let mut change =
+                    Change::new(Arc::clone(plan), by.clone(), record.wall_ms, *approvals_needed, *expires_at);
+                (change.replaces, change.by_assistant) = (*replaces, *by_assistant);
+                change.ended_at = change.has_ended().then_some(record.at);
+                if *by_assistant {
+                    self.suggested_at.retain(|at| record.at.since(*at) < SUGGESTIONS_COUNT_FOR);
+                    self.suggested_at.push_back(record.at);
+                }
+                // The index of this record is the ID.
+                let id = ChangeId(IncidentId(self.head.index.0));
+                self.changes.insert(id, change);
+                self.use_tanist_setting(id, record.wall_ms);
+                self.forget_old_changes();
+                self.remember_request(by, *request);
+            }
+            ChangeRecord::Approved { by, request } => {
+                let mut has_started = false;
+                self.update_change(record, |change| {
+                    change.approvals.insert(by.clone());
+                    let is_waiting = matches!(change.status, ChangeStatus::AwaitingApproval { .. });
+                    if is_waiting && usize::from(change.approvals_needed) <= change.approvals.len() {
+                        change.start();
+                        change.ended_at = change.has_ended().then_some(record.at);
+                        has_started = true;
+                    }
+                });
+                if let Some(id) = record.incident.filter(|_| has_started) {
+                    self.use_tanist_setting(ChangeId(id), record.wall_ms);
+                }
+                self.remember_request(by, *request);
+            }
+            ChangeRecord::StatusChanged { status, by, request } => {
+                self.update_change(record, |change| {
+                    if matches!(change.status, ChangeStatus::Paused { .. }) && *status == ChangeStatus::Running {
+                        // The pause has removed the throttle, so the change begins again. It skips what is done.
+                        (change.steps_done, change.failed_attempts) = (0, 0);
+                        change.throttle_bytes_per_s = None;
+                    }
+                    // There is nothing left to remove.
+                    change.needs_cleanup &= *status != ChangeStatus::Done;
+                    // The language model has doubts about a change that needed no approval.
+                    if matches!(status, ChangeStatus::AwaitingApproval { .. }) {
+                        change.approvals_needed = change.approvals_needed.max(1);
+                    }
+                    change.status = status.clone();
+                    if change.has_ended() {
+                        change.ended_at = Some(record.at);
+                    }
+                });
+                self.forget_old_changes();
+                if let (Some(by), Some(request)) = (by, request) {
+                    self.remember_request(by, *request);
+                }
+            }
+            ChangeRecord::Began { cluster, throttles } => {
+                self.update_change(record, |change| {
+                    change.began.get_or_insert((record.at, cluster.clone()));
+                    change.foreign_throttles.clone_from(throttles);
+                });
+            }
+            ChangeRecord::Measured { effect } => {
+                self.update_change(record, |change| {
+                    (change.effect, change.measured_at) = (Some((**effect).clone()), Some(record.at));
+                });
+            }
+        }
+    }
+
+    /// Uses the new value of a setting of Tanist, if the change is about one and has started.
+    fn use_tanist_setting(&mut self, id: ChangeId, wall_ms: u64) {
+        let Some(change) = self.changes.get(&id).filter(|change| change.status == ChangeStatus::Done) else { return };
+        let Some((name, _, to)) = change.plan.tanist_setting() else { return };
+        let reason = match &change.plan.request {
+            ChangeRequest::TanistSetting { reason, .. } => reason.clone(),
+            _ => None,
+        };
+        let setting = |value: &String| ChangedSetting {
+            value: value.clone(),
+            change: id,
+            by: change.by.clone(),
+            reason,
+            wall_ms,
+        };
+        match to.as_ref().map(setting) {
+            Some(setting) => drop(self.settings.insert(name.clone(), setting)),
+            None => drop(self.settings.remove(name)),
+        }
+    }
+
+    fn update_change(&mut self, record: &Record, update: impl FnOnce(&mut Change)) {
+        if let Some(change) = record.incident.and_then(|id| self.changes.get_mut(&ChangeId(id))) {
+            update(change);
+        }
+    }
+
+    /// Notes why the next step of a change is held back, or that it runs.
+    pub(super) fn hold_change(&mut self, id: Option<IncidentId>, why: Option<&Inaction>) {
+        if let Some(change) = id.and_then(|id| self.changes.get_mut(&ChangeId(id))) {
+            change.held = why.cloned();
+        }
+    }
+
+    /// Notes how a plan ended that carried out a part of a change.
+    pub(super) fn finish_change_step(&mut self, at: LogTime, id: ChangeId, stage: ChangeStage, outcome: &Outcome) {
+        let Some(change) = self.changes.get_mut(&id) else { return };
+        match stage {
+            ChangeStage::Throttle { bytes_per_s } => {
+                let planned = change.plan.preview.throttle_bytes_per_s.unwrap_or(bytes_per_s);
+                let before = change.throttle_bytes_per_s.unwrap_or(planned);
+                // The leader tries again if this has failed. It is no reason to end the change.
+                let now = match outcome.status {
+                    OutcomeStatus::Done => bytes_per_s,
+                    OutcomeStatus::NotDone => before,
+                    // Some brokers may have the lower value.
+                    _ => before.min(bytes_per_s),
+                };
+                change.throttle_bytes_per_s = Some(now).filter(|now| *now < planned);
+                return;
+            }
+            ChangeStage::Step(index) => {
+                if matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
+                    change.steps_done = change.steps_done.max(index.saturating_add(1));
+                    // Otherwise, Tanist would add these replicas again after an incident.
+                    for moved in change.plan.replica_changes().filter(|moved| moved.to.len() < moved.from.len()) {
+                        self.original_orders.remove(&moved.partition);
+                    }
+                }
+                // If the outcome is unknown, Kafka may have carried the step out.
+                change.needs_cleanup |= outcome.status != OutcomeStatus::NotDone && change.plan.finally.is_some();
+            }
+            ChangeStage::StopCopying => {}
+            ChangeStage::Cleanup => {
+                change.needs_cleanup = outcome.status != OutcomeStatus::Done;
+                change.unthrottled_at = Some(at);
+            }
+        }
+        if outcome.status == OutcomeStatus::Done {
+            change.failed_attempts = 0;
+            return;
+        }
+        change.failed_attempts = change.failed_attempts.saturating_add(1);
+        let attempts_max = if stage == ChangeStage::Cleanup { CLEANUP_ATTEMPTS_MAX } else { FAILED_ATTEMPTS_MAX };
+        if change.failed_attempts < attempts_max {
+            return;
+        }
+        change.failed_attempts = 0;
+        match stage {
+            ChangeStage::Step(step) if change.status == ChangeStatus::Running => {
+                let refusal = outcome.steps.iter().find_map(|step| match &step.status {
+                    StepStatus::Refused(refusal) => Some(*refusal),
+                    StepStatus::Done { refused, .. } => refused.first().map(|(refusal, _)| *refusal),
+                    _ => None,
+                });
+                let kafka_message = outcome.steps.iter().find_map(|step| step.kafka_message.clone());
+                (change.status, change.ended_at) =
+                    (ChangeStatus::Failed { step: step.saturating_add(1), refusal, kafka_message }, Some(at));
+            }
+            // From now on, `tanist risks` reports the throttle.
+            ChangeStage::Cleanup => change.needs_cleanup = false,
+            ChangeStage::Step(_) | ChangeStage::StopCopying | ChangeStage::Throttle { .. } => {}
+        }
+    }
+
+    fn forget_old_changes(&mut self) {
+        // Without its drain, a drained broker would get replicas again.
+        let carried_out = self.changes.iter().filter(|(_, change)| 0 < change.steps_done);
+        let drains: BTreeSet<ChangeId> =
+            drains(carried_out.map(|(id, change)| (*id, &change.plan))).into_values().collect();
+        let mut drained_partitions = 0;
+        let now = self.last_record_at;
+        let (mut carried_out, mut others) = (Vec::new(), Vec::new());
+        for (id, change) in self.changes.iter_mut().rev() {
+            if !change.has_ended() || change.is_active() {
+                continue;
+            }
+            let partitions = change.plan.partition_count();
+            let is_recent = change.ended_at.is_some_and(|ended_at| now.since(ended_at) < CARRIED_OUT_KEPT_FOR);
+            if !drains.contains(id) {
+                let list = if change.has_begun() && is_recent { &mut carried_out } else { &mut others };
+                list.push((*id, partitions));
+            } else if drained_partitions + partitions <= PLANNED_PARTITIONS_MAX {
+                drained_partitions += partitions;
+            } else {
+                // The broker stays drained, but its replicas can no longer be moved back.
+                let plan = Arc::make_mut(&mut change.plan);
+                (plan.steps, plan.finally) = (Vec::new(), None);
+            }
+        }
+        let mut ended_partitions = 0;
+        let mut forgotten = Vec::new();
+        for (list, max) in [(carried_out, CARRIED_OUT_MAX), (others, ENDED_CHANGES_MAX)] {
+            let mut kept = 0;
+            for (id, partitions) in list {
+                if kept < max && ended_partitions + partitions <= PLANNED_PARTITIONS_MAX {
+                    kept += 1;
+                    ended_partitions += partitions;
+                } else {
+                    forgotten.push(id);
+                }
+            }
+        }
+        for id in forgotten {
+            self.changes.remove(&id);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use tanist_model::change::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange};
+    use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
+    use tanist_model::plan::Risk;
+
+    /// The largest snapshot that the nodes send each other. See `PeerOptions`.
+    const SNAPSHOT_BYTES_MAX: usize = 16 << 20;
+
+    fn change(request: ChangeRequest, partitions: i32, status: ChangeStatus) -> Change {
+        let moved = |number| ReplicaChange {
+            partition: PartitionId { topic: TopicId([7; 16]), number },
+            from: [101, 102, 103].map(BrokerId).to_vec(),
+            to: [104, 102, 103].map(BrokerId).to_vec(),
+        };
+        let steps = vec![ChangeStep::Reassign { partitions: (0..partitions).map(moved).collect() }];
+        let (preview, warnings) = (ChangePreview::default(), Vec::new());
+        let plan = ChangePlan { request, risk: Risk::Costly, steps, finally: None, preview, warnings };
+        let change = Change::new(Arc::new(plan), Person("ada".to_owned()), 0, 1, LogTime::default());
+        let ended_at = Some(LogTime::default());
+        Change { status, steps_done: 1, ended_at, ..change }
+    }
+
+    #[test]
+    fn change_that_was_carried_out_is_kept_for_30_days() {
+        let request = || ChangeRequest::Reassign { replicas: BTreeMap::new() };
+        let rejected = ChangeStatus::Rejected { by: Person("ada".to_owned()), reason: "too late".to_owned() };
+        let others = (0..100).map(|_| Change { steps_done: 0, ..change(request(), 1, rejected.clone()) });
+        let changes = std::iter::once(change(request(), 1, ChangeStatus::Done)).chain(others);
+        let mut state =
+            State { changes: (1..).map(|id| ChangeId(IncidentId(id))).zip(changes).collect(), ..State::default() };
+        let mut first_after = |days: u64| {
+            state.last_record_at = LogTime::default().plus(Duration::from_hours(24 * days));
+            state.forget_old_changes();
+            state.changes.keys().next().map(|id| id.0.0)
+        };
+        assert_eq!((first_after(29), first_after(31)), (Some(1), Some(72)));
+    }
+
+    #[test]
+    fn large_old_plans_are_forgotten() {
+        let balance = || ChangeRequest::Reassign { replicas: BTreeMap::new() };
+        let drain = |broker| ChangeRequest::Drain { broker: BrokerId(broker) };
+        let done = ChangeStatus::Done;
+        let changes = [
+            change(drain(1), 20_000, done.clone()),
+            change(balance(), 10, done.clone()),
+            change(balance(), 20_000, done.clone()),
+            change(drain(2), 20_000, done.clone()),
+            change(balance(), 20_000, done),
+            change(balance(), 20_000, ChangeStatus::Running),
+        ];
+        let ids = (1..).map(|id| ChangeId(IncidentId(id)));
+        let mut state = State { changes: ids.zip(changes).collect(), ..State::default() };
+        state.forget_old_changes();
+        let left: Vec<(u64, usize)> =
+            state.changes.iter().map(|(id, change)| (id.0.0, change.plan.partition_count())).collect();
+        assert_eq!(left, [(1, 0), (2, 10), (4, 20_000), (5, 20_000), (6, 20_000)]);
+        let bytes = state.encode_snapshot().unwrap().len();
+        assert!(bytes < SNAPSHOT_BYTES_MAX / 2, "{bytes} bytes");
+    }
+
+    #[test]
+    fn drain_is_forgotten_after_the_broker_is_returned() {
+        let broker = BrokerId(1);
+        let requests = [
+            ChangeRequest::Drain { broker },
+            ChangeRequest::Return { broker },
+            ChangeRequest::Drain { broker: BrokerId(2) },
+        ];
+        let later = (0..CARRIED_OUT_MAX).map(|_| ChangeRequest::Reassign { replicas: BTreeMap::new() });
+        let changes = requests.into_iter().chain(later).map(|request| change(request, 1, ChangeStatus::Done));
+        let mut state =
+            State { changes: (1..).map(|id| ChangeId(IncidentId(id))).zip(changes).collect(), ..State::default() };
+        state.forget_old_changes();
+        let left: Vec<u64> = state.changes.keys().map(|id| id.0.0).take(2).collect();
+        assert_eq!(left, [3, 4]);
+    }
+}

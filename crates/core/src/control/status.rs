@@ -1,0 +1,331 @@
+//! Answers to `status` and `plan list`, from this node's point of view.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::decide::detect::keeps_pausing;
+use crate::decide::plan::healthy_for;
+use tanist_model::canonical_json::{CanonicalError, to_canonical_bytes};
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, IncidentId, NodeId, TopicId};
+use tanist_model::maintenance::{Maintenance, Maintenances};
+use tanist_model::observation::{ProbeError, ProbeKind, Reachability};
+use tanist_model::operator::impact::{BrokerTrouble, PartitionsAtRisk};
+use tanist_model::operator::view::{
+    AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView, ObservationView,
+    PauseView, PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView, UnavailableProbe,
+};
+use tanist_model::operator::{DigestPrefix, NotFound, OperatorResponse};
+use tanist_model::plan::{Plan, PlanDigest};
+use tanist_model::record::{Inaction, NoPlan};
+use tanist_model::snapshot::{MissingData, ReceivedReport, Snapshot};
+use tanist_model::topology::BrokerState;
+
+use super::change_requests::open_changes;
+use super::context::StepContext;
+use super::event::{NodeRole, PauseFile};
+use super::state::{Incident, PendingApproval};
+
+/// Kafka fences a broker without heartbeats after 9 s.
+const FENCED_AFTER: Duration = Duration::from_secs(10);
+
+pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusView {
+    let snapshot = context.assemble();
+    let (leader, term) = match role {
+        NodeRole::Leader(term) => (Some(context.options.me), term),
+        NodeRole::Follower { leader, term } => (Some(leader), term),
+        NodeRole::Leaderless(term) => (None, term),
+    };
+    StatusView {
+        node: context.options.me,
+        now_wall_ms: context.now.wall_ms,
+        impacts: Vec::new(),
+        at_risk: PartitionsAtRisk::default(),
+        works_again_for: None,
+        cluster: context.state.cluster_id.clone(),
+        leader,
+        term,
+        quorum: if leader.is_some() { Quorum::Present } else { Quorum::Lost },
+        // The leader's settings apply. Before the first record, this node shows its own.
+        mode: context.state.mode.unwrap_or(context.options.policy.mode),
+        settings: context.state.settings.clone(),
+        paused: pause_view(context),
+        maintenance: maintenance(context),
+        policy: context.state.policy.unwrap_or(context.policy_digest),
+        nodes: node_views(context),
+        controller: snapshot.controller,
+        brokers: broker_views(context, &snapshot),
+        incidents: context
+            .state
+            .incidents
+            .iter()
+            .map(|(id, incident)| incident_view(context, *id, incident, &snapshot))
+            .collect(),
+        plans: plan_summaries(context, &snapshot),
+        changes: open_changes(context),
+        alerts: context.state.alerts.values().cloned().collect(),
+        audit: AuditHead {
+            index: context.state.head.index,
+            hash: (0 < context.state.head.index.0).then_some(context.state.head.hash),
+            at: context.state.last_record_at,
+        },
+        missing: missing(context, snapshot.missing, role),
+        unavailable_probes: unavailable_probes(context, snapshot.reports.get(&context.options.me)),
+        problems: Vec::new(),
+    }
+}
+
+/// Returns the brokers in maintenance.
+pub(super) fn maintenance(context: &StepContext<'_>) -> Maintenances {
+    // A follower knows the log time only when it gets a record, so it also looks at its wall clock.
+    let is_active = |work: &Maintenance| context.log_time < work.until && context.now.wall_ms < work.until_wall_ms;
+    let active = context.state.maintenance.iter().filter(|(_, maintenance)| is_active(maintenance));
+    active.map(|(broker, maintenance)| (*broker, maintenance.clone())).collect()
+}
+
+/// Returns the data that this node lacks.
+fn missing(context: &StepContext<'_>, mut missing: BTreeSet<MissingData>, role: NodeRole) -> BTreeSet<MissingData> {
+    if let NodeRole::Follower { .. } = role {
+        // A node that does not lead reads log ends rarely, so old ones are normal.
+        let known = &context.observations.tracker.readings().log_ends;
+        missing.retain(|data| !matches!(data, MissingData::LogEnds(broker) if known.contains_key(broker)));
+    }
+    missing
+}
+
+/// Returns which probes fail, and at which brokers.
+fn unavailable_probes(context: &StepContext<'_>, own: Option<&ReceivedReport>) -> BTreeSet<UnavailableProbe> {
+    let pings = own.into_iter().flat_map(|own| own.report.brokers.iter());
+    let pings = pings.filter_map(|(broker, observation)| match observation.reachability {
+        Reachability::Unknown(error) if error != ProbeError::NotTried => {
+            Some(UnavailableProbe { error, probe: ProbeKind::Ping, broker: Some(*broker) })
+        }
+        _ => None,
+    });
+    context.observations.tracker.readings().unavailable_probes().chain(pings).collect()
+}
+
+fn pause_view(context: &StepContext<'_>) -> Option<PauseView> {
+    let file = context.observations.paused_by_file(context.state).map(|(node, file)| match file {
+        PauseFile::Unreadable => PauseView::FileUnreadable { node },
+        PauseFile::Present | PauseFile::Absent => PauseView::ByFile { node },
+    });
+    let operator = context.state.operator_pause.as_ref().map(|pause| PauseView::ByPerson {
+        by: pause.by.clone(),
+        reason: pause.reason.clone(),
+        since_wall_ms: pause.wall_ms,
+    });
+    file.or(operator)
+}
+
+fn node_views(context: &StepContext<'_>) -> Vec<NodeView> {
+    let view = |id: &NodeId| {
+        let received = context.observations.reports.get(id);
+        let peer = received.map(|(_, peer)| peer);
+        let age = |at| if *id == context.options.me { Duration::ZERO } else { context.now.at.since(at) };
+        NodeView {
+            id: *id,
+            heard_ago: received.map(|(at, _)| age(*at)),
+            local_health: peer.map(|peer| peer.report.local_health),
+            reaches_controller: peer.map(|peer| peer.report.reaches_controller),
+            policy: peer.map(|peer| peer.policy),
+        }
+    };
+    context.options.voters.iter().map(view).collect()
+}
+
+fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerView> {
+    let mut views = observed_brokers(snapshot);
+    for view in &mut views {
+        view.failed_log_dirs =
+            context.observations.tracker.readings().log_dirs.get(&view.id).map(|dirs| dirs.failed_dirs());
+        view.detection = context.observations.tracker.detection(view.id, context.now.at);
+    }
+    views
+}
+
+fn incident_view(context: &StepContext<'_>, id: IncidentId, incident: &Incident, snapshot: &Snapshot) -> IncidentView {
+    IncidentView {
+        id,
+        kind: incident.finding.kind,
+        broker: incident.finding.broker,
+        open_for: snapshot.taken_at.since(incident.failed_at),
+        state: latest_action(context, id, incident),
+        failed_over: incident.failed_over_after.is_some() || !context.state.original_orders_of(id).is_empty(),
+        failback: failback_view(context, id, incident.finding.broker, snapshot),
+    }
+}
+
+/// Returns when leadership returns to a broker that a majority of the nodes can reach again.
+fn failback_view(
+    context: &StepContext<'_>,
+    id: IncidentId,
+    broker: BrokerId,
+    snapshot: &Snapshot,
+) -> Option<FailbackView> {
+    if context.state.original_orders_of(id).is_empty() {
+        return None;
+    }
+    let policy = &context.options.policy;
+    let stable_time = policy.act.failback_after;
+    let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
+    let delay = if keeps_pausing(broker, snapshot, policy) {
+        Some(FailbackDelay::KeepsPausing)
+    } else {
+        context.observations.tracker.was_late(broker).then_some(FailbackDelay::AnsweredLate)
+    };
+    Some(FailbackView { stable_time, remaining, delay })
+}
+
+/// Returns what Tanist last did or decided in an incident.
+fn latest_action(context: &StepContext<'_>, id: IncidentId, incident: &Incident) -> Option<IncidentState> {
+    let running = context.state.intents.iter().find(|(_, intent)| intent.incident == id);
+    let pending = context.state.pending_approvals.iter().find(|(_, pending)| pending.incident == id);
+    running
+        .map(|(plan, _)| IncidentState::InFlight(*plan))
+        // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do, which explains nothing.
+        .or_else(|| {
+            let leads_nothing = incident.inaction == Some(Inaction::NoPlan(NoPlan::NothingAffected));
+            incident.would_act.filter(|_| leads_nothing && incident.last_plan.is_none()).map(IncidentState::WouldAct)
+        })
+        // A decision to act removes the reason for not acting, so this reason is newer than the plans below.
+        .or_else(|| incident.inaction.clone().map(IncidentState::NoAction))
+        .or_else(|| pending.map(|(plan, _)| IncidentState::PendingApproval(*plan)))
+        .or_else(|| {
+            incident.last_plan.and_then(|(plan, status)| Some(IncidentState::Executed { plan, status: status? }))
+        })
+        .or_else(|| incident.would_act.map(IncidentState::WouldAct))
+}
+
+fn plan_summaries(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<PlanSummary> {
+    let pending = context.state.pending_approvals.iter().map(|(digest, approval)| PlanSummary {
+        digest: *digest,
+        incident: approval.incident,
+        state: approval_state(approval, snapshot),
+    });
+    let intents = context.state.intents.iter().map(|(digest, intent)| PlanSummary {
+        digest: *digest,
+        incident: intent.incident,
+        state: PlanState::InFlight,
+    });
+    pending.chain(intents).collect()
+}
+
+/// Returns the plans that wait for approval or are running.
+pub(super) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
+    let snapshot = context.assemble();
+    let view = |digest: &PlanDigest, incident, decision_record, state, plan: &Plan| PlanView {
+        digest: *digest,
+        incident,
+        decision_record,
+        state,
+        topics: topics(plan, &snapshot),
+        plan: plan.clone(),
+        ruling: None,
+        review: None,
+    };
+    let pending = context.state.pending_approvals.iter().map(|(digest, pending)| {
+        view(digest, pending.incident, pending.record, approval_state(pending, &snapshot), &pending.plan)
+    });
+    let running = context.state.intents.iter();
+    let running =
+        running.map(|(digest, intent)| view(digest, intent.incident, intent.record, PlanState::InFlight, &intent.plan));
+    pending.chain(running).collect()
+}
+
+pub(super) fn show_plan(context: &mut StepContext<'_>, prefix: &DigestPrefix) -> OperatorResponse {
+    let mut found: Vec<PlanView> = plans(context).into_iter().filter(|view| prefix.matches(&view.digest)).collect();
+    match (found.len(), found.pop()) {
+        (1, Some(view)) => OperatorResponse::Plan(Box::new(view)),
+        (0, _) | (_, None) => OperatorResponse::NotFound(NotFound::Plan(prefix.clone())),
+        (_, Some(last)) => {
+            let all = found.iter().map(|view| view.digest).chain([last.digest]).collect();
+            OperatorResponse::NotFound(NotFound::Ambiguous(all))
+        }
+    }
+}
+
+fn approval_state(pending: &PendingApproval, snapshot: &Snapshot) -> PlanState {
+    PlanState::PendingApproval {
+        approvals_needed: pending.approvals_required,
+        approved_by: pending.approvals.clone(),
+        expires_in: pending.expires_at.since(snapshot.taken_at),
+    }
+}
+
+/// Returns the names of the topics that a plan changes.
+fn topics(plan: &Plan, snapshot: &Snapshot) -> BTreeMap<TopicId, String> {
+    let partitions = plan.undo.iter().flat_map(|order| order.partitions.iter());
+    let named = partitions.filter_map(|partition| {
+        snapshot.topology.topics.get(&partition.topic).map(|topic| (partition.topic, topic.name.clone()))
+    });
+    named.collect()
+}
+
+/// Returns each broker as the nodes see it.
+pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
+    let mut ids: BTreeSet<BrokerId> = snapshot.topology.brokers.keys().copied().collect();
+    ids.extend(snapshot.reports.values().flat_map(|received| received.report.brokers.keys().copied()));
+    let view = |id: BrokerId| {
+        let registration = snapshot.topology.brokers.get(&id);
+        let load = snapshot.loads.get(&id).copied().unwrap_or_default();
+        let observations = snapshot.reports.iter().filter_map(|(node, received)| {
+            let observation = received.report.brokers.get(&id)?;
+            let view = ObservationView {
+                reachability: observation.reachability,
+                unchanged_for: observation.unchanged_for.saturating_add(received.age),
+                metadata_lag: observation.metadata_lag.state,
+            };
+            Some((*node, view))
+        });
+        let view = BrokerView {
+            id,
+            rack: registration.and_then(|registration| registration.rack.clone()),
+            state: registration.map_or(BrokerState::Unregistered, |registration| registration.state),
+            partitions_led: load.partitions_led,
+            replicas: load.replicas,
+            trouble: None,
+            observations: observations.collect(),
+            failed_log_dirs: None,
+            detection: None,
+        };
+        BrokerView { trouble: trouble(&view, snapshot), ..view }
+    };
+    ids.into_iter().map(view).collect()
+}
+
+fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
+    let incident = snapshot.constraints.incidents.get(&broker.id);
+    let lasts = incident.and_then(|incident| incident.failed_at).map(|at| snapshot.taken_at.since(at));
+    // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut off from the controllers,
+    // Kafka would have fenced it by now.
+    let hangs = Some(FENCED_AFTER) < lasts && broker.state == BrokerState::Active && broker.is_lagging();
+    match incident.map(|incident| incident.kind) {
+        Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
+        _ if !broker.is_unreachable() => None,
+        Some(FindingKind::ClientListenerUnreachable) => Some(BrokerTrouble::CutOff),
+        Some(FindingKind::BrokerUnresponsive) if broker.state == BrokerState::Active => {
+            Some(BrokerTrouble::Unresponsive)
+        }
+        _ => Some(BrokerTrouble::Down),
+    }
+}
+
+/// Returns the parts in which two plans differ, as canonical JSON.
+pub(super) fn differences(old: &Plan, new: Option<&Plan>) -> Vec<PlanDifference> {
+    let text = |json: Result<Vec<u8>, CanonicalError>| {
+        json.map_or_else(|_| String::new(), |json| String::from_utf8_lossy(&json).into_owned())
+    };
+    let texts = |plan: &Plan| {
+        [
+            text(to_canonical_bytes(&plan.origin)),
+            text(to_canonical_bytes(&plan.risk)),
+            text(to_canonical_bytes(&plan.steps)),
+            text(to_canonical_bytes(&plan.undo)),
+        ]
+    };
+    let new = new.map_or_else(|| std::array::from_fn(|_| "no plan".to_owned()), texts);
+    let pairs = ["origin", "risk", "steps", "undo"].into_iter().zip(texts(old)).zip(new);
+    let differences = pairs.filter(|((_, old), new)| old != new);
+    differences.map(|((part, old), new)| PlanDifference { part: part.to_owned(), old, new }).collect()
+}

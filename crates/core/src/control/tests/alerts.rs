@@ -1,0 +1,251 @@
+//! Which alerts follow from a situation, and when.
+
+use std::time::Duration;
+
+use super::fixtures::{GONE, fence};
+use super::world::{VICTIM, World};
+use crate::control::event::{Event, NodeRole, PauseFile};
+use crate::decide::policy::{Mode, Policy};
+use tanist_model::ids::{BrokerId, NodeId, Term};
+use tanist_model::login::LoginProblems;
+use tanist_model::notification::Notification;
+use tanist_model::record::Body;
+use tanist_model::topology::BrokerState;
+
+fn auto() -> World {
+    World::leading(Policy { mode: Mode::Auto, ..Policy::default() })
+}
+
+fn pass(world: &mut World, seconds: u64) {
+    for _ in 0..seconds * 4 {
+        world.pass(Duration::from_millis(250));
+        world.commit();
+    }
+}
+
+fn line(alert: &Notification) -> String {
+    format!("{:?} {}: {}", alert.level, alert.key, alert.title)
+}
+
+/// Returns the active alerts.
+fn active(world: &World) -> Vec<String> {
+    world.controller.state().alerts.values().map(line).collect()
+}
+
+/// Returns each alert when it began or changed, and the keys of those that ended.
+fn history(world: &World) -> Vec<String> {
+    let text = |body: &Body| match body {
+        Body::Alert { alert } => Some(line(alert)),
+        Body::AlertEnded { key } => Some(format!("{key} ended")),
+        _ => None,
+    };
+    world.records.iter().filter_map(|record| text(&record.body)).collect()
+}
+
+#[test]
+fn problem_raises_an_alert_if_it_lasts() {
+    let check = |peers: &'static str, early: u64, late: u64, expected: &str| {
+        let mut world = auto();
+        world.peers_say(peers);
+        pass(&mut world, early);
+        assert_eq!(active(&world), [""; 0], "{peers}");
+        pass(&mut world, late - early);
+        assert_eq!(active(&world).join("; "), expected, "{peers}");
+    };
+    let doubting = "n2 local-health 8\nn3 local-health 8\n";
+    check(doubting, 15, 25, "Ticket inc-4: the Tanist nodes cannot judge b1, b2 and b3");
+    let denied = "n2 sees b1 denied 60s\nn3 sees b1 denied 60s\n";
+    check(denied, 8, 15, "Ticket inc-4: the Tanist nodes cannot judge b1");
+    let split = "n2 sees b1 timed-out 4s sent 5s\n";
+    check(split, 8, 15, "Ticket inc-4: the Tanist nodes disagree about b1");
+    let behind = "n2 metadata b1 lagging 99 records 99\nn3 metadata b1 lagging 99 records 99\n";
+    check(behind, 8, 15, "Ticket inc-4: 6 partitions refuse acks=all writes: b1 lags in the metadata log");
+}
+
+#[test]
+fn failing_new_connections_page_if_no_broker_accepts_any() {
+    let title_for = |peers: &'static str| {
+        let mut world = auto();
+        world.peers_say(peers);
+        pass(&mut world, 15);
+        active(&world).join("; ")
+    };
+    assert_eq!(title_for("n2 cannot-connect b1\n"), "", "one node alone may be the reason");
+    let one = "n2 cannot-connect b1\nn3 cannot-connect b1\n";
+    assert_eq!(title_for(one), "Ticket connections: new connections to b1 fail");
+    let all = "n2 cannot-connect b1\nn3 cannot-connect b1\nn2 cannot-connect b2\nn3 cannot-connect b2\n\
+        n2 cannot-connect b3\nn3 cannot-connect b3\n";
+    assert_eq!(title_for(all), "Page connections: new connections to all brokers fail");
+}
+
+#[test]
+fn repeated_pauses_raise_a_ticket() {
+    let mut world = auto();
+    world.peers_say("n2 pauses b1 2\nn3 pauses b1 4\n");
+    pass(&mut world, 15);
+    assert_eq!(active(&world), [""; 0]);
+    world.peers_say("n2 pauses b1 3\nn3 pauses b1 4\n");
+    pass(&mut world, 1);
+    assert_eq!(active(&world), ["Ticket pauses-b1: b1 keeps pausing for seconds"]);
+}
+
+#[test]
+fn slow_answers_raise_a_ticket_with_the_delay() {
+    let mut world = auto();
+    world.peers_say("n2 slow-answers b1 1s\nn3 slow-answers b1 1500ms\n");
+    pass(&mut world, 55);
+    assert_eq!(active(&world), [""; 0]);
+    pass(&mut world, 10);
+    assert_eq!(active(&world), ["Ticket slow-answers: requests to b1 take about 1 s"]);
+}
+
+#[test]
+fn refused_writes_page_soon_unless_a_shutdown_is_the_reason() {
+    let mut world = auto();
+    // Kafka has fenced two brokers that answer, but cannot reach the controllers.
+    world.peers_say(
+        "n2 metadata b1 lagging 99 records 99\nn3 metadata b1 lagging 99 records 99\n\
+         n2 metadata b3 lagging 99 records 99\nn3 metadata b3 lagging 99 records 99\n",
+    );
+    for partition in world.topology.partitions.values_mut() {
+        (partition.leader, partition.isr) = (Some(BrokerId(2)), [BrokerId(2)].into());
+    }
+    pass(&mut world, 15);
+    assert_eq!(active(&world), ["Page inc-4: 6 partitions refuse acks=all writes: b1 and b3 lag in the metadata log"]);
+}
+
+#[test]
+fn alert_names_the_leader_from_which_followers_do_not_copy() {
+    let mut world = auto();
+    world.kill();
+    world.commit();
+    world.peers_say(GONE);
+    world.live(Duration::from_secs(20));
+    for partition in world.topology.partitions.values_mut() {
+        (partition.leader, partition.isr) = (Some(BrokerId(2)), [BrokerId(2)].into());
+    }
+    world.live(Duration::from_secs(15));
+    let cause = "Page cluster: 6 partitions refuse acks=all writes: b3 does not copy from b2";
+    let known = "Information inc-4: b1 has crashed, and other brokers have taken over";
+    assert_eq!(active(&world), [cause, known]);
+    // The last broker dies, so no broker leads these partitions any more.
+    world.topology.partitions.values_mut().for_each(|partition| partition.leader = None);
+    world.live(Duration::from_secs(15));
+    assert!(active(&world).contains(&"Information inc-4: b1 has crashed".to_owned()), "{:?}", active(&world));
+}
+
+#[test]
+fn refused_logins_of_several_nodes_raise_one_ticket() {
+    let mut world = auto();
+    let reason = "Cannot log in to the brokers: correct the password.";
+    let refused = LoginProblems { failures: vec![reason.to_owned()], ..LoginProblems::default() };
+    world.event(Event::LoginProblems(refused.clone()));
+    world.login_problems = [(NodeId(2), refused.clone()), (NodeId(3), refused)].into();
+    // No node can judge the broker, and the login is the reason.
+    world.peers_say("n2 sees b1 login-refused 60s\nn3 sees b1 login-refused 60s\n");
+    pass(&mut world, 8);
+    assert_eq!(active(&world), [""; 0]);
+    pass(&mut world, 15);
+    assert_eq!(active(&world), ["Ticket login: n1, n2 and n3 cannot log in to Kafka"]);
+    let details = &world.controller.state().alerts["login"].details;
+    assert_eq!(details.iter().filter(|detail| *detail == reason).count(), 1, "{details:?}");
+    world.event(Event::LoginProblems(LoginProblems::default()));
+    world.login_problems.clear();
+    world.peers_say("");
+    pass(&mut world, 90);
+    assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
+fn certificate_that_expires_soon_raises_a_ticket() {
+    let mut world = auto();
+    let text = "The certificate of kafka-1:9093 expires soon. Renew it now.";
+    let expiring = LoginProblems { expiring_certificates: vec![text.to_owned()], ..LoginProblems::default() };
+    world.login_problems.insert(NodeId(3), expiring);
+    pass(&mut world, 15);
+    let title = "a certificate expires soon, and n3 cannot connect then";
+    assert_eq!(active(&world), [format!("Ticket certificates: {title}")]);
+    assert_eq!(world.controller.state().alerts["certificates"].details, [text]);
+}
+
+#[test]
+fn missing_right_raises_a_ticket_before_kafka_refuses_a_change() {
+    let mut world = auto();
+    world.event(Event::LoginProblems(LoginProblems { lacks_rights: true, ..LoginProblems::default() }));
+    // Meanwhile, the leader tries to hand over to another node.
+    pass(&mut world, 15);
+    assert_eq!(active(&world), ["Ticket rights: Kafka refuses changes from n1"]);
+}
+
+#[test]
+fn unregistered_broker_raises_a_ticket() {
+    let mut world = auto();
+    world.topology.brokers.get_mut(&BrokerId(3)).unwrap().state = BrokerState::Unregistered;
+    world.report_topology();
+    pass(&mut world, 15);
+    assert_eq!(active(&world), ["Ticket inc-4: b3 runs but is not registered with Kafka"]);
+}
+
+#[test]
+fn paused_tanist_pages_if_clients_notice_a_failure() {
+    let mut world = auto();
+    world.event(Event::PauseFile(PauseFile::Present));
+    world.kill();
+    world.commit();
+    world.peers_say(GONE);
+    pass(&mut world, 7);
+    assert_eq!(active(&world), ["Information inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]);
+    pass(&mut world, 10);
+    assert_eq!(active(&world), ["Page inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]);
+    let details = &world.controller.state().alerts["inc-5"].details;
+    assert_eq!(details.first().map(String::as_str), Some("Tanist does not act: Tanist is paused."));
+}
+
+#[test]
+fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
+    let mut world = auto();
+    world.kill();
+    world.commit();
+    world.peers_say(GONE);
+    world.live(Duration::from_secs(1));
+    fence(&mut world);
+    world.live(Duration::from_mins(6));
+    let down = "b1 has crashed, and other brokers have taken over";
+    assert_eq!(active(&world), [format!("Ticket inc-4: {down}")]);
+    world.revive();
+    world.topology.brokers.get_mut(&VICTIM).unwrap().state = BrokerState::Active;
+    for partition in world.topology.partitions.values_mut() {
+        partition.isr.remove(&VICTIM);
+    }
+    world.live(Duration::from_mins(3));
+    assert_eq!(active(&world), ["Information inc-4: b1 is back, but not all of its replicas are in sync yet"]);
+    for partition in world.topology.partitions.values_mut() {
+        partition.isr.insert(VICTIM);
+    }
+    world.live(Duration::from_mins(3));
+    assert_eq!(active(&world), [""; 0]);
+    let history = history(&world);
+    assert_eq!(history.first(), Some(&format!("Information inc-4: {down}")), "{history:?}");
+    assert_eq!(history.last().map(String::as_str), Some("inc-4 ended"), "{history:?}");
+    assert_eq!(history.iter().filter(|line| line.contains("ended")).count(), 1, "{history:?}");
+}
+
+#[test]
+fn alert_is_logged_by_followers_but_not_during_replay() {
+    let warned_as = |role: NodeRole| {
+        let mut world = auto();
+        world.rebuilt.insert(NodeId(3));
+        world.pass(Duration::from_millis(250));
+        world.commit_once();
+        world.pass(Duration::from_secs(1));
+        assert!(!world.proposed.is_empty());
+        world.event(Event::Role(role));
+        world.commit();
+        assert_eq!(world.kinds().last(), Some(&"alert"));
+        world.warned
+    };
+    let line = "alert audit-log-n3 (ticket): the audit log of n3 was damaged, and Tanist rebuilt it. Check the disk of n3. \
+                This alert ends after a day.";
+    assert_eq!(warned_as(NodeRole::Follower { leader: NodeId(2), term: Term(4) }), [line]);
+    assert_eq!(warned_as(NodeRole::Leaderless(Term(4))), [""; 0]);
+}

@@ -1,0 +1,215 @@
+//! Failback and undo, and how an incident is closed.
+
+use std::time::Duration;
+
+use super::world::{VICTIM, World};
+use crate::decide::policy::{ActPolicy, ApprovalPolicy, Mode, Policy};
+use tanist_model::ids::{BrokerId, IncidentId, Person};
+use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::plan::Origin;
+use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Resolution};
+
+const STABLE: Duration = Duration::from_secs(2);
+
+fn policy() -> Policy {
+    let action = ActPolicy { failback_after: STABLE, ..ActPolicy::default() };
+    Policy { mode: Mode::Auto, act: action, ..Policy::default() }
+}
+
+/// The broker was killed, and its partitions have new leaders.
+fn moved() -> World {
+    moved_under(policy())
+}
+
+fn moved_under(policy: Policy) -> World {
+    let mut world = World::leading(policy);
+    world.kill();
+    world.commit();
+    world.live(Duration::from_secs(1));
+    assert_eq!(world.outcomes().len(), 1, "{:?}", world.kinds());
+    world
+}
+
+fn endings(world: &World) -> Vec<Resolution> {
+    let ending = |body: &Body| if let Body::IncidentClosed { resolution: how } = body { Some(*how) } else { None };
+    world.records.iter().filter_map(|record| ending(&record.body)).collect()
+}
+
+#[test]
+fn failback_closes_the_incident() {
+    let mut world = moved();
+    world.revive();
+    world.live(Duration::from_secs(15));
+    let plans: Vec<_> =
+        world.decisions().iter().filter_map(|decision| Some((decision.plan.clone()?, decision.plan_digest?))).collect();
+    let [(first, first_digest), (back, _)] = plans.as_slice() else { panic!("{:?}", world.kinds()) };
+    assert!(matches!(back.origin, Origin::Failback { .. }), "{:?}", back.origin);
+    assert_eq!((first.parent, back.parent), (None, Some(*first_digest)));
+    assert_eq!(endings(&world), [Resolution::FailedBack]);
+    assert!(world.controller.state().original_orders.is_empty());
+    assert!(world.controller.state().demoted.is_empty(), "a recovered broker is no longer the last choice");
+}
+
+/// The broker has returned with a new address, and the others still use the old one.
+fn failback_has_failed() -> World {
+    let mut world = moved();
+    world.growing = [2, 3].map(BrokerId).into();
+    world.live(Duration::from_secs(2));
+    world.growing = [VICTIM].into();
+    world.revive();
+    world.live(Duration::from_secs(30));
+    world
+}
+
+#[test]
+fn failed_failback_ends_if_the_partitions_have_moved_to_other_brokers() {
+    let mut world = failback_has_failed();
+    assert_eq!(endings(&world), []);
+    for partition in world.topology.partitions.values_mut() {
+        partition.replicas.retain(|replica| *replica != VICTIM);
+        partition.replicas.push(BrokerId(4));
+        partition.isr.remove(&VICTIM);
+    }
+    world.live(Duration::from_secs(15));
+    assert_eq!(endings(&world).len(), 1, "{:?}", world.kinds());
+}
+
+#[test]
+fn failback_is_taken_back_if_followers_do_not_copy() {
+    let mut world = failback_has_failed();
+    let (others, all) = ([2, 3].map(BrokerId), [1, 2, 3].map(BrokerId));
+    let incident = *world.controller.state().incidents.keys().next().unwrap();
+    let origins = |world: &World| -> Vec<Origin> {
+        let sent = |decision: &&&Decision| matches!(decision.verdict, DecisionVerdict::Act { .. });
+        let decisions = world.decisions();
+        decisions
+            .iter()
+            .filter(sent)
+            .filter_map(|decision| Some(decision.plan.as_ref()?.origin.clone()))
+            .skip(1)
+            .collect()
+    };
+    let failback = Origin::Failback { broker: VICTIM, incident };
+    let take_back = Origin::Undo { incident, by: Person::tanist() };
+    assert_eq!(origins(&world), [failback, take_back], "there is one attempt");
+    let moved = |origin: usize| world.sent.iter().rev().nth(1 - origin).unwrap().step.action.moves()[0].clone();
+    assert_eq!((moved(0).new_leader, moved(0).partitions.len()), (VICTIM, 1));
+    assert!(others.contains(&moved(1).new_leader));
+    assert_eq!(moved(1).partitions, moved(0).partitions);
+    assert_eq!(waits(&world).last(), Some(&"not copied"));
+    let alert = &world.controller.state().alerts[&incident.to_string()];
+    assert_eq!(alert.title, "b1 cannot lead its partitions again, because other brokers do not copy from it");
+    // An operator has corrected the address.
+    world.growing = all.into();
+    world.request_body(1, RequestBody::Undo { incident });
+    world.live(Duration::from_secs(15));
+    assert_eq!(endings(&world), [Resolution::Undone]);
+}
+
+fn waits(world: &World) -> Vec<&'static str> {
+    let wait = |body: &Body| {
+        if let Body::InactionRepeated { why: Inaction::NoPlan(NoPlan::NotStableYet), .. } = body {
+            Some("not stable")
+        } else if let Body::InactionRepeated { why: Inaction::NoPlan(NoPlan::NoEligibleReplica(_)), .. } = body {
+            Some("no eligible replica")
+        } else if let Body::InactionRepeated { why: Inaction::NoPlan(NoPlan::NotCopied), .. } = body {
+            Some("not copied")
+        } else {
+            None
+        }
+    };
+    world.records.iter().filter_map(|record| wait(&record.body)).collect()
+}
+
+#[test]
+fn late_failback_is_recorded_now_and_then() {
+    let mut world = moved();
+    world.revive_as("n2 sees b1 reachable 100ms\nn3 sees b1 reachable 100ms\n");
+    for partition in world.topology.partitions.values_mut() {
+        partition.isr.remove(&VICTIM);
+    }
+    world.live(Duration::from_secs(1));
+    assert_eq!(waits(&world), ["not stable"]);
+    // The broker is stable, but has not caught up.
+    world.peers_say("");
+    world.live(Duration::from_secs(1));
+    assert_eq!(waits(&world), ["not stable", "no eligible replica"]);
+    world.live(Duration::from_secs(66));
+    assert_eq!(waits(&world), ["not stable", "no eligible replica", "no eligible replica"]);
+    assert_eq!(world.decisions().iter().filter(|decision| decision.finding.is_none()).count(), 0);
+}
+
+#[test]
+fn undo_closes_the_incident_once_the_broker_is_healthy() {
+    let mut world = moved();
+    let incident = *world.controller.state().incidents.keys().next().unwrap();
+    // The broker is in sync again, but not stable yet.
+    world.revive_as("n2 sees b1 reachable 100ms\nn3 sees b1 reachable 100ms\n");
+    world.request_body(1, RequestBody::Undo { incident });
+    world.commit();
+    assert!(matches!(world.answers[..], [(1, OperatorResponse::Done { .. })]), "{:?}", world.answers);
+    world.live(Duration::from_secs(15));
+    assert_eq!(endings(&world), [Resolution::Undone]);
+}
+
+#[test]
+fn undo_waits_for_a_second_person_if_the_settings_ask_for_one() {
+    let approval = ApprovalPolicy { second_person: true };
+    let mut world = moved_under(Policy { approval, ..policy() });
+    let incident = *world.controller.state().incidents.keys().next().unwrap();
+    world.revive_as("n2 sees b1 reachable 100ms\nn3 sees b1 reachable 100ms\n");
+    world.request_body(1, RequestBody::Undo { incident });
+    world.commit();
+    let plan = *world.controller.state().pending_approvals.keys().next().unwrap();
+    let approve = || RequestBody::Approve { digest: plan.to_string().parse().unwrap() };
+    world.request_body(2, approve());
+    world.ask_as("bob", 3, approve());
+    world.commit();
+    let refusal = RequestRefusal::OwnRequest { by: Person("ada".to_owned()) };
+    let [_, (2, OperatorResponse::Refused(refused)), (3, OperatorResponse::Done { .. })] = &world.answers[..] else {
+        panic!("{:?}", world.answers)
+    };
+    assert_eq!(*refused, refusal);
+}
+
+#[test]
+fn incident_closes_as_recovered_if_tanist_changed_nothing() {
+    let mut world = World::leading(Policy::default());
+    world.kill();
+    world.commit();
+    world.revive();
+    world.live(Duration::from_secs(15));
+    assert_eq!(endings(&world), [Resolution::Recovered]);
+}
+
+#[test]
+fn incident_closes_if_its_broker_leaves_the_cluster() {
+    let mut world = moved();
+    for partition in world.topology.partitions.values_mut() {
+        partition.isr.remove(&VICTIM);
+        partition.replicas.retain(|replica| *replica != VICTIM);
+    }
+    world.live(Duration::from_secs(2));
+    assert_eq!(endings(&world), []);
+    world.topology.brokers.remove(&VICTIM);
+    world.live(Duration::from_secs(2));
+    assert_eq!(endings(&world), [Resolution::BrokerRemoved]);
+    assert!(world.controller.state().incidents.is_empty());
+    world.live(Duration::from_secs(5));
+    assert_eq!(world.kinds().iter().filter(|kind| **kind == "opened").count(), 1, "{:?}", world.kinds());
+}
+
+#[test]
+fn undo_is_refused_while_the_broker_is_out_of_sync() {
+    let mut world = moved();
+    let incident = *world.controller.state().incidents.keys().next().unwrap();
+    for partition in world.topology.partitions.values_mut() {
+        partition.isr.remove(&VICTIM);
+    }
+    world.live(Duration::from_secs(1));
+    world.request_body(1, RequestBody::Undo { incident });
+    world.request_body(2, RequestBody::Undo { incident: IncidentId(99) });
+    let all = world.topology.partitions.keys().copied().collect();
+    let refused = OperatorResponse::Refused(RequestRefusal::NoPlan(NoPlan::NoEligibleReplica(all)));
+    assert_eq!(world.answers, [(1, refused), (2, OperatorResponse::NotFound(NotFound::Incident(IncidentId(99))))]);
+}

@@ -1,0 +1,90 @@
+//! When the leader transfers its leadership, and to which node.
+
+use std::time::Duration;
+
+use super::world::World;
+use crate::decide::policy::{Mode, Policy};
+use tanist_model::ids::NodeId;
+use tanist_model::record::{Body, StepRefusal, StepStatus, UnfitToLead};
+
+const SECOND_UNREACHABLE_TOO: &str = "n2 no-controller\n";
+
+const ALL_UNREACHABLE: &str = "n2 no-controller\nn3 no-controller\n";
+
+fn world() -> World {
+    World::leading(Policy { mode: Mode::Auto, ..Policy::default() })
+}
+
+fn why(world: &World) -> Vec<(NodeId, UnfitToLead)> {
+    let bodies = world.records.iter().map(|record| &record.body);
+    bodies
+        .filter_map(
+            |body| if let Body::LeadershipTransferred { to, why, .. } = body { Some((*to, *why)) } else { None },
+        )
+        .collect()
+}
+
+#[test]
+fn leader_without_controller_access_transfers_leadership() {
+    let mut world = world();
+    world.read_back_for(Duration::from_secs(5));
+    world.controller_reachable = false;
+    world.read_back_for(Duration::from_secs(1));
+    assert!(world.transfers.is_empty(), "the last answer is recent enough");
+    world.read_back_for(Duration::from_secs(2));
+    assert_eq!(world.transfers, [NodeId(2)]);
+    assert_eq!(why(&world), [(NodeId(2), UnfitToLead::ControllerUnreachable)]);
+    world.read_back_for(Duration::from_secs(8));
+    assert_eq!(world.transfers.len(), 1, "the other node has time to take over");
+    world.read_back_for(Duration::from_secs(3));
+    assert_eq!(world.transfers.len(), 2, "no node took over");
+}
+
+#[test]
+fn leader_without_the_right_to_change_kafka_transfers_leadership_at_once() {
+    let mut world = world();
+    world.kill();
+    world.commit();
+    world.answer(StepStatus::Refused(StepRefusal::Denied));
+    world.commit();
+    assert_eq!(world.transfers, [NodeId(2)]);
+    assert_eq!(why(&world), [(NodeId(2), UnfitToLead::ChangesDenied)]);
+}
+
+#[test]
+fn leadership_is_not_transferred_to_an_unfit_node() {
+    for (peers, expected) in [(SECOND_UNREACHABLE_TOO, vec![NodeId(3)]), (ALL_UNREACHABLE, Vec::new())] {
+        let mut world = world();
+        world.peers_say(peers);
+        world.controller_reachable = false;
+        world.read_back_for(Duration::from_secs(5));
+        assert_eq!(world.transfers, expected, "{peers}");
+    }
+}
+
+#[test]
+fn no_plan_is_made_during_a_leadership_transfer() {
+    let mut world = world();
+    world.controller_reachable = false;
+    while world.transfers.is_empty() {
+        world.read_back_for(Duration::from_secs(1));
+    }
+    world.kill();
+    let records = world.records.len();
+    world.pass(Duration::from_secs(1));
+    assert!(world.proposed.is_empty());
+    assert_eq!(world.records.len(), records);
+}
+
+#[test]
+fn leadership_is_not_transferred_while_a_plan_runs() {
+    let mut world = world();
+    world.kill();
+    world.commit();
+    assert_eq!(world.sent.len(), 1);
+    world.controller_reachable = false;
+    world.read_back_for(Duration::from_secs(6));
+    assert!(world.transfers.is_empty());
+    world.live(Duration::from_secs(2));
+    assert_eq!(world.transfers, [NodeId(2)]);
+}

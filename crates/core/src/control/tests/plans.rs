@@ -1,0 +1,304 @@
+//! Which steps are sent to Kafka, and how plans end.
+
+use std::time::Duration;
+
+use super::fixtures::GONE;
+use super::world::{TERM, VICTIM, World};
+use crate::control::event::{Event, NodeRole, PauseFile, ReadBackResult};
+use crate::decide::policy::{ActPolicy, Limits, Mode, PLAN_VALID_FOR, Policy};
+use tanist_model::ids::{BrokerId, NodeId, Term};
+use tanist_model::operator::RequestBody;
+use tanist_model::plan::{Action, Candidate, CandidateResult, Ineligible};
+use tanist_model::record::{DecisionVerdict, FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
+use tanist_model::snapshot::CoolDown;
+use tanist_model::topology::Topology;
+
+fn policy(mode: Mode) -> Policy {
+    Policy { mode, ..Policy::default() }
+}
+
+#[test]
+fn no_step_is_sent_before_the_intent_is_committed() {
+    let mut world = World::leading(policy(Mode::Auto));
+    world.kill();
+    assert!(!world.proposed.is_empty());
+    assert!(world.sent.is_empty(), "{:?}", world.sent);
+    world.commit();
+    let [sent] = world.sent.as_slice() else { panic!("{:?}", world.sent) };
+    assert_eq!((sent.term, sent.step.number), (TERM, 1));
+    assert!(matches!(sent.step.action, Action::RemoveFromIsr { broker: VICTIM, .. }), "{:?}", sent.step.action);
+    assert!(sent.within <= PLAN_VALID_FOR);
+    assert_eq!(world.kinds(), ["leader elected", "policy", "initialized", "opened", "decided"]);
+    let state = world.controller.state();
+    assert_eq!(state.incidents.values().map(|incident| incident.finding.broker).collect::<Vec<_>>(), [VICTIM]);
+    assert_eq!((state.intents.len(), state.original_orders.len()), (1, 6));
+}
+
+#[test]
+fn finished_plan_is_verified_and_recorded() {
+    let mut world = World::leading(policy(Mode::Auto));
+    world.kill();
+    world.commit();
+    world.done();
+    world.read_back();
+    world.commit();
+    let ends: Vec<OutcomeStatus> = world.outcomes().iter().map(|outcome| outcome.status).collect();
+    assert_eq!(ends, [OutcomeStatus::Done]);
+    assert!(!world.kinds().contains(&"alert"), "{:?}", world.kinds());
+    assert!(world.controller.state().intents.is_empty());
+    assert_eq!(world.sent.len(), 1);
+}
+
+#[test]
+fn change_that_kafka_does_not_show_is_not_recorded_as_done() {
+    let end = |unmoved: usize| {
+        let mut world = World::leading(policy(Mode::Auto));
+        world.kill();
+        world.commit();
+        world.done_but_for(unmoved);
+        world.read_back_for(Duration::from_secs(31));
+        let outcome = world.outcomes()[0].clone();
+        let StepStatus::Done { applied: done, refused: not } = &outcome.steps[0].status else {
+            panic!("{:?}", outcome.steps)
+        };
+        let not = not.iter().map(|(why, set)| (*why, set.len())).collect::<Vec<_>>();
+        (outcome.status, done.len(), not)
+    };
+    assert_eq!(end(0), (OutcomeStatus::Done, 6, vec![]));
+    assert_eq!(end(2), (OutcomeStatus::Partial, 4, vec![(StepRefusal::NotConfirmed, 2)]));
+    assert_eq!(end(6), (OutcomeStatus::Unknown, 0, vec![(StepRefusal::NotConfirmed, 6)]));
+}
+
+/// Runs a plan, and answers its read-backs with `views` of the topologies before and after it. Returns the recorded
+/// outcomes with the last stage of their timelines.
+fn read_back_as(
+    views: fn(&Topology, &Topology) -> ReadBackResult,
+    span: Duration,
+) -> Vec<(OutcomeStatus, Option<FailoverStage>)> {
+    let mut world = World::leading(policy(Mode::Auto));
+    world.kill();
+    world.commit();
+    let before = world.topology.clone();
+    world.done();
+    for _ in 0..=span.as_millis() / 250 {
+        while let Some(operation) = world.read_backs.pop() {
+            let views = views(&before, &world.topology);
+            world.event(Event::ReadBack { operation, result: views });
+        }
+        world.commit();
+        world.pass(Duration::from_millis(250));
+        world.commit();
+    }
+    world.outcomes().iter().map(|outcome| (outcome.status, outcome.timeline.last().map(|mark| mark.stage))).collect()
+}
+
+#[test]
+fn change_seen_by_one_of_two_brokers_is_not_verified() {
+    let second = Duration::from_secs(1);
+    let one_lags = |before: &Topology, now: &Topology| ReadBackResult {
+        topologies: vec![now.clone(), before.clone()],
+        topologies_wanted: 2,
+    };
+    assert_eq!(read_back_as(one_lags, second), []);
+    let both = |_: &Topology, now: &Topology| ReadBackResult {
+        topologies: vec![now.clone(), now.clone()],
+        topologies_wanted: 2,
+    };
+    assert_eq!(read_back_as(both, second), [(OutcomeStatus::Done, Some(FailoverStage::Verified))]);
+    // Kafka has confirmed the change, so the other broker will show it.
+    assert_eq!(read_back_as(one_lags, second * 29), []);
+    assert_eq!(read_back_as(one_lags, second * 31)[0], (OutcomeStatus::Unknown, Some(FailoverStage::Answered(1))));
+}
+
+/// Somebody has replaced the failed broker in all replica lists.
+fn replaced_victim(now: &Topology) -> Topology {
+    let mut taken = now.clone();
+    for partition in taken.partitions.values_mut() {
+        partition.replicas.iter_mut().filter(|broker| **broker == VICTIM).for_each(|broker| *broker = BrokerId(9));
+        partition.isr.remove(&VICTIM);
+    }
+    taken
+}
+
+#[test]
+fn plan_after_which_a_replica_is_lost_is_not_done() {
+    let without_victim = |_: &Topology, now: &Topology| {
+        let mut now = now.clone();
+        now.partitions.values_mut().for_each(|partition| partition.replicas.retain(|broker| *broker != VICTIM));
+        ReadBackResult { topologies: vec![now.clone(), now], topologies_wanted: 2 }
+    };
+    assert_eq!(read_back_as(without_victim, Duration::from_secs(31))[0].0, OutcomeStatus::Unknown);
+}
+
+#[test]
+fn plan_succeeds_if_another_tool_reassigned_its_partitions() {
+    let second = Duration::from_secs(1);
+    let both = |_: &Topology, now: &Topology| ReadBackResult {
+        topologies: vec![replaced_victim(now); 2],
+        topologies_wanted: 2,
+    };
+    assert_eq!(read_back_as(both, second), [(OutcomeStatus::Done, Some(FailoverStage::Verified))]);
+    let one = |_: &Topology, now: &Topology| ReadBackResult {
+        topologies: vec![replaced_victim(now), now.clone()],
+        topologies_wanted: 2,
+    };
+    assert_eq!(read_back_as(one, second), [], "one broker may have old metadata");
+}
+
+#[test]
+fn one_broker_verifies_a_plan_if_no_other_answers() {
+    let second = Duration::from_secs(1);
+    let one_of_two =
+        |_: &Topology, now: &Topology| ReadBackResult { topologies: vec![now.clone()], topologies_wanted: 2 };
+    assert_eq!(read_back_as(one_of_two, second), []);
+    let by_one = [(OutcomeStatus::Done, Some(FailoverStage::VerifiedByOne))];
+    assert_eq!(read_back_as(one_of_two, second * 6), by_one);
+    let the_only_one =
+        |_: &Topology, now: &Topology| ReadBackResult { topologies: vec![now.clone()], topologies_wanted: 1 };
+    assert_eq!(read_back_as(the_only_one, second), by_one);
+    let no_answer = |_: &Topology, _: &Topology| ReadBackResult { topologies: Vec::new(), topologies_wanted: 2 };
+    assert_eq!(read_back_as(no_answer, second * 6)[0].0, OutcomeStatus::Unknown);
+}
+
+#[test]
+fn metadata_older_than_the_last_plan_causes_no_new_plan() {
+    let mut world = World::leading(policy(Mode::Auto));
+    world.kill();
+    world.commit();
+    world.done();
+    world.skip(Duration::from_millis(50));
+    world.read_back_alone();
+    world.commit();
+    let actions = |world: &World| {
+        world.decisions().iter().filter(|decision| matches!(decision.verdict, DecisionVerdict::Act { .. })).count()
+    };
+    assert_eq!((world.outcomes().len(), actions(&world)), (1, 1));
+    world.skip(Duration::from_millis(300));
+    world.event(Event::Tick);
+    world.commit();
+    assert_eq!(actions(&world), 1, "the old topology still shows the old leader");
+    world.pass(Duration::from_secs(2));
+    world.commit();
+    assert_eq!(actions(&world), 1, "the new one shows the new leaders");
+    assert!(1 < world.decisions().len(), "{:?}", world.kinds());
+}
+
+#[test]
+fn only_auto_mode_sends_a_plan_without_approval() {
+    let verdict = |mode| {
+        let mut world = World::leading(policy(mode));
+        world.kill();
+        world.commit();
+        world.pass(Duration::from_secs(2));
+        world.commit();
+        (world.decisions()[0].verdict.clone(), world.sent.len(), world.controller.state().intents.len())
+    };
+    let (auto, sent, intents) = verdict(Mode::Auto);
+    assert!(matches!(auto, DecisionVerdict::Act { .. }), "{auto:?}");
+    assert_eq!((sent, intents), (1, 1));
+    let (approve, sent, intents) = verdict(Mode::Approve);
+    assert!(matches!(approve, DecisionVerdict::AwaitApproval { approvals_needed: 1, .. }), "{approve:?}");
+    assert_eq!((sent, intents), (0, 0));
+    let (observe, sent, intents) = verdict(Mode::Observe);
+    assert!(matches!(observe, DecisionVerdict::WouldAct), "{observe:?}");
+    assert_eq!((sent, intents), (0, 0));
+}
+
+#[test]
+fn deposed_leader_sends_nothing() {
+    let mut world = World::leading(policy(Mode::Auto));
+    world.kill();
+    world.event(Event::Role(NodeRole::Follower { leader: NodeId(2), term: Term(4) }));
+    world.commit();
+    world.pass(Duration::from_secs(2));
+    assert_eq!(world.controller.state().intents.len(), 1);
+    assert!(world.sent.is_empty(), "{:?}", world.sent);
+}
+
+#[test]
+fn new_leader_checks_a_running_plan_and_does_not_repeat_it() {
+    let mut world = World::leading(policy(Mode::Auto));
+    world.kill();
+    world.commit_once();
+    let sent = world.sent.len();
+    world.event(Event::Role(NodeRole::Leaderless(Term(4))));
+    world.proposed.clear();
+    world.event(Event::Role(NodeRole::Leader(Term(5))));
+    assert_eq!(world.read_backs.len(), 1);
+    world.commit();
+    assert_eq!(world.sent.len(), sent);
+}
+
+#[test]
+fn expired_intent_is_extended_before_the_next_step() {
+    let limits = Limits { partitions_per_request: 3, ..Limits::default() };
+    let mut world = World::leading(Policy { limits, ..policy(Mode::Auto) });
+    world.kill();
+    world.commit();
+    world.skip(PLAN_VALID_FOR);
+    world.peers_say(GONE);
+    world.done();
+    assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
+    // The first step is verified before the next one.
+    world.read_back();
+    assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
+    world.commit();
+    assert_eq!(world.sent[1].step.number, 2, "{:?}", world.sent);
+    assert!(world.kinds().contains(&"intent extended"), "{:?}", world.kinds());
+}
+
+#[test]
+fn cool_downs_end_before_the_broker_leads_again() {
+    for (failback_after, cool_down) in [(7, 7), (3600, 300)] {
+        let act = ActPolicy { failback_after: Duration::from_secs(failback_after), ..ActPolicy::default() };
+        let mut world = World::leading(Policy { act, ..policy(Mode::Auto) });
+        world.kill();
+        world.commit();
+        assert_eq!(world.sent.len(), 1, "{:?}", world.kinds());
+        let (state, taken_at) = (world.controller.state(), world.decisions()[0].snapshot.taken_at);
+        let after = |one: Option<&CoolDown>| one.map(|cool_down| cool_down.until.since(taken_at).as_secs());
+        assert_eq!([&state.cool_downs, &state.demoted].map(|all| after(all.get(&VICTIM))), [Some(cool_down); 2]);
+    }
+}
+
+#[test]
+fn broker_in_maintenance_gets_no_plan_and_no_leaders() {
+    let maintained = |broker: BrokerId| {
+        let mut world = World::leading(policy(Mode::Auto));
+        world.request_body(1, begin_maintenance(broker, Duration::from_secs(60)));
+        world.commit();
+        world.kill();
+        world.commit();
+        world
+    };
+    let own = maintained(VICTIM);
+    assert!(own.sent.is_empty() && own.decisions().is_empty(), "{:?}", own.kinds());
+    let target = maintained(BrokerId(2));
+    let to: Vec<_> = target.sent[0].step.action.moves().iter().map(|moved| moved.new_leader).collect();
+    assert_eq!(to, [BrokerId(3)]);
+    let choices = &target.decisions()[0].plan.as_ref().unwrap().choices;
+    let unfit = |candidate: &Candidate| {
+        candidate.broker == BrokerId(2) && candidate.result == CandidateResult::Ineligible(Ineligible::Maintenance)
+    };
+    assert!(choices.iter().all(|choice| choice.candidates.iter().any(unfit)), "{choices:?}");
+}
+
+fn begin_maintenance(broker: BrokerId, lasts: Duration) -> RequestBody {
+    RequestBody::BeginMaintenance { brokers: [broker].into(), lasts, reason: "new disks".parse().unwrap() }
+}
+
+#[test]
+fn no_plan_is_sent_while_a_pause_file_exists() {
+    let mut world = World::leading(policy(Mode::Auto));
+    world.event(Event::PauseFile(PauseFile::Present));
+    world.kill();
+    world.commit();
+    world.pass(Duration::from_secs(2));
+    world.commit();
+    assert!(world.sent.is_empty(), "{:?}", world.sent);
+    assert!(matches!(world.decisions()[0].verdict, DecisionVerdict::DoNothing(_)));
+    world.event(Event::PauseFile(PauseFile::Absent));
+    world.pass(Duration::from_millis(500));
+    world.commit();
+    assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
+}

@@ -1,0 +1,127 @@
+//! Which records and log lines the leader writes, and the state that follows from them.
+
+use std::time::Duration;
+
+use super::fixtures::GONE;
+use super::world::World;
+use crate::control::event::{Event, PauseFile};
+use crate::control::state::State;
+use crate::decide::policy::{Mode, Policy};
+use tanist_model::ids::RaftIndex;
+use tanist_model::operator::RequestBody;
+use tanist_model::record::Body;
+
+fn auto() -> World {
+    World::leading(Policy { mode: Mode::Auto, ..Policy::default() })
+}
+
+/// The broker was killed while Tanist is paused.
+fn held() -> World {
+    let mut world = auto();
+    world.event(Event::PauseFile(PauseFile::Present));
+    world.kill();
+    world.commit();
+    // This node classifies the failure before the other nodes do.
+    world.metadata_lag();
+    world.peers_say(GONE);
+    world.commit();
+    world
+}
+
+fn pass(world: &mut World, seconds: u64) {
+    for _ in 0..seconds * 4 {
+        world.pass(Duration::from_millis(250));
+        world.commit();
+    }
+}
+
+fn repetitions(world: &World) -> Vec<(u64, Duration)> {
+    let repetition = |body: &Body| {
+        if let Body::InactionRepeated { rounds, duration: over, .. } = body { Some((*rounds, *over)) } else { None }
+    };
+    world.records.iter().filter_map(|record| repetition(&record.body)).collect()
+}
+
+#[test]
+fn state_survives_encoding_and_decoding() {
+    let mut world = auto();
+    world.request_body(1, RequestBody::Pause { reason: "a drill".parse().unwrap() });
+    world.commit();
+    world.request_body(2, RequestBody::Resume);
+    world.commit();
+    world.kill();
+    world.commit();
+    let state = world.controller.state();
+    assert_eq!((state.intents.len(), state.cool_downs.len(), state.recent_requests.len()), (1, 1, 2));
+    let bytes = state.encode_snapshot().unwrap();
+    assert_eq!(&State::decode_snapshot(&bytes).unwrap(), state);
+    assert!(State::decode_snapshot(&bytes[1..]).is_err());
+}
+
+#[test]
+fn node_stops_at_a_record_that_it_cannot_read() {
+    let mut world = auto();
+    let before = world.controller.state().clone();
+    let commit = |world: &mut World, entry: &str| {
+        let index = RaftIndex(world.controller.state().applied.0 + 1);
+        world.event(Event::Committed { index, entry: entry.as_bytes().to_vec() });
+    };
+    commit(&mut world, r#"{"body":{"from_the_future":{}},"version":2}"#);
+    assert_eq!(world.stopped, None, "all nodes skip a damaged entry");
+    commit(&mut world, r#"{"body":{"from_the_future":{}},"version":999}"#);
+    assert!(world.stopped.unwrap().ends_with("upgrade Tanist"));
+    assert_eq!(world.controller.state().head, before.head);
+}
+
+#[test]
+fn state_of_another_version_is_read_if_its_records_are_known() {
+    let world = auto();
+    let bytes = world.controller.state().encode_snapshot().unwrap();
+    let mut document: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
+    document["state"]["from_the_future"] = 7.into();
+    document["state"].as_object_mut().unwrap().remove("settings").unwrap();
+    let decode = |document: &serde_json::Value| State::decode_snapshot(&serde_json::to_vec(document).unwrap());
+    assert_eq!(&decode(&document).unwrap(), world.controller.state());
+    document["state"]["record_version"] = 999.into();
+    assert!(decode(&document).is_err());
+}
+
+#[test]
+fn reason_for_not_acting_is_recorded_again_after_a_minute() {
+    let mut world = held();
+    pass(&mut world, 50);
+    assert_eq!((world.decisions().len(), repetitions(&world).len()), (1, 0), "{:?}", world.kinds());
+    pass(&mut world, 15);
+    let again = repetitions(&world);
+    assert_eq!((world.decisions().len(), again.len()), (1, 1), "{:?}", world.kinds());
+    assert!(100 < again[0].0 && again[0].1 == Duration::from_secs(60), "{again:?}");
+}
+
+#[test]
+fn reason_for_not_acting_is_recorded_once_if_it_ends_soon() {
+    let mut world = auto();
+    world.event(Event::PauseFile(PauseFile::Present));
+    world.kill();
+    world.commit();
+    world.revive();
+    world.commit();
+    pass(&mut world, 12);
+    assert!(world.controller.state().incidents.is_empty(), "{:?}", world.kinds());
+    assert_eq!(repetitions(&world), []);
+}
+
+#[test]
+fn expired_cool_down_is_dropped_by_the_next_record() {
+    let mut world = auto();
+    world.kill();
+    world.commit();
+    let short = Policy::default().cool_down();
+    world.skip(short.saturating_sub(Duration::from_secs(1)));
+    world.request_body(1, RequestBody::Pause { reason: "a drill".parse().unwrap() });
+    world.commit();
+    assert_eq!(world.controller.state().cool_downs.len(), 1);
+    world.skip(Duration::from_secs(2));
+    world.request_body(2, RequestBody::Resume);
+    world.commit();
+    assert_eq!(world.controller.state().cool_downs.len(), 0);
+}

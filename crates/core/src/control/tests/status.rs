@@ -1,0 +1,117 @@
+//! Answers to `status`.
+
+use std::time::Duration;
+
+use super::world::World;
+use crate::control::event::Event;
+use crate::decide::policy::{Mode, Policy};
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::ids::{NodeId, RaftIndex, Term};
+use tanist_model::operator::view::{IncidentState, StatusView};
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::record::{Body, OutcomeStatus, RECORD_VERSION, Record};
+use tanist_model::time::LogTime;
+
+fn status(world: &mut World) -> StatusView {
+    world.request_body(99, RequestBody::Status);
+    match world.answers.last() {
+        Some((_, OperatorResponse::Status(view))) => (**view).clone(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn last(world: &mut World) -> Option<IncidentState> {
+    status(world).incidents.into_iter().next().and_then(|incident| incident.state)
+}
+
+fn in_mode(mode: Mode) -> World {
+    World::leading(Policy { mode, ..Policy::default() })
+}
+
+#[test]
+fn status_shows_the_running_plan_and_its_outcome() {
+    let mut world = in_mode(Mode::Auto);
+    world.kill();
+    world.commit();
+    let Some(IncidentState::InFlight(plan)) = last(&mut world) else { panic!("{:?}", last(&mut world)) };
+    for _ in 0..20 {
+        world.live(Duration::from_millis(500));
+        if let Some(IncidentState::Executed { plan: acted, status: end }) = last(&mut world) {
+            assert_eq!((acted, end), (plan, OutcomeStatus::Done));
+            return;
+        }
+    }
+    panic!("{:?}", last(&mut world));
+}
+
+#[test]
+fn status_shows_the_plan_that_waits_for_approval() {
+    let mut world = in_mode(Mode::Approve);
+    world.kill();
+    world.commit();
+    world.pass(Duration::from_secs(1));
+    world.commit();
+    let offered = status(&mut world).plans.first().map(|plan| plan.digest);
+    assert!(offered.is_some());
+    assert_eq!(last(&mut world), offered.map(IncidentState::PendingApproval));
+}
+
+#[test]
+fn status_shows_what_observe_mode_would_do() {
+    let mut world = in_mode(Mode::Observe);
+    world.kill();
+    world.commit();
+    assert!(matches!(last(&mut world), Some(IncidentState::WouldAct(_))), "{:?}", last(&mut world));
+}
+
+#[test]
+fn status_shows_the_leaders_policy_and_that_of_each_node() {
+    let mut world = in_mode(Mode::Approve);
+    let view = status(&mut world);
+    assert_eq!((view.mode, Some(view.policy)), (Mode::Approve, world.controller.state().policy));
+    // Another leader brings its own settings.
+    let other = Policy { mode: Mode::Auto, ..Policy::default() };
+    let record = Record {
+        version: RECORD_VERSION,
+        at: LogTime(1),
+        wall_ms: 1,
+        written_by: NodeId(2),
+        term: Term(4),
+        policy: other.digest(),
+        incident: None,
+        body: Body::PolicyChanged { settings: other.settings() },
+    };
+    let entry = to_canonical_bytes(&record).unwrap();
+    world.event(Event::Committed { index: RaftIndex(1000), entry });
+    let view = status(&mut world);
+    assert_eq!((view.mode, view.policy), (Mode::Auto, other.digest()));
+    let own = Policy { mode: Mode::Approve, ..Policy::default() }.digest();
+    assert!(view.nodes.iter().all(|node| node.policy == Some(own)), "{:?}", view.nodes);
+}
+
+#[test]
+fn status_shows_the_timeout_of_each_broker() {
+    let view = status(&mut in_mode(Mode::Observe));
+    assert!(
+        view.brokers.iter().all(|broker| broker.detection.is_some_and(|judged| judged.response_gap < judged.timeout))
+    );
+}
+
+#[test]
+fn rebuilt_audit_log_is_recorded_once() {
+    let records = |world: &World, node| {
+        let rebuilt = Body::AuditLogRebuilt { node: NodeId(node) };
+        world.records.iter().filter(|record| record.body == rebuilt).count()
+    };
+    let mut world = in_mode(Mode::Auto);
+    world.event(Event::HistoryRebuilt);
+    world.live(Duration::from_secs(2));
+    assert_eq!(records(&world, 1), 1);
+    world.rebuilt.insert(NodeId(2));
+    world.live(Duration::from_secs(2));
+    assert_eq!((records(&world, 1), records(&world, 2)), (1, 1));
+    world.live(Duration::from_secs(9));
+    world.event(Event::HistoryRebuilt);
+    world.live(Duration::from_secs(2));
+    assert_eq!(records(&world, 1), 2, "it was damaged again");
+}

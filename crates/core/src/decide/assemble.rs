@@ -1,0 +1,149 @@
+//! Combines the nodes' reports and the leader's own readings into one snapshot.
+//!
+//! All durations are rounded to milliseconds, so that a record contains exactly what the decision was based on.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::policy::{METADATA_LAG_AGE_MAX, Policy};
+use super::readings::Readings;
+use tanist_model::ids::{BrokerId, NodeId};
+use tanist_model::observation::{BrokerObservation, LogEnd, ProbeError, ProbeKind, Report};
+use tanist_model::per_replica::PerReplica;
+use tanist_model::snapshot::{ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot};
+use tanist_model::time::{LogTime, Timestamp, truncate_to_ms};
+use tanist_model::topology::{PartitionSet, Topology};
+
+#[derive(Debug, Clone, Copy)]
+pub struct SnapshotInputs<'a> {
+    pub now: Timestamp,
+    pub log_time: LogTime,
+    pub taken_by: NodeId,
+    pub voters: &'a BTreeSet<NodeId>,
+    pub reports: &'a BTreeMap<NodeId, (Timestamp, &'a Report)>,
+    pub readings: &'a Readings,
+    pub constraints: &'a ActiveConstraints,
+}
+
+pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
+    let reports: BTreeMap<NodeId, ReceivedReport> = inputs
+        .reports
+        .iter()
+        .filter(|(node, _)| inputs.voters.contains(node))
+        .map(|(node, (arrived, report))| (*node, received_report(*node, inputs.now.since(*arrived), report)))
+        .collect();
+    let topology = inputs.readings.topology.as_ref();
+    let mut snapshot = Snapshot {
+        taken_at: inputs.log_time,
+        taken_by: inputs.taken_by,
+        controller: recent_controller(inputs),
+        reports,
+        voters: inputs.voters.clone(),
+        topology: topology.map_or_else(|| Arc::new(Topology::default()), |current| Arc::clone(&current.topology)),
+        topology_age: truncate_to_ms(topology.map_or(Duration::MAX, |current| inputs.now.since(current.confirmed_at))),
+        topology_sources: topology.map(|current| current.sources.clone()).unwrap_or_default(),
+        loads: loads(inputs.readings),
+        log_ends: PerReplica::default(),
+        records_in_per_sec: PerReplica::default(),
+        bytes_in_per_sec: PerReplica::default(),
+        reassigning: inputs.readings.moving_partitions(),
+        cordoned: cordoned(inputs.readings),
+        known_directories: known_directories(inputs.readings),
+        constraints: inputs.constraints.clone(),
+        missing: BTreeSet::new(),
+    };
+    snapshot.log_ends = recent_log_ends(inputs, policy);
+    for (broker, own) in &inputs.readings.log_ends {
+        snapshot.records_in_per_sec.set_broker(*broker, own.rates());
+    }
+    for (broker, own) in &inputs.readings.log_dirs {
+        snapshot.bytes_in_per_sec.set_broker(*broker, own.rates());
+    }
+    snapshot.missing = missing(&snapshot, inputs, policy);
+    snapshot
+}
+
+fn received_report(node: NodeId, age: Duration, report: &Report) -> ReceivedReport {
+    let mut report = report.clone();
+    for observation in report.brokers.values_mut() {
+        round_to_ms(observation);
+    }
+    ReceivedReport { node, age: truncate_to_ms(age), report }
+}
+
+fn round_to_ms(observation: &mut BrokerObservation) {
+    observation.unchanged_for = truncate_to_ms(observation.unchanged_for);
+    observation.timeout = truncate_to_ms(observation.timeout);
+    observation.last_success_sent_ago = observation.last_success_sent_ago.map(truncate_to_ms);
+    observation.silent_for = observation.silent_for.map(truncate_to_ms);
+}
+
+fn recent_log_ends(inputs: &SnapshotInputs<'_>, policy: &Policy) -> PerReplica<LogEnd> {
+    let oldest = inputs.now.minus(policy.limits.log_end_age_max);
+    let mut recent = PerReplica::default();
+    for (broker, own) in &inputs.readings.log_ends {
+        recent.set_broker(*broker, own.since(oldest));
+    }
+    recent
+}
+
+fn recent_controller(inputs: &SnapshotInputs<'_>) -> Option<tanist_model::ids::ControllerId> {
+    let (controller, _, at) = inputs.readings.controller?;
+    (inputs.now.since(at) <= METADATA_LAG_AGE_MAX).then_some(controller)
+}
+
+fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {
+    let mut loads = readings.topology.as_ref().map(|topology| (*topology.loads).clone()).unwrap_or_default();
+    for (broker, (bytes, bytes_in)) in &readings.disk_usage {
+        if let Some(load) = loads.get_mut(broker) {
+            (load.bytes, load.bytes_in_per_sec) = (Some(*bytes), *bytes_in);
+        }
+    }
+    loads
+}
+
+fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet>> {
+    let registered = readings.topology.iter().flat_map(|topology| topology.topology.brokers.keys());
+    let known = |broker: &BrokerId| match readings.log_dirs.get(broker) {
+        Some(dirs) => Some((*broker, Arc::clone(dirs.certain_replicas()?))),
+        None => Some((*broker, Arc::default())),
+    };
+    registered.filter_map(known).collect()
+}
+
+fn cordoned(readings: &Readings) -> BTreeSet<BrokerId> {
+    readings.log_dirs.iter().filter(|(_, dirs)| dirs.all_cordoned()).map(|(broker, _)| *broker).collect()
+}
+
+fn missing(snapshot: &Snapshot, inputs: &SnapshotInputs<'_>, policy: &Policy) -> BTreeSet<MissingData> {
+    let mut missing = BTreeSet::new();
+    for node in &snapshot.voters {
+        let recent = snapshot.reports.get(node).is_some_and(|received| received.age <= policy.limits.report_age_max);
+        if !recent {
+            missing.insert(MissingData::Report(*node));
+        }
+    }
+    if inputs.readings.topology.is_none() || policy.limits.topology_age_max < snapshot.topology_age {
+        missing.insert(MissingData::Topology);
+    }
+    let answered: BTreeSet<BrokerId> = snapshot.log_ends.brokers().collect();
+    for broker in snapshot.topology.brokers.keys() {
+        let holds = snapshot.loads.get(broker).is_some_and(|load| 0 < load.replicas);
+        if holds && !answered.contains(broker) {
+            missing.insert(MissingData::LogEnds(*broker));
+        }
+    }
+    if snapshot.topology.topics.values().any(|topic| topic.min_isr.is_none()) {
+        missing.insert(MissingData::MinIsr);
+    }
+    if snapshot.controller.is_none() {
+        missing.insert(MissingData::Controller);
+        // DescribeQuorum names the active controller. If no answer does, this node cannot read the metadata lag either.
+        if !inputs.readings.probe_errors.contains_key(&ProbeKind::Quorum) {
+            missing.insert(MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer));
+        }
+    }
+    missing.extend(inputs.readings.probe_errors.iter().map(|(probe, (_, error))| MissingData::Probe(*probe, *error)));
+    missing
+}

@@ -1,0 +1,403 @@
+//! The state of the search: which broker has which replicas, and how loaded each broker is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Add, Sub};
+
+use super::{BalanceInput, BalanceLimits, BrokenRule, BrokerCapacity, Goal, PlacedPartition};
+use tanist_model::ids::{BrokerId, Rack};
+
+/// The mean load of a broker for each goal. Relative loads make the goals comparable, and they cannot overflow.
+pub(super) const MEAN: i64 = 1 << 18;
+
+/// How much load a broker may have: 10 % more than the mean.
+const LIMIT: i64 = MEAN * 110 / 100;
+
+/// If the mean of a broker is lower than this, differences look large, but are not worth a move.
+pub const NEGLIGIBLE_BYTES_PER_SEC: u64 = 1 << 20;
+const NEGLIGIBLE_DISK_BYTES: i128 = 1 << 30;
+
+/// The penalty does not distinguish higher loads, so that it cannot overflow.
+const LOAD_MAX: i64 = 4096 * MEAN;
+const ABOVE_LIMIT_MAX: i64 = 64 * MEAN;
+
+/// A load above the limit counts this much more than one below it.
+const WEIGHT_ABOVE_LIMIT: i64 = 100;
+
+/// Small clusters need pairs of steps because their partitions are large relative to a broker. In large clusters, the
+/// search must end in time.
+const TRIES_MAX: u32 = 300_000;
+
+/// What a broker, replica or leader carries, relative to [`MEAN`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct Load {
+    bytes_in: i64,
+    bytes_out: i64,
+    disk: i64,
+    leaders: i64,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Broker {
+    pub(super) id: BrokerId,
+    pub(super) rack: usize,
+    pub(super) usable: bool,
+    /// Whether it may lead more partitions.
+    pub(super) may_lead: bool,
+    pub(super) load: Load,
+    /// How many bytes the broker may still receive. What leaves the broker does not count, because moves may run at
+    /// the same time.
+    pub(super) free_bytes: u64,
+    /// How many bytes must leave before the disk is within its limit.
+    pub(super) excess_bytes: u64,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Partition<'a> {
+    pub(super) source: &'a PlacedPartition,
+    /// Positions in the list of brokers. The first one is the preferred leader.
+    pub(super) replicas: Vec<usize>,
+    pub(super) original: Vec<usize>,
+    /// What each replica adds to its broker.
+    replica: Load,
+    /// What the leader adds on top, without followers.
+    leader: Load,
+    /// What the leader adds for each follower.
+    follower: Load,
+}
+
+/// Whether loads count that any broker can carry easily.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SmallLoads {
+    Count,
+    Ignore,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Search<'a> {
+    pub(super) brokers: Vec<Broker>,
+    pub(super) partitions: Vec<Partition<'a>>,
+    /// Partitions that broke a rule, with the rule.
+    pub(super) repaired: BTreeMap<usize, BrokenRule>,
+    /// How many more bytes the moves may copy.
+    pub(super) budget_bytes: u64,
+    /// How many pairs of steps the search may still try.
+    pub(super) tries_left: u32,
+    /// The brokers' loads before the search.
+    pub(super) start: Vec<Load>,
+    /// The search tries to bring all brokers below this load.
+    pub(super) target: i64,
+    /// No broker may get more load than this, so that the fullest broker does not get worse.
+    ceiling: Load,
+}
+
+impl<'a> Search<'a> {
+    /// `new` contains partitions that do not exist yet.
+    pub(super) fn new(
+        cluster: &'a BalanceInput,
+        new: &'a [PlacedPartition],
+        limits: &BalanceLimits,
+        small_loads: SmallLoads,
+    ) -> Self {
+        let positions = positions(cluster);
+        let mut brokers = brokers(cluster, &positions, limits);
+        let mut partitions: Vec<Partition<'a>> = Vec::with_capacity(cluster.partitions.len() + new.len());
+        let existing = cluster.partitions.iter().map(|source| (source, source.replicas.as_slice()));
+        for (source, replicas) in existing.chain(new.iter().map(|source| (source, [].as_slice()))) {
+            let replicas: Vec<usize> = replicas.iter().filter_map(|id| positions.get(id).copied()).collect();
+            partitions.push(Partition {
+                source,
+                original: replicas.clone(),
+                replicas,
+                replica: Load::default(),
+                leader: Load::default(),
+                follower: Load::default(),
+            });
+        }
+        let scales = Scales::new(&brokers, &partitions, small_loads);
+        for partition in &mut partitions {
+            scales.apply(partition);
+            for (broker, load) in partition.shares() {
+                if let Some(broker) = brokers.get_mut(broker) {
+                    broker.load = broker.load + load;
+                    let bytes = partition.source.bytes;
+                    broker.excess_bytes = broker.excess_bytes.saturating_add(bytes.saturating_sub(broker.free_bytes));
+                    broker.free_bytes = broker.free_bytes.saturating_sub(bytes);
+                }
+            }
+        }
+        let fullest = |goal: Goal| brokers.iter().map(|broker| broker.load.of(goal)).max().unwrap_or(0).max(LIMIT);
+        Self {
+            start: brokers.iter().map(|broker| broker.load).collect(),
+            repaired: BTreeMap::new(),
+            budget_bytes: limits.copied_bytes_max,
+            tries_left: TRIES_MAX,
+            // Aim a little lower, so that small changes of the load do not cause the next plan.
+            target: LIMIT - MEAN / 100,
+            ceiling: Load {
+                bytes_in: fullest(Goal::BytesIn),
+                bytes_out: fullest(Goal::BytesOut),
+                disk: fullest(Goal::Disk),
+                leaders: fullest(Goal::Leaders),
+            },
+            brokers,
+            partitions,
+        }
+    }
+
+    /// Changes the replicas of a partition, and the load of the brokers with it.
+    pub(super) fn set_replicas(&mut self, partition: usize, replicas: Vec<usize>) {
+        let Some(partition) = self.partitions.get_mut(partition) else { return };
+        for (broker, load) in partition.shares() {
+            if let Some(broker) = self.brokers.get_mut(broker) {
+                broker.load = broker.load - load;
+            }
+        }
+        let before = std::mem::replace(&mut partition.replicas, replicas);
+        for (broker, load) in partition.shares() {
+            if let Some(broker) = self.brokers.get_mut(broker) {
+                broker.load = broker.load + load;
+            }
+        }
+        let bytes = partition.source.bytes;
+        let is_copy = |broker: &&usize| !partition.original.contains(broker);
+        for gone in before.iter().filter(|broker| !partition.replicas.contains(broker)).filter(is_copy) {
+            self.budget_bytes = self.budget_bytes.saturating_add(bytes);
+            if let Some(broker) = self.brokers.get_mut(*gone) {
+                broker.free_bytes = broker.free_bytes.saturating_add(bytes);
+            }
+        }
+        for added in partition.replicas.iter().filter(|broker| !before.contains(broker)).filter(is_copy) {
+            self.budget_bytes = self.budget_bytes.saturating_sub(bytes);
+            if let Some(broker) = self.brokers.get_mut(*added) {
+                broker.free_bytes = broker.free_bytes.saturating_sub(bytes);
+            }
+        }
+    }
+
+    /// Returns how much better the cluster becomes if this load moves to another broker. `None` if the other broker
+    /// would become fuller than the fullest one was.
+    pub(super) fn gain(&self, from: usize, to: usize, load: Load) -> Option<i64> {
+        let (from, to) = (self.brokers.get(from)?.load, self.brokers.get(to)?.load);
+        let then = to + load;
+        let too_full = |goal: &Goal| 0 < load.of(*goal) && self.ceiling.of(*goal) < then.of(*goal);
+        if Goal::ALL.iter().any(too_full) {
+            return None;
+        }
+        Some(self.penalty(from) + self.penalty(to) - self.penalty(from - load) - self.penalty(then))
+    }
+
+    /// Rates the load of a broker. The sum of all brokers falls with each move, so the search ends.
+    pub(super) fn penalty(&self, load: Load) -> i64 {
+        let of_goal = |goal: Goal| {
+            let load = load.of(goal).min(LOAD_MAX);
+            let above = (load - self.target).clamp(0, ABOVE_LIMIT_MAX);
+            load * load + WEIGHT_ABOVE_LIMIT * above * above
+        };
+        Goal::ALL.into_iter().map(of_goal).sum()
+    }
+
+    pub(super) fn load(&self, broker: usize) -> Load {
+        self.brokers.get(broker).map(|broker| broker.load).unwrap_or_default()
+    }
+
+    pub(super) fn may_lead(&self, broker: usize) -> bool {
+        self.brokers.get(broker).is_some_and(|broker| broker.may_lead)
+    }
+
+    pub(super) fn rack(&self, broker: usize) -> Option<usize> {
+        self.brokers.get(broker).map(|broker| broker.rack)
+    }
+
+    pub(super) fn racks(&self, replicas: &[usize]) -> BTreeSet<usize> {
+        replicas.iter().filter_map(|broker| self.rack(*broker)).collect()
+    }
+
+    /// Returns whether a broker had enough load before the search to make a difference.
+    pub(super) fn matters(&self, goal: Goal) -> bool {
+        // Rounding can make the mean a little lower.
+        self.start.iter().any(|load| MEAN * 9 / 10 <= load.of(goal))
+    }
+
+    /// Returns the load of the fullest broker in percent of the mean. `None` if no broker has any load.
+    pub(super) fn fullest_percent(&self, goal: Goal, loads: &[Load]) -> Option<u64> {
+        let may_have = |broker: &Broker| match goal {
+            Goal::BytesIn | Goal::Disk => broker.usable,
+            Goal::BytesOut | Goal::Leaders => broker.may_lead,
+        };
+        let counts = |(broker, load): &(&Broker, &Load)| 0 < load.of(goal) || may_have(broker);
+        let brokers = i128::try_from(self.brokers.iter().zip(loads).filter(counts).count()).ok()?;
+        let total: i128 = loads.iter().map(|load| i128::from(load.of(goal))).sum();
+        let fullest = i128::from(loads.iter().map(|load| load.of(goal)).max()?);
+        u64::try_from((fullest * brokers * 100 + total / 2).checked_div(total)?).ok()
+    }
+
+    /// Returns the share of a broker's mean load that a partition's leader has.
+    pub(super) fn leader_percent(&self, partition: &Partition<'_>, goal: Goal) -> Option<u64> {
+        let load = partition.shares().next()?.1.of(goal);
+        (self.target < load).then(|| u64::try_from(load * 100 / MEAN).ok()).flatten()
+    }
+}
+
+impl Partition<'_> {
+    /// Returns what the partition adds to each of its brokers.
+    pub(super) fn shares(&self) -> impl Iterator<Item = (usize, Load)> + '_ {
+        let leader = self.leadership();
+        let share = move |(position, broker): (usize, &usize)| {
+            (*broker, if position == 0 { self.replica + leader } else { self.replica })
+        };
+        self.replicas.iter().enumerate().map(share)
+    }
+
+    /// Returns what a broker gets in addition if it leads the partition.
+    pub(super) fn leadership(&self) -> Load {
+        let followers = i64::try_from(self.replicas.len()).unwrap_or(i64::MAX).saturating_sub(1).max(0);
+        Load { bytes_out: self.leader.bytes_out + self.follower.bytes_out * followers, ..self.leader }
+    }
+
+    pub(super) fn position(&self, broker: usize) -> Option<usize> {
+        self.replicas.iter().position(|replica| *replica == broker)
+    }
+
+    /// Returns what moves with the replica at this position.
+    pub(super) fn share(&self, position: usize) -> Load {
+        if position == 0 { self.replica + self.leadership() } else { self.replica }
+    }
+}
+
+impl Load {
+    pub(super) fn of(self, goal: Goal) -> i64 {
+        match goal {
+            Goal::BytesIn => self.bytes_in,
+            Goal::BytesOut => self.bytes_out,
+            Goal::Disk => self.disk,
+            Goal::Leaders => self.leaders,
+        }
+    }
+
+    pub(super) fn highest(self, goals: &[Goal]) -> i64 {
+        goals.iter().map(|goal| self.of(*goal)).max().unwrap_or(0)
+    }
+}
+
+impl Add for Load {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            bytes_in: self.bytes_in + other.bytes_in,
+            bytes_out: self.bytes_out + other.bytes_out,
+            disk: self.disk + other.disk,
+            leaders: self.leaders + other.leaders,
+        }
+    }
+}
+
+impl Sub for Load {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        Self {
+            bytes_in: self.bytes_in - other.bytes_in,
+            bytes_out: self.bytes_out - other.bytes_out,
+            disk: self.disk - other.disk,
+            leaders: self.leaders - other.leaders,
+        }
+    }
+}
+
+/// Numbers the brokers by ID. Replica lists may name brokers that are not registered.
+fn positions(cluster: &BalanceInput) -> BTreeMap<BrokerId, usize> {
+    let named = cluster.partitions.iter().flat_map(|partition| partition.replicas.iter().copied());
+    let mut ids: BTreeSet<BrokerId> = cluster.brokers.keys().copied().collect();
+    ids.extend(named);
+    ids.into_iter().zip(0..).collect()
+}
+
+fn brokers(cluster: &BalanceInput, ids: &BTreeMap<BrokerId, usize>, limits: &BalanceLimits) -> Vec<Broker> {
+    let names: BTreeSet<Option<&Rack>> = cluster.brokers.values().map(|broker| broker.rack.as_ref()).collect();
+    let racks: BTreeMap<Option<&Rack>, usize> = names.into_iter().zip(0..).collect();
+    let broker = |id: &BrokerId| {
+        let known: Option<&BrokerCapacity> = cluster.brokers.get(id);
+        let usable = |disk: u64| disk / 100 * u64::from(limits.disk_percent_max);
+        Broker {
+            id: *id,
+            rack: known.and_then(|broker| racks.get(&broker.rack.as_ref()).copied()).unwrap_or(racks.len()),
+            usable: known.is_some_and(|broker| broker.usable),
+            may_lead: known.is_some_and(|broker| broker.usable && broker.may_lead),
+            load: Load::default(),
+            free_bytes: known.and_then(|broker| broker.disk_bytes).map_or(u64::MAX, usable),
+            excess_bytes: 0,
+        }
+    };
+    ids.keys().map(broker).collect()
+}
+
+/// What one byte or one leader is, relative to the load of an average broker.
+struct Scales {
+    brokers: i128,
+    leading_brokers: i128,
+    bytes_in: i128,
+    bytes_out: i128,
+    disk: i128,
+    leaders: i128,
+}
+
+impl Scales {
+    fn new(brokers: &[Broker], partitions: &[Partition<'_>], small_loads: SmallLoads) -> Self {
+        let mut used: BTreeSet<usize> = BTreeSet::new();
+        let mut leading: BTreeSet<usize> = BTreeSet::new();
+        let (mut bytes_in, mut bytes_out, mut disk, mut leaders) = (0, 0, 0, 0);
+        for partition in partitions {
+            // A new partition counts as one that has a single replica.
+            let replicas = i128::try_from(partition.replicas.len()).unwrap_or(i128::MAX).max(1);
+            let source = partition.source;
+            bytes_in += replicas * i128::from(source.bytes_in_per_sec);
+            bytes_out += consumed(source) + (replicas - 1) * i128::from(source.bytes_in_per_sec);
+            disk += replicas * i128::from(source.bytes);
+            leaders += 1;
+            used.extend(&partition.replicas);
+            leading.extend(partition.replicas.first());
+        }
+        let count = |may_have: fn(&Broker) -> bool, has_load: &BTreeSet<usize>| {
+            let counted = brokers.iter().enumerate().filter(|(at, broker)| may_have(broker) || has_load.contains(at));
+            i128::try_from(counted.count()).unwrap_or(i128::MAX)
+        };
+        let brokers_with_replicas = count(|broker| broker.usable, &used);
+        let leading_brokers = count(|broker| broker.may_lead, &leading);
+        let at_least =
+            |total: i128, least: i128| if small_loads == SmallLoads::Ignore { total.max(least) } else { total };
+        Self {
+            brokers: brokers_with_replicas,
+            leading_brokers,
+            bytes_in: at_least(bytes_in, i128::from(NEGLIGIBLE_BYTES_PER_SEC) * brokers_with_replicas),
+            bytes_out: at_least(bytes_out, i128::from(NEGLIGIBLE_BYTES_PER_SEC) * leading_brokers),
+            disk: at_least(disk, NEGLIGIBLE_DISK_BYTES * brokers_with_replicas),
+            leaders,
+        }
+    }
+
+    fn apply(&self, partition: &mut Partition<'_>) {
+        let relative = |value: i128, brokers: i128, total: i128| {
+            let scaled = value.saturating_mul(i128::from(MEAN)).saturating_mul(brokers);
+            i64::try_from((scaled + total / 2).checked_div(total).unwrap_or(0)).unwrap_or(LOAD_MAX)
+        };
+        let source = partition.source;
+        let bytes_in = i128::from(source.bytes_in_per_sec);
+        let none = Load::default();
+        partition.replica = Load {
+            bytes_in: relative(bytes_in, self.brokers, self.bytes_in),
+            disk: relative(source.bytes.into(), self.brokers, self.disk),
+            ..none
+        };
+        partition.leader = Load {
+            bytes_out: relative(consumed(source), self.leading_brokers, self.bytes_out),
+            leaders: relative(1, self.leading_brokers, self.leaders),
+            ..none
+        };
+        partition.follower = Load { bytes_out: relative(bytes_in, self.leading_brokers, self.bytes_out), ..none };
+    }
+}
+
+fn consumed(partition: &PlacedPartition) -> i128 {
+    partition.bytes_out_per_sec.unwrap_or(partition.bytes_in_per_sec).into()
+}

@@ -1,0 +1,154 @@
+//! Plans the changes that people request, and says what a running change does next.
+//!
+//! Each kind of request has a file that finds the wanted state: replicas for each partition, or values of settings.
+//! [`copy`] turns new replicas into steps and calculates what they cost.
+
+mod advice;
+mod broker_settings;
+mod cluster;
+mod copy;
+mod effect;
+mod foreign_throttle;
+mod ownership;
+mod progress;
+mod queue;
+mod reassignment_file;
+mod replicas;
+mod retention;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod throttle;
+mod topics;
+mod undo;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub use self::advice::advise;
+use self::cluster::Cluster;
+pub use self::effect::{change_effect, may_undo_itself, measure};
+pub use self::foreign_throttle::foreign_throttles;
+pub use self::progress::{NextStep, next_step};
+pub use self::queue::{expected_replicas, out_of_date, readings_after};
+pub use self::reassignment_file::{ReassignmentFileError, read_reassignment, write_reassignment};
+pub(super) use self::settings::unknown_setting;
+pub use self::throttle::{ThrottleWatch, set_throttle};
+pub use self::undo::{check_undo, drains};
+use super::balance::PlacementRefusal;
+use super::policy::Policy;
+use super::readings::Readings;
+use tanist_model::change::{
+    ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
+};
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::operator::restart_check::NamedPartitions;
+use tanist_model::plan::Risk;
+
+/// Above this share of used space, a disk is too full for more replicas.
+const DISK_PERCENT_MAX: u8 = 85;
+
+/// A plan for this many partitions has 3 MB. Every node keeps the plans of the last changes in its replicated state, which
+/// must fit into a Raft snapshot of 16 MiB.
+const MOVED_PARTITIONS_MAX: usize = 20_000;
+
+/// So much may still be copied to a disk that is too full, if it has ten times as much free space.
+const SMALL_COPY_BYTES: u64 = 100_000_000;
+
+/// Plans a request, or returns why that is not possible.
+///
+/// `past` are the changes that were carried out. Only `Return` and `Undo` need them, and to know which brokers are
+/// drained. Brokers in `maintenance` get no replicas unless the request names them.
+pub fn plan_change(
+    request: &ChangeRequest,
+    readings: &Readings,
+    past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
+    maintenance: &BTreeSet<BrokerId>,
+    policy: &Policy,
+) -> Result<ChangePlan, ChangeRefusal> {
+    let planner = Planner { request, cluster: Cluster::new(readings, past)?.without(maintenance), past, policy };
+    match request {
+        ChangeRequest::Replicas { topic, count, internal } => planner.set_replication_factor(topic, *count, *internal),
+        ChangeRequest::Partitions { topic, count } => planner.add_partitions(topic, *count),
+        ChangeRequest::Setting { topic, name, value, internal } => {
+            planner.change_setting(topic, name, value.as_deref(), *internal)
+        }
+        ChangeRequest::Drain { broker } => planner.drain(*broker),
+        ChangeRequest::Return { broker } => planner.return_replicas(*broker),
+        ChangeRequest::Balance { what, bytes_max } => planner.balance(*what, *bytes_max),
+        ChangeRequest::Create { topic, partitions, profile } => planner.create_topic(topic, *partitions, *profile),
+        ChangeRequest::Reassign { replicas } => planner.reassign(replicas),
+        ChangeRequest::Undo { change } => planner.undo(*change),
+        ChangeRequest::BrokerSetting { broker, name, value } => {
+            planner.change_broker_setting(*broker, name, value.as_deref())
+        }
+        // `plan_tanist_change` plans these.
+        ChangeRequest::TanistSetting { .. } => Err(ChangeRefusal::NothingToChange),
+    }
+}
+
+/// What is needed to plan a request.
+struct Planner<'a> {
+    request: &'a ChangeRequest,
+    cluster: Cluster<'a>,
+    past: &'a BTreeMap<ChangeId, Arc<ChangePlan>>,
+    policy: &'a Policy,
+}
+
+impl Planner<'_> {
+    /// Returns a plan for steps that copy nothing.
+    fn plan(&self, risk: Risk, steps: Vec<ChangeStep>, warnings: Vec<ChangeWarning>) -> ChangePlan {
+        let (request, preview) = (self.request.clone(), ChangePreview::default());
+        ChangePlan { request, risk, steps, finally: None, preview, warnings }
+    }
+
+    /// Returns why no brokers were found for the replicas. `nearest` gets the topic with too many replicas, and the highest
+    /// possible replication factor.
+    fn no_place(
+        &self,
+        why: PlacementRefusal,
+        nearest: impl FnOnce(TopicId, u16) -> Option<ChangeRequest>,
+    ) -> ChangeRefusal {
+        let excluded = self.cluster.excluded.clone();
+        match why {
+            PlacementRefusal::TooFewBrokers { partition: PartitionId { topic, .. }, replication_factor, brokers } => {
+                let available = u16::try_from(brokers).unwrap_or(u16::MAX);
+                ChangeRefusal::TooFewBrokers {
+                    topic: self.topic_name(topic),
+                    needed: u16::try_from(replication_factor).unwrap_or(u16::MAX),
+                    available,
+                    excluded,
+                    nearest: nearest(topic, available).map(Box::new),
+                }
+            }
+            PlacementRefusal::TooLittleDisk(partitions) => {
+                ChangeRefusal::TooLittleDisk { partitions: self.named(partitions), excluded }
+            }
+            PlacementRefusal::FewerRacks(partitions) => {
+                ChangeRefusal::FewerRacks { partitions: self.named(partitions), excluded }
+            }
+            PlacementRefusal::NotMovable(partitions) => ChangeRefusal::Unhealthy { partitions: self.named(partitions) },
+        }
+    }
+
+    /// Returns the partitions by the names of their topics.
+    fn named(&self, partitions: impl IntoIterator<Item = PartitionId>) -> NamedPartitions {
+        let mut named = NamedPartitions::new();
+        for partition in partitions {
+            named.entry(self.topic_name(partition.topic)).or_default().insert(partition.number);
+        }
+        named
+    }
+
+    fn topic_name(&self, id: TopicId) -> String {
+        match self.request {
+            // Kafka does not know this topic yet.
+            ChangeRequest::Create { topic, .. } => topic.text().to_owned(),
+            _ => self.cluster.topology.topics.get(&id).map_or_else(|| id.to_string(), |topic| topic.name.clone()),
+        }
+    }
+}
+
+fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}

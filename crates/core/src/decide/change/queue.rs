@@ -1,0 +1,88 @@
+//! The cluster as it will be when the running changes have ended. New changes are planned for that cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::cluster::Cluster;
+use super::copy::Costs;
+use crate::decide::readings::Readings;
+use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeStep, ReplicaChange};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::topology::{Topology, has_same_brokers};
+
+/// Returns the new replicas of all partitions that these plans still move. The plans run one after the other.
+pub fn expected_replicas<'a>(
+    plans: impl IntoIterator<Item = &'a Arc<ChangePlan>>,
+    topology: &Topology,
+) -> BTreeMap<PartitionId, &'a [BrokerId]> {
+    let mut expected: BTreeMap<PartitionId, &[BrokerId]> = BTreeMap::new();
+    for change in plans.into_iter().flat_map(|plan| plan.replica_changes()) {
+        let Some(partition) = topology.partitions.get(&change.partition) else { continue };
+        let is_copying = partition.reassigning && change.to.iter().all(|broker| partition.replicas.contains(broker));
+        let current = expected.get(&change.partition).copied().unwrap_or(&partition.replicas);
+        if is_copying || has_same_brokers(current, &change.from) {
+            expected.insert(change.partition, &change.to);
+        }
+    }
+    expected
+}
+
+/// Returns what the brokers will report when these plans are carried out.
+pub fn readings_after(plans: &[Arc<ChangePlan>], mut readings: Readings) -> Readings {
+    let Some(known) = &mut readings.topology else { return readings };
+    let expected = expected_replicas(plans, &known.topology);
+    if expected.is_empty() {
+        return readings;
+    }
+    let mut sizes: BTreeMap<BrokerId, Vec<(PartitionId, Option<u64>)>> = BTreeMap::new();
+    let topology = Arc::make_mut(&mut known.topology);
+    for (id, replicas) in expected {
+        let Some(partition) = topology.partitions.get_mut(&id) else { continue };
+        let size = |broker: &BrokerId| readings.log_dirs.get(broker)?.replica_bytes(&id);
+        let bytes = partition.replicas.iter().filter_map(size).max();
+        for left in partition.replicas.iter().filter(|broker| !replicas.contains(broker)) {
+            sizes.entry(*left).or_default().push((id, None));
+        }
+        for broker in replicas {
+            sizes.entry(*broker).or_default().extend(bytes.map(|bytes| (id, Some(bytes))));
+        }
+        partition.leader = partition.leader.filter(|leader| replicas.contains(leader)).or(replicas.first().copied());
+        (partition.replicas, partition.reassigning) = (replicas.to_vec(), false);
+        partition.isr = replicas.iter().copied().collect();
+        if let Some((_, reassigning)) = &mut readings.reassigning {
+            reassigning.remove(&id);
+        }
+    }
+    for (broker, sizes) in sizes {
+        if let Some(known) = readings.log_dirs.get_mut(&broker) {
+            *known = Arc::new(known.with_replicas(sizes));
+        }
+    }
+    readings
+}
+
+/// Returns why a change that has waited for another one cannot start any more.
+pub fn out_of_date(
+    plan: &ChangePlan,
+    readings: &Readings,
+    past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
+) -> Option<ChangeRefusal> {
+    let cluster = match Cluster::new(readings, past) {
+        Ok(cluster) => cluster,
+        Err(why) => return Some(why),
+    };
+    // A change that somebody has paused has moved some partitions already.
+    let is_expected = |change: &ReplicaChange| {
+        cluster.topology.partitions.get(&change.partition).is_none_or(|partition| {
+            has_same_brokers(&partition.replicas, &change.from) || has_same_brokers(&partition.replicas, &change.to)
+        })
+    };
+    let batches = plan.steps.iter().filter_map(|step| match step {
+        ChangeStep::Reassign { partitions } => Some(partitions),
+        _ => None,
+    });
+    if !batches.clone().flatten().all(is_expected) {
+        return Some(ChangeRefusal::ClusterChanged);
+    }
+    Costs::new(&cluster).of(batches.map(Vec::as_slice), 1).err()
+}

@@ -1,0 +1,117 @@
+//! The JSON file of `kafka-reassign-partitions`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use tanist_model::change::{ChangePlan, ChangeStep};
+use tanist_model::ids::{BrokerId, IdError, PartitionId};
+use tanist_model::operator::TopicName;
+use tanist_model::topology::Topology;
+
+/// Lets Kafka choose the log directory.
+const ANY_DIRECTORY: &str = "any";
+
+/// `kafka-reassign-partitions --generate` prints the present replicas, this line, and the proposed ones.
+const PROPOSAL_TITLE: &str = "Proposed partition reassignment configuration";
+
+#[derive(Debug, Serialize, Deserialize)]
+struct File {
+    #[serde(default = "version")]
+    version: u32,
+    partitions: Vec<Entry>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Entry {
+    topic: String,
+    partition: i32,
+    replicas: Vec<BrokerId>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    log_dirs: Vec<String>,
+}
+
+fn version() -> u32 {
+    1
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ReassignmentFileError {
+    #[error("this is not the JSON of kafka-reassign-partitions: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error(
+        "this file lists topics, but no replicas: save the output of `kafka-reassign-partitions.sh \
+         --bootstrap-server KAFKA:9092 --generate --topics-to-move-json-file FILE --broker-list BROKERS`"
+    )]
+    OnlyTopics,
+    #[error("version {0} of the file format is unknown: Tanist reads version 1")]
+    Version(u32),
+    #[error(transparent)]
+    Topic(#[from] IdError),
+    #[error("{topic}-{partition} is listed twice: remove one of the entries")]
+    Twice { topic: String, partition: i32 },
+    #[error("{topic}-{partition} names a log directory, which Tanist cannot choose: write \"any\" or remove log_dirs")]
+    LogDirectory { topic: String, partition: i32 },
+}
+
+/// Reads the replicas of each partition from a file, or from the whole output of `--generate`.
+pub fn read_reassignment(
+    text: &str,
+) -> Result<BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>, ReassignmentFileError> {
+    let text = text.split_once(PROPOSAL_TITLE).map_or(text, |(_present, proposed)| proposed);
+    let value: serde_json::Value = serde_json::from_str(text)?;
+    if value.get("topics").is_some() && value.get("partitions").is_none() {
+        return Err(ReassignmentFileError::OnlyTopics);
+    }
+    let file: File = serde_json::from_value(value)?;
+    if file.version != 1 {
+        return Err(ReassignmentFileError::Version(file.version));
+    }
+    let mut topics: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>> = BTreeMap::new();
+    for Entry { topic, partition, replicas, log_dirs } in file.partitions {
+        if log_dirs.iter().any(|dir| dir != ANY_DIRECTORY) {
+            return Err(ReassignmentFileError::LogDirectory { topic, partition });
+        }
+        if topics.entry(topic.parse()?).or_default().insert(partition, replicas).is_some() {
+            return Err(ReassignmentFileError::Twice { topic, partition });
+        }
+    }
+    Ok(topics)
+}
+
+/// Returns the new replicas of a plan. `kafka-reassign-partitions --execute` accepts the file.
+pub fn write_reassignment(plan: &ChangePlan, names: &Topology) -> String {
+    let mut replicas: BTreeMap<PartitionId, &Vec<BrokerId>> = BTreeMap::new();
+    for step in &plan.steps {
+        if let ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } = step {
+            replicas.extend(partitions.iter().map(|change| (change.partition, &change.to)));
+        }
+    }
+    let entry = |(id, replicas): (PartitionId, &Vec<BrokerId>)| {
+        let topic = names.topics.get(&id.topic)?.name.clone();
+        Some(Entry { topic, partition: id.number, replicas: replicas.clone(), log_dirs: Vec::new() })
+    };
+    let file = File { version: 1, partitions: replicas.into_iter().filter_map(entry).collect() };
+    // Numbers and strings can always be serialized.
+    serde_json::to_string(&file).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whole_output_of_generate_is_accepted_but_no_list_of_topics() {
+        let entry = |broker| {
+            format!(
+                r#"{{"version":1,"partitions":[{{"topic":"a","partition":0,"replicas":[{broker}],"log_dirs":["any"]}}]}}"#
+            )
+        };
+        let output = format!("Current partition replica assignment\n{}\n\n{PROPOSAL_TITLE}\n{}\n", entry(1), entry(2));
+        let read = read_reassignment(&output).unwrap();
+        assert_eq!(read.values().flat_map(BTreeMap::values).collect::<Vec<_>>(), [&[BrokerId(2)]]);
+
+        let topics = read_reassignment(r#"{"topics":[{"topic":"a"}],"version":1}"#);
+        assert!(matches!(topics, Err(ReassignmentFileError::OnlyTopics)), "{topics:?}");
+    }
+}

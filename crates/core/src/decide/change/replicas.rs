@@ -1,0 +1,172 @@
+//! Requests that change replicas: the replication factor, and which brokers have which partitions.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::ownership::OwnedField;
+use super::{Cluster, MOVED_PARTITIONS_MAX, Planner, count};
+use crate::decide::balance::{Balance, Placement, ReplicaMove, balance_leaders, balance_replicas, place_replicas};
+use tanist_model::change::{BalanceGoal, ChangePlan, ChangeRefusal, ChangeRequest, ChangeWarning, ReplicaChange};
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::operator::TopicName;
+use tanist_model::topology::Partition;
+
+impl Planner<'_> {
+    pub(super) fn set_replication_factor(
+        &self,
+        topic: &TopicName,
+        factor: u16,
+        internal: bool,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let request = |count| ChangeRequest::Replicas { topic: topic.clone(), count, internal };
+        let (id, found) = self.cluster.topic(topic)?;
+        let intended = ChangeRequest::Replicas { topic: topic.clone(), count: factor, internal: true };
+        Self::check_internal(topic, found, internal, intended)?;
+        let min_isr = found.min_isr.unwrap_or(1).max(1);
+        let wanted = usize::from(factor);
+        let partitions: Vec<(PartitionId, &Partition)> =
+            self.cluster.partitions_of(id).filter(|(_, partition)| partition.replicas.len() != wanted).collect();
+        if partitions.is_empty() {
+            return Err(ChangeRefusal::NothingToChange);
+        }
+        if factor < min_isr {
+            let differs = |(_, partition): &(_, &Partition)| partition.replicas.len() != usize::from(min_isr);
+            let nearest = partitions.iter().any(differs).then(|| Box::new(request(min_isr)));
+            return Err(ChangeRefusal::FactorTooLow { lowest: min_isr, nearest });
+        }
+        self.check_owner(topic, &[OwnedField::ReplicationFactor(factor)])?;
+        let (growing, shrinking): (Vec<_>, Vec<_>) =
+            partitions.into_iter().partition(|(_, partition)| partition.replicas.len() < wanted);
+        let growing: BTreeSet<PartitionId> = growing.into_iter().map(|(id, _)| id).collect();
+        let mut changes: Vec<ReplicaChange> = Vec::new();
+        if !growing.is_empty() {
+            let placement = Placement::ReplicationFactor { partitions: growing, replication_factor: wanted };
+            let current =
+                self.cluster.partitions_of(id).map(|(_, partition)| partition.replicas.len()).max().unwrap_or(0);
+            let has_more = |available: &u16| min_isr <= *available && current < usize::from(*available);
+            let placed =
+                place_replicas(&self.cluster.balance_input(self.policy), &placement, &Cluster::limits(u64::MAX))
+                    .map_err(|why| self.no_place(why, |_, available| Some(available).filter(has_more).map(request)))?;
+            changes.extend(replica_changes(placed));
+            changes.sort_by_key(|change| change.partition);
+        }
+        changes.extend(shrinking.into_iter().map(|(id, partition)| self.without_followers(id, partition, wanted)));
+        let mut plan = self.change_replicas(changes)?;
+        if found.internal {
+            plan.warnings.push(ChangeWarning::InternalTopic);
+        }
+        Ok(plan)
+    }
+
+    /// Removes followers until the partition has `wanted` replicas: first those that are out of sync, then those that
+    /// share their rack, then those on brokers with many replicas.
+    fn without_followers(&self, id: PartitionId, partition: &Partition, wanted: usize) -> ReplicaChange {
+        let loads = self.cluster.readings.topology.as_ref().map(|known| &known.loads);
+        let mut to = partition.replicas.clone();
+        while wanted < to.len() {
+            let rate = |broker: &BrokerId| {
+                let others = to.iter().copied().filter(|other| other != broker && partition.isr.contains(other));
+                let is_rack_covered = self.cluster.racks(others.clone()) == self.cluster.racks(others.chain([*broker]));
+                let replicas = loads.and_then(|loads| loads.get(broker)).map_or(0, |load| load.replicas);
+                (partition.isr.contains(broker), !is_rack_covered, Reverse((replicas, *broker)))
+            };
+            let followers = to.iter().copied().filter(|broker| Some(*broker) != partition.leader);
+            let Some(removed) = followers.min_by_key(rate) else { break };
+            to.retain(|broker| *broker != removed);
+        }
+        ReplicaChange { partition: id, from: partition.replicas.clone(), to }
+    }
+
+    pub(super) fn drain(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
+        self.cluster.check_broker(broker)?;
+        let placement = Placement::Drain { broker };
+        let placed = place_replicas(&self.cluster.balance_input(self.policy), &placement, &Cluster::limits(u64::MAX))
+            .map_err(|why| self.no_place(why, |topic, available| self.fewer_replicas(topic, available)))?;
+        self.change_replicas(replica_changes(placed))
+    }
+
+    /// Returns the request with which a drain leaves enough brokers for a topic.
+    fn fewer_replicas(&self, topic: TopicId, count: u16) -> Option<ChangeRequest> {
+        let found =
+            self.cluster.topology.topics.get(&topic).filter(|found| found.min_isr.unwrap_or(1).max(1) <= count)?;
+        Some(ChangeRequest::Replicas { topic: found.name.parse().ok()?, count, internal: found.internal })
+    }
+
+    pub(super) fn balance(&self, what: BalanceGoal, bytes_max: Option<u64>) -> Result<ChangePlan, ChangeRefusal> {
+        let (input, limits) = (self.cluster.balance_input(self.policy), Cluster::limits(bytes_max.unwrap_or(u64::MAX)));
+        let balance = match what {
+            BalanceGoal::Leaders => balance_leaders(&input, &limits),
+            BalanceGoal::Replicas => balance_replicas(&input, &limits),
+        };
+        self.plan_moves(balance)
+    }
+
+    /// Plans what the optimiser has found.
+    pub(super) fn plan_moves(&self, mut balance: Balance) -> Result<ChangePlan, ChangeRefusal> {
+        // The first moves are a valid plan too.
+        let found = balance.moves.len();
+        // A partition that must wait for a broker would stop the others too.
+        if balance.moves.iter().any(|moved| !self.waits(moved)) {
+            balance.moves.retain(|moved| !self.waits(moved));
+        }
+        balance.moves.truncate(MOVED_PARTITIONS_MAX);
+        let left_out = found - balance.moves.len();
+        let hot: BTreeSet<PartitionId> = balance.oversized.iter().map(|found| found.partition).collect();
+        let mut plan = self.change_replicas(replica_changes(balance))?;
+        if !hot.is_empty() {
+            plan.warnings.push(ChangeWarning::HotPartitions { partitions: hot.into_iter().collect() });
+        }
+        if 0 < left_out {
+            plan.warnings.push(ChangeWarning::MoreMoves { partitions: count(left_out) });
+        }
+        Ok(plan)
+    }
+
+    fn waits(&self, one: &ReplicaMove) -> bool {
+        self.awaited_broker(&replica_change(one)).is_some()
+    }
+
+    /// Moves partitions to brokers that somebody has chosen.
+    pub(super) fn reassign(
+        &self,
+        replicas: &BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let (mut changes, mut warnings) = (Vec::new(), BTreeSet::new());
+        for (topic, partitions) in replicas {
+            let (id, found) = self.cluster.topic(topic)?;
+            if found.internal {
+                warnings.insert(ChangeWarning::InternalTopic);
+            }
+            for (number, to) in partitions {
+                let partition = PartitionId { topic: id, number: *number };
+                let Some(current) = self.cluster.topology.partitions.get(&partition) else {
+                    return Err(ChangeRefusal::UnknownPartition { topic: topic.clone(), number: *number });
+                };
+                let distinct: BTreeSet<BrokerId> = to.iter().copied().collect();
+                if to.is_empty() || distinct.len() < to.len() {
+                    return Err(ChangeRefusal::InvalidReplicas { topic: topic.clone(), number: *number });
+                }
+                to.iter().try_for_each(|broker| self.cluster.check_broker(*broker))?;
+                if to.len() != current.replicas.len() {
+                    self.check_owner(topic, &[OwnedField::ReplicationFactor(factor(to))])?;
+                }
+                changes.push(ReplicaChange { partition, from: current.replicas.clone(), to: to.clone() });
+            }
+        }
+        let mut plan = self.change_replicas(changes)?;
+        plan.warnings.extend(warnings);
+        Ok(plan)
+    }
+}
+
+fn factor(replicas: &[BrokerId]) -> u16 {
+    u16::try_from(replicas.len()).unwrap_or(u16::MAX)
+}
+
+fn replica_changes(balance: Balance) -> impl Iterator<Item = ReplicaChange> {
+    balance.moves.into_iter().map(|moved| replica_change(&moved))
+}
+
+fn replica_change(one: &ReplicaMove) -> ReplicaChange {
+    ReplicaChange { partition: one.partition, from: one.old.clone(), to: one.new.clone() }
+}

@@ -1,0 +1,137 @@
+//! Forecasts how large a topic becomes with another retention, and whether a disk then fills up.
+
+use std::time::Duration;
+
+use super::{DISK_PERCENT_MAX, Planner};
+use crate::decide::disk_growth::{DiskOutlook, Retention, disk_outlooks};
+use tanist_model::change::{ChangeWarning, DiskForecast, RetentionForecast};
+use tanist_model::ids::TopicId;
+use tanist_model::operator::capacity::Traffic;
+use tanist_model::topic_setting::{RETENTION_BYTES, RETENTION_MS};
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Kafka's default for `segment.bytes`.
+const DEFAULT_SEGMENT_BYTES: u64 = 1 << 30;
+
+impl Planner<'_> {
+    /// Returns `None` if Kafka keeps as much as before, or if the sizes are not known yet.
+    pub(super) fn retention_forecast(
+        &self,
+        topic: TopicId,
+        name: &str,
+        to: Option<&str>,
+    ) -> Option<(RetentionForecast, Option<DiskForecast>, Option<ChangeWarning>)> {
+        let readings = self.cluster.readings;
+        let mut settings = readings.topic_settings.get(&topic)?.clone();
+        let now = Retention::of(&settings);
+        settings.insert(name.to_owned(), to.map(str::to_owned).or_else(|| self.default_value(name))?);
+        let then = Retention::of(&settings);
+        let is_longer = match name {
+            RETENTION_MS => now.time.is_some_and(|now| then.time.is_none_or(|then| now < then)),
+            RETENTION_BYTES => {
+                now.partition_bytes.is_some_and(|now| then.partition_bytes.is_none_or(|then| now < then))
+            }
+            _ => false,
+        };
+        if !is_longer {
+            let is_shorter = matches!(name, RETENTION_MS | RETENTION_BYTES) && then != now;
+            let segment_bytes = self.effective_value(topic, "segment.bytes").and_then(|bytes| bytes.parse().ok());
+            let segment_bytes = segment_bytes.unwrap_or(DEFAULT_SEGMENT_BYTES);
+            return is_shorter.then(|| (self.topic_shrinkage(topic, now, then, segment_bytes), None, None));
+        }
+        let with = |retention: Retention| {
+            disk_outlooks(readings, Traffic::PRESENT, move |other, own| if *other == topic { retention } else { own })
+        };
+        let outlooks = with(then);
+        let worst = |outlook: &&DiskOutlook| (outlook.percent_then.unwrap_or(u16::MAX), outlook.broker);
+        let fullest = outlooks.iter().max_by_key(worst);
+        let disk = fullest.and_then(|outlook| {
+            Some(DiskForecast {
+                broker: outlook.broker,
+                percent_before: u8::try_from(outlook.volume.percent()).unwrap_or(u8::MAX),
+                percent_after: u8::try_from(outlook.percent_then?.min(100)).ok()?,
+            })
+        });
+        let fits = |time: Duration| {
+            let outlooks = with(Retention { time: Some(time), ..then });
+            outlooks.iter().all(|disk| disk.percent_then.is_some_and(|percent| percent <= u16::from(DISK_PERCENT_MAX)))
+        };
+        let filled = outlooks.iter().filter_map(|outlook| Some((outlook.full_after?, outlook.broker))).min();
+        let warning = filled.map(|(within, broker)| ChangeWarning::DiskFills {
+            broker,
+            within_s: within.as_secs(),
+            fits_ms: now.time.filter(|_| name == RETENTION_MS).and_then(|now| longest(now, then.time, fits)),
+        });
+        Some((self.topic_growth(topic, now, then), disk, warning))
+    }
+
+    fn topic_growth(&self, topic: TopicId, now: Retention, then: Retention) -> RetentionForecast {
+        self.add_up_replicas(topic, now, |bytes, bytes_per_s| then.final_bytes(bytes_per_s).map(|then| then.max(bytes)))
+    }
+
+    fn topic_shrinkage(
+        &self,
+        topic: TopicId,
+        now: Retention,
+        then: Retention,
+        segment_bytes: u64,
+    ) -> RetentionForecast {
+        // The share of the old retention time that is left.
+        let share_of = |bytes: u64| {
+            let old_ms = now.time.map_or(u128::MAX, |time| time.as_millis().max(1));
+            then.time.map(|time| u64::try_from(u128::from(bytes) * time.as_millis() / old_ms).unwrap_or(u64::MAX))
+        };
+        let least = self.add_up_replicas(topic, now, |bytes, _| {
+            [Some(bytes), share_of(bytes), then.partition_bytes].into_iter().flatten().min()
+        });
+        let likely = self.add_up_replicas(topic, now, |bytes, bytes_per_s| {
+            let by_time = then.time.map(|time| bytes_per_s.saturating_mul(time.as_secs())).max(share_of(bytes));
+            // Kafka deletes a segment only if the rest still reaches the limit.
+            let by_size = then
+                .partition_bytes
+                .map(|limit| limit.saturating_add(bytes.saturating_sub(limit) % segment_bytes.max(1)));
+            [Some(bytes), by_time, by_size].into_iter().flatten().min()
+        });
+        RetentionForecast {
+            deleted_bytes_max: least.bytes_then.map(|then| least.bytes_now.saturating_sub(then)),
+            ..likely
+        }
+    }
+
+    /// `final_bytes` gets the size of a replica and how much it receives per second.
+    fn add_up_replicas(
+        &self,
+        topic: TopicId,
+        now: Retention,
+        final_bytes: impl Fn(u64, u64) -> Option<u64>,
+    ) -> RetentionForecast {
+        let mut forecast =
+            RetentionForecast { bytes_now: 0, bytes_then: Some(0), bytes_per_s: 0, deleted_bytes_max: None };
+        for dirs in self.cluster.readings.log_dirs.values() {
+            for (id, bytes) in dirs.replica_sizes().iter().filter(|(id, _)| id.topic == topic) {
+                let bytes_per_s = dirs.arriving_bytes_per_s(id, now.time);
+                forecast.bytes_now = forecast.bytes_now.saturating_add(*bytes);
+                forecast.bytes_per_s = forecast.bytes_per_s.saturating_add(bytes_per_s);
+                let then = forecast.bytes_then.zip(final_bytes(*bytes, bytes_per_s));
+                forecast.bytes_then = then.map(|(sum, bytes)| sum.saturating_add(bytes));
+            }
+        }
+        forecast
+    }
+}
+
+/// Returns the longest time in whole hours that fits, between two others.
+fn longest(shorter: Duration, longer: Option<Duration>, fits: impl Fn(Duration) -> bool) -> Option<u64> {
+    let hours = |time: Duration| time.as_secs() / 3600;
+    let (mut low, mut high) = (hours(shorter), longer.map_or(24 * 365, hours));
+    while low + 1 < high {
+        let middle = low.midpoint(high);
+        if fits(Duration::from_secs(middle.saturating_mul(3600))) {
+            low = middle;
+        } else {
+            high = middle;
+        }
+    }
+    (hours(shorter) < low).then_some(low.saturating_mul(HOUR_MS))
+}

@@ -1,0 +1,228 @@
+//! Requests that change a topic's settings.
+
+use std::collections::BTreeSet;
+
+use super::Planner;
+use super::ownership::OwnedField;
+use tanist_model::broker_setting::broker_setting;
+use tanist_model::change::{
+    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, SettingChange, SettingOwner,
+};
+use tanist_model::ids::TopicId;
+use tanist_model::operator::TopicName;
+use tanist_model::operator::restart_check::NamedPartitions;
+use tanist_model::plan::Risk;
+use tanist_model::similar::similar;
+use tanist_model::topic_setting::{
+    Harm, KafkaSetting, MAX_MESSAGE_BYTES, MIN_ISR, SEGMENT_BYTES, TOPIC_SETTINGS, UNCLEAN_ELECTIONS, topic_setting,
+};
+use tanist_model::topology::{Partition, Topic};
+
+const SIMILAR_MAX: usize = 3;
+
+impl Planner<'_> {
+    pub(super) fn change_setting(
+        &self,
+        topic: &TopicName,
+        name: &str,
+        value: Option<&str>,
+        internal: bool,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let (id, found) = self.cluster.topic(topic)?;
+        let Some(setting) = topic_setting(name) else {
+            return Err(unknown_setting(name, TOPIC_SETTINGS.iter().map(|setting| setting.name)));
+        };
+        let invalid = |value: &str, allowed| {
+            let (name, value) = (name.to_owned(), value.to_owned());
+            ChangeRefusal::InvalidValue { name, value, allowed }
+        };
+        let to = value.map(|value| setting.parse(value).map_err(|allowed| invalid(value, allowed))).transpose()?;
+        let intended = ChangeRequest::Setting {
+            topic: topic.clone(),
+            name: name.to_owned(),
+            value: value.map(str::to_owned),
+            internal: true,
+        };
+        Self::check_internal(topic, found, internal, intended)?;
+        let own = self.own_value(SettingOwner::Topic(id), name);
+        let is_same = to.is_some() && to == self.effective_value(id, name);
+        if is_same || own.as_ref() == Some(&to) {
+            return Err(ChangeRefusal::NothingToChange);
+        }
+        self.check_owner(topic, &[OwnedField::Setting { name, value: to.as_deref() }])?;
+        if name == MIN_ISR {
+            self.check_min_isr(SettingOwner::Topic(id), to.as_deref())
+                .map_err(|allowed| invalid(value.unwrap_or_default(), allowed))?;
+        }
+        self.check_segment_size(id, name, to.as_deref())
+            .map_err(|allowed| invalid(value.unwrap_or_default(), allowed))?;
+        let mut warnings = Vec::new();
+        if found.internal {
+            warnings.push(ChangeWarning::InternalTopic);
+        }
+        if own.is_none() {
+            warnings.push(ChangeWarning::OldValueUnknown);
+        }
+        let (owner, from) = (SettingOwner::Topic(id), own.flatten());
+        let change = SettingChange { owner, name: name.to_owned(), from, to };
+        let forecast = self.retention_forecast(id, name, change.to.as_deref());
+        let mut plan = self.change_settings(vec![change], warnings);
+        if let Some((retention, disk, warning)) = forecast {
+            (plan.preview.retention, plan.preview.fullest_disk) = (Some(retention), disk);
+            plan.warnings.extend(warning);
+        }
+        Ok(plan)
+    }
+
+    /// Returns the plan for new values. The risk follows from what they do.
+    pub(super) fn change_settings(&self, settings: Vec<SettingChange>, mut warnings: Vec<ChangeWarning>) -> ChangePlan {
+        let harm = |change: &SettingChange| {
+            let SettingOwner::Topic(topic) = change.owner else { return self.harm_on_brokers(change) };
+            let (from, default) = (self.effective_value(topic, &change.name), self.default_value(&change.name));
+            topic_setting(&change.name)?.harm(from.as_deref(), change.to.as_deref().or(default.as_deref()))
+        };
+        let mut risk = Risk::Reversible;
+        for harm in settings.iter().filter_map(harm) {
+            let (harm_risk, warning) = match harm {
+                Harm::Deletion => (Risk::DataLoss, ChangeWarning::DeletesRecords),
+                Harm::UncleanElection => (Risk::DataLoss, ChangeWarning::UncleanElections),
+                Harm::RefusedBatches => (Risk::Reversible, ChangeWarning::RefusesLargeBatches),
+                Harm::FewerCopies => (Risk::Reversible, ChangeWarning::FewerCopies),
+                Harm::ManyFiles => (Risk::Reversible, ChangeWarning::ManyFiles),
+                Harm::RefusedTimestamps => (Risk::Reversible, ChangeWarning::RefusesTimestamps),
+            };
+            risk = risk.max(harm_risk);
+            warnings.push(warning);
+        }
+        warnings.extend(settings.iter().filter_map(|change| self.no_copy_to_spare(change)));
+        warnings.extend(settings.iter().filter_map(|change| self.forgotten_copies(change)));
+        self.plan(risk, vec![ChangeStep::ChangeSettings { settings }], warnings)
+    }
+
+    /// Refuses a value of `min.insync.replicas` with which Kafka would refuse writes that it accepts now. Errors: the values
+    /// that are allowed.
+    pub(super) fn check_min_isr(&self, owner: SettingOwner, to: Option<&str>) -> Result<(), String> {
+        let wanted: Option<usize> = to.and_then(|value| value.parse().ok());
+        let accepts = |(partition, topic): &(&Partition, Option<&Topic>)| {
+            partition.leader.is_some() && partition.min_isr(*topic).unwrap_or(1) <= partition.isr.len()
+        };
+        let in_sync = self.partitions_of(owner).filter(accepts).map(|(partition, _)| partition.isr.len()).min();
+        match in_sync {
+            Some(in_sync) if wanted.is_some_and(|wanted| in_sync < wanted) => {
+                Err(format!("at most {in_sync}, because a partition has only this many replicas in sync"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses batches that fit into no segment, because Kafka would refuse them although `max.message.bytes` allows them.
+    /// Errors: the values that are allowed.
+    pub(super) fn check_segment_size(&self, topic: TopicId, name: &str, to: Option<&str>) -> Result<(), String> {
+        let size = |other: &str| {
+            let value = if other == name { to.map(str::to_owned) } else { self.effective_value(topic, other) };
+            value.or_else(|| self.default_value(other))?.parse::<u64>().ok()
+        };
+        match (size(MAX_MESSAGE_BYTES), size(SEGMENT_BYTES)) {
+            (Some(batch), Some(segment)) if segment < batch && name == MAX_MESSAGE_BYTES => {
+                Err(format!("at most {segment} bytes, because a batch must fit into a segment (segment.bytes)"))
+            }
+            (Some(batch), Some(segment)) if segment < batch && name == SEGMENT_BYTES => {
+                Err(format!("at least {batch} bytes, because a batch must fit into a segment (max.message.bytes)"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Warns that Kafka forgets which copies of partitions without a leader are complete when `min.insync.replicas`
+    /// changes (KIP-966).
+    fn forgotten_copies(&self, change: &SettingChange) -> Option<ChangeWarning> {
+        let (mut partitions, mut brokers) = (NamedPartitions::new(), BTreeSet::new());
+        for (id, partition) in &self.cluster.topology.partitions {
+            let topic = self.cluster.topology.topics.get(&id.topic)?;
+            if partition.leader.is_none() && self.counts(change.owner, id.topic) {
+                partitions.entry(topic.name.clone()).or_default().insert(id.number);
+                brokers.extend(partition.complete_copies());
+            }
+        }
+        let applies = change.name == MIN_ISR && !brokers.is_empty();
+        applies.then_some(ChangeWarning::ForgetsCompleteCopies { partitions, brokers })
+    }
+
+    fn no_copy_to_spare(&self, change: &SettingChange) -> Option<ChangeWarning> {
+        let min_isr: u16 = change.to.as_ref().filter(|_| change.name == MIN_ISR)?.parse().ok()?;
+        let replicas = u16::try_from(self.fewest_replicas(change.owner)?).unwrap_or(u16::MAX);
+        // A partition with one replica has no copy to spare with any value.
+        (1 < min_isr && replicas <= min_isr).then_some(ChangeWarning::NoCopyToSpare { replicas, min_isr })
+    }
+
+    fn fewest_replicas(&self, owner: SettingOwner) -> Option<usize> {
+        self.partitions_of(owner).map(|(partition, _)| partition.replicas.len()).min()
+    }
+
+    /// Returns the partitions for which this owner's `min.insync.replicas` counts.
+    fn partitions_of(&self, owner: SettingOwner) -> impl Iterator<Item = (&Partition, Option<&Topic>)> {
+        let all = self.cluster.topology.partitions_with_topics();
+        all.filter(move |(id, ..)| self.counts(owner, id.topic)).map(|(_, partition, topic)| (partition, topic))
+    }
+
+    fn counts(&self, owner: SettingOwner, topic: TopicId) -> bool {
+        match owner {
+            SettingOwner::Topic(owner) => owner == topic,
+            SettingOwner::Broker(_) | SettingOwner::AllBrokers => {
+                let own = self.cluster.readings.own_topic_settings.get(&topic);
+                own.is_none_or(|values| !values.contains_key(MIN_ISR))
+            }
+        }
+    }
+
+    /// Returns how a new value for brokers can harm clients.
+    fn harm_on_brokers(&self, change: &SettingChange) -> Option<Harm> {
+        let setting = &broker_setting(&change.name)?.setting;
+        // Kafka's default is the only one that no broker changes in practice.
+        let default = (change.name == UNCLEAN_ELECTIONS).then_some("false");
+        let harm = |from: Option<&String>| setting.harm(from.map(String::as_str), change.to.as_deref().or(default));
+        // The old values can differ from broker to broker.
+        let known = &self.cluster.readings.broker_settings;
+        if known.is_empty() { harm(None) } else { known.values().find_map(|own| harm(own.effective.get(&change.name))) }
+    }
+
+    /// Returns the value that a topic or broker itself has. The outer `None` means that it is unknown.
+    pub(super) fn own_value(&self, owner: SettingOwner, name: &str) -> Option<Option<String>> {
+        let readings = self.cluster.readings;
+        let (own, setting) = match owner {
+            SettingOwner::Topic(topic) => (readings.own_topic_settings.get(&topic)?, topic_setting(name)),
+            SettingOwner::Broker(broker) => (&readings.broker_settings.get(&broker)?.own, broker_setting_values(name)),
+            SettingOwner::AllBrokers => {
+                (&readings.broker_settings.values().next()?.shared, broker_setting_values(name))
+            }
+        };
+        Some(own.get(name).map(|value| comparable(setting, value)))
+    }
+
+    pub(super) fn effective_value(&self, topic: TopicId, name: &str) -> Option<String> {
+        let monitored =
+            || Some(comparable(topic_setting(name), self.cluster.readings.topic_settings.get(&topic)?.get(name)?));
+        self.own_value(SettingOwner::Topic(topic), name).flatten().or_else(monitored)
+    }
+
+    /// Returns the default of the brokers, which any topic without a value of its own shows.
+    pub(super) fn default_value(&self, name: &str) -> Option<String> {
+        let own = self.cluster.readings.own_topic_settings.iter();
+        let mut with_default = own.filter(|(_, values)| !values.contains_key(name));
+        with_default.find_map(|(topic, _)| self.effective_value(*topic, name))
+    }
+}
+
+pub(in crate::decide) fn unknown_setting<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> ChangeRefusal {
+    let similar = similar(name, known, SIMILAR_MAX).into_iter().map(str::to_owned).collect();
+    ChangeRefusal::UnknownSetting { name: name.to_owned(), similar }
+}
+
+fn broker_setting_values(name: &str) -> Option<&'static KafkaSetting> {
+    broker_setting(name).map(|found| &found.setting)
+}
+
+/// Returns the value in the form that plans contain, so that equal values are equal texts.
+fn comparable(setting: Option<&KafkaSetting>, value: &str) -> String {
+    setting.and_then(|setting| setting.parse(value).ok()).unwrap_or_else(|| value.to_owned())
+}

@@ -1,0 +1,186 @@
+//! Lowers the limit of a copy while other replicas fall behind, and then stops it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_model::change::{ChangePlan, ChangeStep, SettingChange};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::throttle::THROTTLE_RATES;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Partition, Topology};
+
+/// How long replicas must be behind before the limit is halved. Kafka needs 30 s to notice that one is behind. The same
+/// time must pass before the limit is halved again.
+const SLOWER_AFTER: Duration = Duration::from_secs(30);
+
+/// How long no replicas may be behind before the limit is doubled, or copying begins again.
+const FASTER_AFTER: Duration = Duration::from_mins(5);
+
+/// Below this share of the planned limit, new replicas of busy partitions would never catch up, so copying stops.
+const LOWEST_SHARE: u64 = 8;
+
+/// Whether other replicas have fallen behind since a copy began.
+#[derive(Debug, Clone)]
+pub struct ThrottleWatch {
+    /// The smallest number of partitions with replicas out of sync so far. These have another cause.
+    fewest_behind: usize,
+    is_worse: bool,
+    /// When that began, or when the limit was last changed.
+    since: Timestamp,
+    is_stopped: bool,
+}
+
+impl ThrottleWatch {
+    /// Begins to watch. A copy that has just begun cannot have disturbed other replicas yet. Replicas on `unstable` brokers
+    /// do not count.
+    pub fn new(now: Timestamp, plan: &ChangePlan, cluster: (&Topology, &BTreeSet<BrokerId>)) -> Self {
+        Self { fewest_behind: partitions_behind(plan, cluster), is_worse: false, since: now, is_stopped: false }
+    }
+
+    /// Returns the limit that should apply now, or `None` if copying should stop. `current` is the limit that applies.
+    pub fn next_rate(
+        &mut self,
+        now: Timestamp,
+        plan: &ChangePlan,
+        cluster: (&Topology, &BTreeSet<BrokerId>),
+        current: u64,
+    ) -> Option<u64> {
+        let planned = plan.preview.throttle_bytes_per_s.unwrap_or(current);
+        let behind = partitions_behind(plan, cluster);
+        self.fewest_behind = self.fewest_behind.min(behind);
+        let is_worse = self.fewest_behind < behind;
+        if is_worse != self.is_worse {
+            (self.is_worse, self.since) = (is_worse, now);
+        }
+        let mut rate = current;
+        let wait = if is_worse { SLOWER_AFTER } else { FASTER_AFTER };
+        if wait <= now.since(self.since) {
+            self.since = now;
+            let lowest = planned / LOWEST_SHARE;
+            match is_worse {
+                true if lowest < current => rate = (current / 2).max(lowest),
+                false if !self.is_stopped => rate = current.saturating_mul(2).min(planned),
+                _ => self.is_stopped = is_worse,
+            }
+        }
+        (!self.is_stopped).then_some(rate)
+    }
+
+    /// Returns whether the next batch should wait, because other replicas are behind.
+    pub fn is_worse(&self) -> bool {
+        self.is_worse
+    }
+}
+
+/// Counts the partitions with a replica out of sync although its broker runs. Replicas that the plan adds or removes do not
+/// count.
+fn partitions_behind(plan: &ChangePlan, (topology, unstable): (&Topology, &BTreeSet<BrokerId>)) -> usize {
+    let is_active = |broker: &BrokerId| {
+        !unstable.contains(broker)
+            && topology.brokers.get(broker).is_some_and(|known| known.state == BrokerState::Active)
+    };
+    let behind = |partition: &Partition| -> Vec<BrokerId> {
+        let missing = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker) && is_active(broker));
+        missing.copied().collect()
+    };
+    let is_short = |partition: &Partition| partition.isr.len() < partition.replicas.len() && partition.leader.is_some();
+    let short = topology.partitions.iter().filter(|(_, partition)| is_short(partition));
+    let mut behind: BTreeMap<PartitionId, Vec<BrokerId>> =
+        short.map(|(id, partition)| (*id, behind(partition))).collect();
+    if behind.is_empty() {
+        return 0;
+    }
+    for change in plan.replica_changes() {
+        if let Some(brokers) = behind.get_mut(&change.partition) {
+            brokers.retain(|broker| change.from.contains(broker) && change.to.contains(broker));
+        }
+    }
+    behind.values().filter(|brokers| !brokers.is_empty()).count()
+}
+
+/// Returns the step that changes the limit of all brokers of a plan.
+pub fn set_throttle(plan: &ChangePlan, bytes_per_s: u64) -> ChangeStep {
+    let settings = plan.steps.iter().flat_map(|step| match step {
+        ChangeStep::ChangeSettings { settings } => settings.as_slice(),
+        _ => &[],
+    });
+    let rates = settings.filter(|setting| THROTTLE_RATES.contains(&setting.name.as_str()));
+    let changed = rates.map(|rate| SettingChange { to: Some(bytes_per_s.to_string()), ..rate.clone() });
+    ChangeStep::ChangeSettings { settings: changed.collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::decide::fixture::{parse, partition};
+    use tanist_model::change::{BalanceGoal, ChangePreview, ChangeRequest, ReplicaChange};
+    use tanist_model::plan::Risk;
+
+    const CLUSTER: &str = "broker b1\nbroker b2\nbroker b3 fenced\np0 led b1 of 1,2 isr 1\n";
+
+    fn topology(partitions: &str) -> Topology {
+        (*parse(&format!("{CLUSTER}{partitions}")).0.topology).clone()
+    }
+
+    fn plan() -> ChangePlan {
+        let moved = ReplicaChange { partition: partition(0), from: vec![BrokerId(1)], to: vec![BrokerId(2)] };
+        ChangePlan {
+            request: ChangeRequest::Balance { what: BalanceGoal::Replicas, bytes_max: None },
+            risk: Risk::Costly,
+            steps: vec![ChangeStep::Reassign { partitions: vec![moved] }],
+            finally: None,
+            preview: ChangePreview { throttle_bytes_per_s: Some(800), ..ChangePreview::default() },
+            warnings: Vec::new(),
+        }
+    }
+
+    /// Returns the changes of the limit with their times in seconds, and 0 if copying stops. Each state of the cluster
+    /// lasts 400 s.
+    fn rates(states: &[&str]) -> Vec<(u64, u64)> {
+        let plan = plan();
+        let at = |second: u64| Timestamp(0).plus(Duration::from_secs(second));
+        let mut watch = ThrottleWatch::new(at(0), &plan, (&topology(states[0]), &BTreeSet::new()));
+        let (mut current, mut changes) = (800, vec![(0, 800)]);
+        for (begin, state) in (0..).step_by(400).zip(states) {
+            let topology = topology(state);
+            for second in begin..begin + 400 {
+                let rate = watch.next_rate(at(second), &plan, (&topology, &BTreeSet::new()), current);
+                current = rate.unwrap_or(current);
+                if changes.last().is_some_and(|(_, last)| *last != rate.unwrap_or(0)) {
+                    changes.push((second, rate.unwrap_or(0)));
+                }
+            }
+        }
+        changes.split_off(1)
+    }
+
+    #[test]
+    fn copies_get_slower_and_stop_while_other_replicas_are_behind() {
+        let (well, behind) = ("p1 led b1 of 1,2 isr 1,2\n", "p1 led b1 of 1,2 isr 1\n");
+        assert_eq!(rates(&[well, behind]), [(430, 400), (460, 200), (490, 100), (520, 0)]);
+        assert_eq!(rates(&[well, behind, well, well])[4..], [(1100, 100), (1400, 200)]);
+    }
+
+    #[test]
+    fn replicas_that_were_behind_before_do_not_count() {
+        let (one, two) =
+            ("p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1,2\n", "p1 led b1 of 1,2 isr 1\np2 led b1 of 1,2 isr 1\n");
+        assert_eq!(rates(&[one, one]), []);
+        assert_eq!(rates(&[one, two])[0], (430, 400));
+    }
+
+    #[test]
+    fn replicas_that_stay_count_even_if_their_partition_moves() {
+        let moved =
+            ReplicaChange { partition: partition(0), from: vec![BrokerId(1), BrokerId(2)], to: vec![BrokerId(2)] };
+        let plan = |change| ChangePlan { steps: vec![ChangeStep::Reassign { partitions: vec![change] }], ..plan() };
+        let behind = |moved| partitions_behind(&plan(moved), (&topology(""), &BTreeSet::new()));
+        assert_eq!(behind(moved.clone()), 1);
+        assert_eq!(behind(ReplicaChange { to: vec![BrokerId(1)], ..moved }), 0);
+    }
+
+    #[test]
+    fn replicas_on_fenced_brokers_do_not_count() {
+        assert_eq!(rates(&["p1 led b1 of 1,3 isr 1,3\n", "p1 led b1 of 1,3 isr 1\n"]), []);
+    }
+}

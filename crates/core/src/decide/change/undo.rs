@@ -1,0 +1,151 @@
+//! Requests that restore what earlier changes have replaced.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::Planner;
+use super::copy::is_throttle;
+use tanist_model::change::{
+    Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeStep, ChangeWarning, ChangedSince,
+    ReplicaChange, SettingChange, SettingOwner,
+};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::plan::Risk;
+use tanist_model::topology::{Topology, has_same_brokers};
+
+/// Returns the brokers that were drained and not returned. A broker that has replicas again counts as returned.
+pub(super) fn drained_brokers(past: &BTreeMap<ChangeId, Arc<ChangePlan>>, topology: &Topology) -> BTreeSet<BrokerId> {
+    let drained: BTreeSet<BrokerId> = drains(past.iter().map(|(id, plan)| (*id, plan))).into_keys().collect();
+    if drained.is_empty() {
+        return drained;
+    }
+    let in_use: BTreeSet<BrokerId> =
+        topology.partitions.values().flat_map(|partition| partition.replicas.iter().copied()).collect();
+    drained.difference(&in_use).copied().collect()
+}
+
+/// Returns the newest drain of each broker, unless the broker was returned. `past` are the changes that were carried out.
+pub fn drains<'a>(past: impl IntoIterator<Item = (ChangeId, &'a Arc<ChangePlan>)>) -> BTreeMap<BrokerId, ChangeId> {
+    let mut drains = BTreeMap::new();
+    for (id, plan) in past {
+        match &plan.request {
+            ChangeRequest::Drain { broker } => {
+                drains.insert(*broker, id);
+            }
+            ChangeRequest::Return { broker } => {
+                drains.remove(broker);
+            }
+            ChangeRequest::Undo { change } => drains.retain(|_, drain| drain != change),
+            ChangeRequest::Replicas { .. }
+            | ChangeRequest::Partitions { .. }
+            | ChangeRequest::Setting { .. }
+            | ChangeRequest::BrokerSetting { .. }
+            | ChangeRequest::TanistSetting { .. }
+            | ChangeRequest::Balance { .. }
+            | ChangeRequest::Create { .. }
+            | ChangeRequest::Reassign { .. } => {}
+        }
+    }
+    drains
+}
+
+/// Refuses to undo a change that has not ended. Kafka would copy everything, and then copy it back.
+pub fn check_undo(request: &ChangeRequest, changes: &BTreeMap<ChangeId, Change>) -> Result<(), ChangeRefusal> {
+    let is_undone = |id: &ChangeId, change: &Change| match request {
+        ChangeRequest::Undo { change } => change == id,
+        ChangeRequest::Return { broker } => change.plan.request == ChangeRequest::Drain { broker: *broker },
+        _ => false,
+    };
+    let has_started = |change: &Change| matches!(change.status, ChangeStatus::Running | ChangeStatus::Paused { .. });
+    match changes.iter().find(|(id, change)| has_started(change) && is_undone(id, change)) {
+        Some((change, _)) => Err(ChangeRefusal::NotEnded { change: *change }),
+        None => Ok(()),
+    }
+}
+
+impl Planner<'_> {
+    /// Moves the old replicas back. From then on, the broker also gets new ones, so there is a plan even if nothing moves.
+    pub(super) fn return_replicas(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
+        self.cluster.check_broker(broker)?;
+        let drain = drains(self.past.iter().map(|(id, plan)| (*id, plan))).remove(&broker);
+        match self.undo(drain.ok_or(ChangeRefusal::NotDrained { broker })?) {
+            Err(
+                ChangeRefusal::NothingToChange | ChangeRefusal::ChangedSince(_) | ChangeRefusal::DiskWouldFill { .. },
+            ) => Ok(self.plan(Risk::Reversible, Vec::new(), Vec::new())),
+            plan => plan,
+        }
+    }
+
+    pub(super) fn undo(&self, change: ChangeId) -> Result<ChangePlan, ChangeRefusal> {
+        let past = self.past.get(&change).ok_or(ChangeRefusal::UnknownChange { change })?;
+        if !past.can_undo() {
+            return Err(ChangeRefusal::CannotUndo { change });
+        }
+        let mut since = ChangedSince::default();
+        let settings = self.old_settings(past, &mut since);
+        let plan = if settings.is_empty() {
+            self.change_replicas(self.old_replicas(past, &mut since))
+        } else {
+            Ok(self.change_settings(settings, Vec::new()))
+        };
+        match plan {
+            Err(ChangeRefusal::NothingToChange) if since != ChangedSince::default() => {
+                Err(ChangeRefusal::ChangedSince(since))
+            }
+            Ok(mut plan) if since != ChangedSince::default() => {
+                plan.warnings.push(ChangeWarning::ChangedSince(since));
+                Ok(plan)
+            }
+            plan => plan,
+        }
+    }
+
+    /// Returns the old values of the settings, without those that somebody has changed since. The readings can be older than the change.
+    fn old_settings(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<SettingChange> {
+        let settings = past.steps.iter().flat_map(|step| match step {
+            ChangeStep::ChangeSettings { settings } => settings.as_slice(),
+            _ => &[],
+        });
+        let mut old = Vec::new();
+        for change in settings.filter(|change| !is_throttle(&change.name)) {
+            let owner = match change.owner {
+                SettingOwner::Topic(topic) => self.cluster.topology.topics.get(&topic).map(|topic| topic.name.clone()),
+                SettingOwner::Broker(broker) => {
+                    self.cluster.topology.brokers.contains_key(&broker).then(|| broker.to_string())
+                }
+                SettingOwner::AllBrokers => Some("all brokers".to_owned()),
+            };
+            // The topic may have been deleted.
+            let Some(owner) = owner else { continue };
+            let current = self.own_value(change.owner, &change.name);
+            if current.is_none_or(|current| current == change.to || current == change.from) {
+                old.push(SettingChange { from: change.to.clone(), to: change.from.clone(), ..change.clone() });
+            } else {
+                since.settings.push(format!("{} of {owner}", change.name));
+            }
+        }
+        old
+    }
+
+    /// Returns the old replicas of the partitions that are still on the brokers of the change.
+    fn old_replicas(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<ReplicaChange> {
+        let mut changes: BTreeMap<PartitionId, &ReplicaChange> = BTreeMap::new();
+        for step in &past.steps {
+            if let ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } = step {
+                changes.extend(partitions.iter().map(|change| (change.partition, change)));
+            }
+        }
+        let (mut old, mut moved_since) = (Vec::new(), Vec::new());
+        for (id, change) in changes {
+            let Some(partition) = self.cluster.topology.partitions.get(&id) else { continue };
+            // While Kafka moves a partition, it lists the old and the new replicas. The plan is then refused.
+            if has_same_brokers(&partition.replicas, &change.to) || partition.reassigning {
+                old.push(ReplicaChange { partition: id, from: partition.replicas.clone(), to: change.from.clone() });
+            } else if !has_same_brokers(&partition.replicas, &change.from) {
+                moved_since.push(id);
+            }
+        }
+        since.partitions = self.named(moved_since);
+        old
+    }
+}

@@ -1,0 +1,340 @@
+//! Detection: finds out from a snapshot what is wrong with each broker.
+//!
+//! The first matching rule in `FINDING_RULES` names the finding. If a broker seems unreachable but no rule matches
+//! yet, for example because there is no majority or no fresh metadata, there is no finding until
+//! [`INCONCLUSIVE_AFTER`] has passed.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::policy::Policy;
+use super::votes::{self, VoteCount};
+use tanist_model::finding::{CatchUpResult, Finding, FindingKind};
+use tanist_model::ids::BrokerId;
+use tanist_model::login::LoginFailure;
+use tanist_model::observation::{MetadataLagState, ProbeError};
+use tanist_model::snapshot::{BrokerLoad, OpenIncident, Snapshot};
+use tanist_model::topology::BrokerState;
+
+struct BrokerEvidence {
+    votes: VoteCount,
+    catch_up: CatchUpResult,
+    /// Whether the broker has fetched a metadata record since a majority saw it as unreachable.
+    is_caught_up: bool,
+    load: BrokerLoad,
+    broker_state: BrokerState,
+    topology_recency: TopologyRecency,
+    /// Whether it was in no ISR that it could have given up.
+    was_catching_up: bool,
+}
+
+/// Kafka never fences a broker this soon after its last heartbeat.
+///
+/// So a broker that is out of all ISRs by then has completed a controlled shutdown, even if older metadata first made
+/// it look crashed. Before Kafka 4.0, brokers learn of a change up to half a second late.
+const KAFKA_FENCE_DELAY_MIN: Duration = Duration::from_secs(2);
+
+/// A broker that answered this long after a failure had worked again. Shortly after a failure, some nodes may still get
+/// answers.
+const WORKED_AGAIN_MIN: Duration = Duration::from_secs(3);
+
+/// A broker that pauses this often within some minutes will probably do so again.
+const LONG_PAUSES_MIN: u32 = 3;
+
+/// How many records a broker that still answers must lag behind. Kafka writes at least two a second.
+const LAG_RECORDS_MIN: u64 = 4;
+
+/// After this time, Tanist reports that its nodes disagree about a broker or cannot judge it.
+const INCONCLUSIVE_AFTER: Duration = Duration::from_secs(1);
+
+/// Whether the metadata is newer than the failure, so that it would show a controlled shutdown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum TopologyRecency {
+    /// Also if [`INCONCLUSIVE_AFTER`] has passed.
+    AfterFailure,
+    BeforeFailure,
+}
+
+struct FindingRule {
+    kind: FindingKind,
+    matches: fn(&BrokerEvidence) -> bool,
+}
+
+const FINDING_RULES: &[FindingRule] = &[
+    FindingRule { kind: FindingKind::BrokerRecovering, matches: is_recovering },
+    FindingRule { kind: FindingKind::BrokerShutDown, matches: is_shut_down },
+    FindingRule { kind: FindingKind::LeaderUnreachable, matches: is_leader_unreachable },
+    FindingRule { kind: FindingKind::BrokerCrashed, matches: is_crashed },
+    FindingRule { kind: FindingKind::BrokerUnresponsive, matches: is_unresponsive },
+    FindingRule { kind: FindingKind::ClientListenerUnreachable, matches: is_client_listener_unreachable },
+    FindingRule { kind: FindingKind::MetadataLagging, matches: is_metadata_lagging },
+    FindingRule { kind: FindingKind::UnregisteredButRunning, matches: is_unregistered_but_running },
+    FindingRule { kind: FindingKind::ConflictingViews, matches: has_conflicting_views },
+    FindingRule { kind: FindingKind::Unknown, matches: is_unknown },
+];
+
+/// The broker refuses connections, but follows the metadata log again after it lagged or was fenced: it is starting.
+fn is_recovering(evidence: &BrokerEvidence) -> bool {
+    evidence.confirmed_refused()
+        && evidence.was_fenced_or_lagging()
+        && evidence.catch_up.state == MetadataLagState::CaughtUp
+        && 2 <= evidence.catch_up.caught_up_records
+}
+
+/// The broker refuses connections, but it had given up all its leaderships and ISR memberships before.
+fn is_shut_down(evidence: &BrokerEvidence) -> bool {
+    let left_all_isrs = evidence.load.partitions_led == 0 && evidence.load.shared_isrs == 0;
+    let could_leave = !evidence.was_catching_up || evidence.load.replicas == 0;
+    evidence.confirmed_refused()
+        && left_all_isrs
+        && could_leave
+        && evidence.topology_recency == TopologyRecency::AfterFailure
+}
+
+/// A leader is unreachable, and it is not yet known whether it still follows the metadata log.
+fn is_leader_unreachable(evidence: &BrokerEvidence) -> bool {
+    evidence.confirmed_unreachable()
+        && 0 < evidence.load.partitions_led
+        && !evidence.catch_up.state.is_lagging()
+        && !evidence.is_caught_up
+}
+
+fn is_crashed(evidence: &BrokerEvidence) -> bool {
+    evidence.confirmed_unreachable() && evidence.votes.mostly_refused() && evidence.catch_up.state.is_lagging()
+}
+
+fn is_unresponsive(evidence: &BrokerEvidence) -> bool {
+    evidence.confirmed_unreachable() && !evidence.votes.mostly_refused() && evidence.catch_up.state.is_lagging()
+}
+
+/// A broker that was away and has fetched only one record may still be starting. The second record tells.
+fn is_client_listener_unreachable(evidence: &BrokerEvidence) -> bool {
+    evidence.confirmed_unreachable()
+        && evidence.is_caught_up
+        && !(evidence.was_fenced_or_lagging() && evidence.catch_up.caught_up_records < 2)
+}
+
+/// The broker answers, but does not follow the metadata log.
+fn is_metadata_lagging(evidence: &BrokerEvidence) -> bool {
+    let far_behind = match evidence.catch_up.state {
+        MetadataLagState::Lagging(records) => LAG_RECORDS_MIN <= records,
+        MetadataLagState::Missing => true,
+        MetadataLagState::Unknown | MetadataLagState::CaughtUp => false,
+    };
+    // Kafka fences such a broker after its session timeout. A broker that is starting does not answer yet.
+    let registered = matches!(evidence.broker_state, BrokerState::Active | BrokerState::Fenced | BrokerState::Unknown);
+    evidence.votes.is_reachable_for_majority() && far_behind && registered
+}
+
+fn is_unregistered_but_running(evidence: &BrokerEvidence) -> bool {
+    evidence.votes.is_reachable_for_majority() && evidence.broker_state == BrokerState::Unregistered
+}
+
+fn has_conflicting_views(evidence: &BrokerEvidence) -> bool {
+    0 < evidence.votes.unreachable
+        && 0 < evidence.votes.contradicting
+        && INCONCLUSIVE_AFTER <= evidence.votes.unreachable_for
+}
+
+/// Some nodes see the broker as unreachable, and no other rule has matched in time. Or a majority cannot judge the
+/// broker, because the nodes cannot observe it or are in poor health.
+fn is_unknown(evidence: &BrokerEvidence) -> bool {
+    let unreachable_for_long = 0 < evidence.votes.unreachable && INCONCLUSIVE_AFTER <= evidence.votes.unreachable_for;
+    unreachable_for_long || evidence.votes.needed <= evidence.votes.unavailable + evidence.votes.abstaining
+}
+
+impl BrokerEvidence {
+    /// If connections are refused, the metadata must be new enough to show a controlled shutdown.
+    fn confirmed_unreachable(&self) -> bool {
+        self.votes.confirmed_unreachable()
+            && (!self.votes.mostly_refused() || self.topology_recency == TopologyRecency::AfterFailure)
+    }
+
+    /// Whether the broker was fenced, or lagged at any time since it became unreachable.
+    fn was_fenced_or_lagging(&self) -> bool {
+        self.broker_state == BrokerState::Fenced || self.catch_up.lagged_since_unreachable
+    }
+
+    fn confirmed_refused(&self) -> bool {
+        self.votes.confirmed_unreachable() && self.votes.mostly_refused()
+    }
+}
+
+pub fn detect(snapshot: &Snapshot, policy: &Policy) -> Vec<Finding> {
+    let unreachable_brokers = votes::unreachable_brokers(snapshot, policy);
+    known_brokers(snapshot)
+        .into_iter()
+        .filter_map(|broker| classify(broker, unreachable_brokers, snapshot, policy))
+        .collect()
+}
+
+pub fn detect_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Finding> {
+    classify(broker, votes::unreachable_brokers(snapshot, policy), snapshot, policy)
+}
+
+/// Returns `true` if a majority sees the broker as unreachable and no node contradicts.
+pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    votes::count_votes(broker, snapshot, policy).confirmed_unreachable()
+}
+
+/// Returns `true` if a majority sees the broker as healthy. The incident then ends, and a failback may begin.
+pub fn is_reachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    votes::count_votes(broker, snapshot, policy).is_reachable_for_majority()
+}
+
+/// Returns `true` if a majority gets answers from the broker. It may have answered again only just now.
+pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let votes = votes::count_votes(broker, snapshot, policy);
+    votes.needed <= votes.answered
+}
+
+/// Returns `true` if the broker of an open incident has worked again since it failed, and is unreachable once more.
+pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let Some(incident) = snapshot.constraints.incidents.get(&broker) else { return false };
+    let Some(failed_at) = incident.failed_at.filter(|_| incident.kind.has_stopped()) else { return false };
+    let answers = votes::broker_observations(broker, snapshot, policy);
+    let last_answer = answers.filter_map(|observation| observation.last_success_sent_ago).min();
+    last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at))
+        && is_unreachable(broker, snapshot, policy)
+}
+
+/// Returns `true` if a majority has seen several long pauses of the broker in the last minutes.
+pub fn keeps_pausing(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    LONG_PAUSES_MIN <= votes::long_pauses(broker, snapshot, policy)
+}
+
+/// Returns `true` if a majority has seen a long pause of the broker in the last minutes.
+pub fn has_paused(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    0 < votes::long_pauses(broker, snapshot, policy)
+}
+
+/// Returns how long a broker's answers take, if clients notice it.
+pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
+    votes::slow_answers(broker, snapshot, policy)
+}
+
+/// Returns why new connections to a broker fail, although the ones that are open work.
+///
+/// If the reason is a login that only Tanist uses, this returns nothing.
+pub fn new_connection_error(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<ProbeError> {
+    let concerns_clients = |error: &ProbeError| {
+        matches!(
+            error,
+            ProbeError::ConnectionLimit
+                | ProbeError::NoAnswer
+                | ProbeError::LoginFailed(LoginFailure::CertificateExpired)
+        )
+    };
+    votes::new_connection_error(broker, snapshot, policy).filter(concerns_clients)
+}
+
+/// Returns the brokers about which the nodes disagree. All nodes should probe them again at once.
+pub fn conflicting_brokers(snapshot: &Snapshot, policy: &Policy) -> Vec<BrokerId> {
+    let split = |broker: &BrokerId| {
+        let votes = votes::count_votes(*broker, snapshot, policy);
+        0 < votes.unreachable && 0 < votes.contradicting
+    };
+    known_brokers(snapshot).into_iter().filter(split).collect()
+}
+
+/// Returns the brokers that refuse connections, but have no finding yet because the metadata is older than the failure.
+pub fn awaiting_topology(snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
+    let awaits = |broker: &BrokerId| {
+        let evidence = broker_evidence(*broker, snapshot, policy);
+        evidence.confirmed_refused() && evidence.topology_recency == TopologyRecency::BeforeFailure
+    };
+    known_brokers(snapshot).into_iter().filter(awaits).collect()
+}
+
+fn known_brokers(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
+    snapshot.topology.brokers.keys().chain(snapshot.constraints.incidents.keys()).copied().collect()
+}
+
+fn classify(broker: BrokerId, unreachable_brokers: u32, snapshot: &Snapshot, policy: &Policy) -> Option<Finding> {
+    let evidence = broker_evidence(broker, snapshot, policy);
+    // What an earlier failure looked like says nothing about a new one.
+    let incident = snapshot.constraints.incidents.get(&broker).filter(|_| !has_failed_again(broker, snapshot, policy));
+    let kind = incident_kind(incident, &evidence)?;
+    let unreachable = votes::broker_observations(broker, snapshot, policy)
+        .find(|observation| observation.reachability.is_unreachable());
+    Some(Finding {
+        kind,
+        broker,
+        listener: unreachable
+            .filter(|_| kind == FindingKind::ClientListenerUnreachable)
+            .map(|own| own.listener.clone()),
+        votes: votes::votes_on(broker, evidence.votes.unreachable_for, snapshot, policy).collect(),
+        catch_up: evidence.catch_up,
+        client_traffic: votes::progress(broker, snapshot, policy),
+        partitions_led: evidence.load.partitions_led,
+        unreachable_brokers,
+        unreachable_for: evidence.votes.unreachable_for,
+    })
+}
+
+fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> BrokerEvidence {
+    let votes = votes::count_votes(broker, snapshot, policy);
+    // Equal ages are enough: the metadata is requested as soon as the second connection is refused.
+    let is_recent = snapshot.topology_age <= votes.unreachable_for || INCONCLUSIVE_AFTER <= votes.unreachable_for;
+    let catch_up = votes::catch_up(broker, snapshot, policy);
+    BrokerEvidence {
+        topology_recency: if is_recent { TopologyRecency::AfterFailure } else { TopologyRecency::BeforeFailure },
+        is_caught_up: votes::caught_up_since_failure(&catch_up, broker, snapshot, policy),
+        catch_up,
+        load: snapshot.loads.get(&broker).copied().unwrap_or_default(),
+        broker_state: snapshot.topology.brokers.get(&broker).map_or(BrokerState::Unknown, |known| known.state),
+        was_catching_up: votes::is_catching_up(broker, snapshot, policy),
+        votes,
+    }
+}
+
+/// Returns the name of the finding.
+///
+/// An incident keeps its name until the broker is healthy, unless more becomes known. After Tanist has taken a
+/// broker out of every ISR, this must not look like a controlled shutdown.
+fn incident_kind(incident: Option<&OpenIncident>, evidence: &BrokerEvidence) -> Option<FindingKind> {
+    // Kafka fences a dead broker after a while, which removes it from all ISRs too.
+    let had_led = |incident: &OpenIncident| {
+        incident.kind == FindingKind::LeaderUnreachable && KAFKA_FENCE_DELAY_MIN <= evidence.votes.unreachable_for
+    };
+    let can_be_shut_down = incident.is_none_or(|incident| !incident.acted && !had_led(incident));
+    let rules = FINDING_RULES.iter().filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown);
+    let found = rules.into_iter().find(|rule| (rule.matches)(evidence)).map(|rule| rule.kind);
+    // A lagging broker that Kafka has fenced is not healthy until Kafka has unfenced it, even if it no longer lags.
+    let still_fenced = |incident: &OpenIncident| {
+        incident.kind == FindingKind::MetadataLagging && evidence.broker_state == BrokerState::Fenced
+    };
+    let Some(incident) =
+        incident.filter(|incident| !evidence.votes.is_reachable_for_majority() || still_fenced(incident))
+    else {
+        return found;
+    };
+    match (incident.kind, found) {
+        (_, Some(FindingKind::BrokerRecovering)) => found,
+        // Older metadata may still list the broker in ISRs. After a controlled shutdown, it cannot rejoin one before it
+        // restarts.
+        (FindingKind::BrokerShutDown, Some(FindingKind::BrokerCrashed)) => Some(incident.kind),
+        (FindingKind::BrokerCrashed, Some(FindingKind::BrokerShutDown))
+            if evidence.votes.unreachable_for < KAFKA_FENCE_DELAY_MIN =>
+        {
+            found
+        }
+        (FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive, _) => Some(incident.kind),
+        (
+            FindingKind::ClientListenerUnreachable,
+            Some(FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive),
+        ) => found,
+        (FindingKind::ClientListenerUnreachable, _) => Some(incident.kind),
+        // Less is known than before, which says nothing new about the broker.
+        (_, Some(FindingKind::ConflictingViews | FindingKind::Unknown) | None) => Some(incident.kind),
+        (_, Some(_)) => found,
+    }
+}
+
+/// Returns the time since the first node saw the broker as unreachable.
+pub fn unreachable_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Duration {
+    votes::count_votes(broker, snapshot, policy).unreachable_for
+}

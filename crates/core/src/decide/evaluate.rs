@@ -1,0 +1,227 @@
+//! Runs detection, planning and the guard for a snapshot, and again for a recorded decision.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::detect::{detect, detect_broker, is_unreachable};
+use super::guard::{guard, too_many_unreachable};
+use super::plan::{plan_digest, plan_failback, plan_for, plan_undo};
+use super::policy::Policy;
+use tanist_model::finding::{Ballot, Finding, FindingKind};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::plan::{Origin, Plan, PlanDigest};
+use tanist_model::record::{Decision, DecisionVerdict, Inaction, NoPlan};
+use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::Topology;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[must_use]
+pub struct Evaluation {
+    pub finding: Finding,
+    pub plan: Option<(Plan, PlanDigest)>,
+    pub ruling: Option<Ruling>,
+    pub inaction: Option<Inaction>,
+}
+
+/// Whether a recorded decision gives the same result when it is computed again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ReplayResult {
+    Same,
+    Differs { what: String },
+}
+
+pub fn evaluate(snapshot: &Snapshot, policy: &Policy) -> Vec<Evaluation> {
+    detect(snapshot, policy).into_iter().map(|finding| evaluate_finding(finding, snapshot, policy)).collect()
+}
+
+/// Decides about one broker. `None` if it has no problem.
+pub fn evaluate_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Evaluation> {
+    detect_broker(broker, snapshot, policy).map(|finding| evaluate_finding(finding, snapshot, policy))
+}
+
+fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> Evaluation {
+    let nothing = |finding, inaction| Evaluation { finding, plan: None, ruling: None, inaction: Some(inaction) };
+    let kind = finding.kind;
+    match kind {
+        FindingKind::BrokerRecovering
+        | FindingKind::BrokerShutDown
+        | FindingKind::ConflictingViews
+        | FindingKind::Unknown => {
+            return nothing(finding, Inaction::NothingToDo(kind));
+        }
+        FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning => {
+            return nothing(finding, Inaction::WarningOnly(kind));
+        }
+        FindingKind::LeaderUnreachable
+        | FindingKind::BrokerCrashed
+        | FindingKind::BrokerUnresponsive
+        | FindingKind::ClientListenerUnreachable => {}
+    }
+    // An incident keeps its finding until the broker is healthy, but Tanist acts only while the broker is unreachable.
+    if !is_unreachable(finding.broker, snapshot, policy) {
+        let inaction = abstention_objection(&finding, snapshot, policy)
+            .map_or(Inaction::NothingToDo(kind), |held| Inaction::Held(vec![held]));
+        return nothing(finding, inaction);
+    }
+    let plan = match plan_for(&finding, snapshot, policy) {
+        Ok(plan) => plan,
+        Err(reason) => return nothing(finding, Inaction::NoPlan(reason)),
+    };
+    let ruling = guard(&plan, Some(&finding), snapshot, policy);
+    let inaction = match &ruling {
+        Ruling::Held(objections) => Some(Inaction::Held(objections.clone())),
+        Ruling::Allowed | Ruling::NeedsApproval { .. } => None,
+    };
+    let digest = plan_digest(&plan);
+    Evaluation { finding, plan: Some((plan, digest)), ruling: Some(ruling), inaction }
+}
+
+/// Returns the objection if only abstaining nodes prevent a majority.
+///
+/// When most brokers are down, every node's health score gets worse and none may vote. Without this objection, Tanist
+/// would not say why it does nothing.
+fn abstention_objection(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Option<Objection> {
+    let count = |ballot: Ballot| finding.votes.values().filter(|vote| vote.ballot == ballot).count();
+    let (unreachable, abstaining) = (count(Ballot::Unreachable), count(Ballot::Abstained));
+    let needed = (finding.votes.len() / 2 + 1).max(2);
+    let is_possible = 0 < abstaining && needed <= unreachable + abstaining && count(Ballot::Reachable) == 0;
+    let small = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
+    let no_majority = || Objection::NoMajority { votes: small(unreachable), needed: small(needed) };
+    is_possible.then(|| too_many_unreachable(snapshot, policy).unwrap_or_else(no_majority))
+}
+
+/// Removes the partitions that the decision does not depend on. The load of each broker still counts the whole cluster.
+pub fn prune(snapshot: &Snapshot, evaluation: &Evaluation) -> Snapshot {
+    let broker = evaluation.finding.broker;
+    // If there is no plan, and no partition is the reason for that, the decision depends on no partition.
+    let needed = match (&evaluation.plan, &evaluation.inaction) {
+        (None, Some(Inaction::NothingToDo(_) | Inaction::WarningOnly(_))) => BTreeSet::new(),
+        (Some(_), _) | (None, _) => partitions_of(broker, &snapshot.topology),
+    };
+    retain_partitions(snapshot, needed)
+}
+
+pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
+    retain_partitions(snapshot, plan.undo.iter().flat_map(|original| original.partitions.iter()).collect())
+}
+
+/// Returns the partitions that a broker leads or could lead, and a partition with the highest replication factor. From
+/// this factor, the guard decides whether a broker may be unregistered.
+fn partitions_of(broker: BrokerId, topology: &Topology) -> BTreeSet<PartitionId> {
+    let affected = topology.partitions.iter().filter(|(_, partition)| {
+        partition.leader == Some(broker) || partition.isr.contains(&broker) || partition.elr.contains(&broker)
+    });
+    let widest = topology.partitions.iter().max_by_key(|(id, partition)| (partition.replicas.len(), **id));
+    affected.chain(widest).map(|(id, _)| *id).collect()
+}
+
+fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> Snapshot {
+    let whole = &snapshot.topology;
+    let topics: BTreeSet<_> = partitions.iter().map(|id| id.topic).collect();
+    let topology = Topology {
+        cluster: whole.cluster.clone(),
+        brokers: whole.brokers.clone(),
+        topics: topics.iter().filter_map(|id| whole.topics.get(id).map(|topic| (*id, topic.clone()))).collect(),
+        partitions: partitions
+            .iter()
+            .filter_map(|id| whole.partitions.get(id).map(|partition| (*id, partition.clone())))
+            .collect(),
+    };
+    Snapshot {
+        topology: Arc::new(topology),
+        log_ends: snapshot.log_ends.for_partitions(&partitions),
+        records_in_per_sec: snapshot.records_in_per_sec.for_partitions(&partitions),
+        bytes_in_per_sec: snapshot.bytes_in_per_sec.for_partitions(&partitions),
+        reassigning: partitions.intersection(&snapshot.reassigning).copied().collect(),
+        taken_at: snapshot.taken_at,
+        taken_by: snapshot.taken_by,
+        controller: snapshot.controller,
+        reports: snapshot.reports.clone(),
+        voters: snapshot.voters.clone(),
+        topology_age: snapshot.topology_age,
+        topology_sources: snapshot.topology_sources.clone(),
+        loads: snapshot.loads.clone(),
+        cordoned: snapshot.cordoned.clone(),
+        known_directories: snapshot
+            .known_directories
+            .iter()
+            .map(|(broker, known)| {
+                (*broker, Arc::new(partitions.iter().copied().filter(|id| known.contains(id)).collect()))
+            })
+            .collect(),
+        constraints: snapshot.constraints.clone(),
+        missing: snapshot.missing.clone(),
+    }
+}
+
+pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
+    let again = match &decision.finding {
+        Some(finding) => match evaluate_broker(finding.broker, &decision.snapshot, policy) {
+            Some(again) if again.finding != *finding => {
+                return differs("the finding", finding.kind, again.finding.kind);
+            }
+            Some(again) => (again.plan, again.ruling, again.inaction),
+            None => return differs("the finding", finding.kind, "none"),
+        },
+        None => match &decision.plan {
+            Some(plan) => replay_restore(plan, &decision.snapshot, policy),
+            None => return ReplayResult::Differs { what: "the record has neither a finding nor a plan".to_owned() },
+        },
+    };
+    let (plan, ruling, inaction) = again;
+    let digest_again = plan.as_ref().map(|(_, digest)| *digest);
+    if digest_again != decision.plan_digest || decision.plan.as_ref().map(plan_digest) != decision.plan_digest {
+        let short = |digest: &Option<PlanDigest>| digest.map_or_else(|| "none".to_owned(), |digest| digest.short());
+        return differs("the plan", short(&decision.plan_digest), short(&digest_again));
+    }
+    if ruling != decision.ruling {
+        return differs("the ruling", format!("{:?}", decision.ruling), format!("{ruling:?}"));
+    }
+    match (&decision.verdict, inaction) {
+        (DecisionVerdict::DoNothing(Inaction::RetriesExhausted), None) => ReplayResult::Same,
+        (DecisionVerdict::DoNothing(recorded), again) if again.as_ref() != Some(recorded) => {
+            differs("the reason for not acting", format!("{recorded:?}"), format!("{again:?}"))
+        }
+        (DecisionVerdict::DoNothing(_), _) => ReplayResult::Same,
+        (DecisionVerdict::Act { .. } | DecisionVerdict::WouldAct | DecisionVerdict::AwaitApproval { .. }, None) => {
+            ReplayResult::Same
+        }
+        (
+            DecisionVerdict::Act { .. } | DecisionVerdict::WouldAct | DecisionVerdict::AwaitApproval { .. },
+            Some(again),
+        ) => differs("the verdict", "an action", format!("{again:?}")),
+    }
+}
+
+type ReplayedParts = (Option<(Plan, PlanDigest)>, Option<Ruling>, Option<Inaction>);
+
+/// The plan of a failback or undo contains the original replica order, so it can be made again.
+fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> ReplayedParts {
+    let planned = match &recorded.origin {
+        Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &recorded.undo, snapshot, policy),
+        Origin::Undo { incident, by } => plan_undo(*incident, by, &recorded.undo, snapshot, policy),
+        // The recorded plan is one step of a change. Only the guard decides again.
+        Origin::Change { .. } => Ok(recorded.clone()),
+        Origin::Finding { .. } => Err(NoPlan::TopologyUnknown),
+    };
+    match planned {
+        Err(reason) => (None, None, Some(Inaction::NoPlan(reason))),
+        Ok(plan) => {
+            let ruling = guard(&plan, None, snapshot, policy);
+            let inaction = match &ruling {
+                Ruling::Held(objections) => Some(Inaction::Held(objections.clone())),
+                Ruling::Allowed | Ruling::NeedsApproval { .. } => None,
+            };
+            let digest = plan_digest(&plan);
+            (Some((plan, digest)), Some(ruling), inaction)
+        }
+    }
+}
+
+fn differs(what: &str, recorded: impl std::fmt::Display, again: impl std::fmt::Display) -> ReplayResult {
+    ReplayResult::Differs { what: format!("{what}: recorded {recorded}, decided again {again}") }
+}

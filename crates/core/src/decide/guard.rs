@@ -1,0 +1,217 @@
+//! The guard: checks whether a plan may run, and checks each step again just before it is sent.
+//!
+//! It shares no code with `plan` or `votes` and counts everything again from the snapshot, so that a single bug cannot
+//! both create a bad plan and let it pass. Each reason to hold a plan is an [`Objection`].
+
+mod broker_steps;
+mod change_steps;
+mod context;
+mod moves;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use self::context::{GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers};
+use super::policy::{Mode, Policy};
+use tanist_model::finding::{Finding, FindingKind};
+use tanist_model::ids::{BrokerId, IncidentId, Person};
+use tanist_model::plan::{Origin, Plan, Precondition, Risk, Step};
+use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::snapshot::{CoolDown, Snapshot};
+
+/// How many different people must approve what can lose records.
+pub const DATA_LOSS_APPROVERS: u8 = 2;
+
+type Objections = BTreeSet<Objection>;
+
+/// Checks a whole plan before it is committed.
+pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> Ruling {
+    let context = GuardContext { snapshot, policy };
+    let mut objections = Objections::new();
+    check_readiness(&context, &mut objections);
+    check_metadata_source(&context, &mut objections);
+    if let Some(incident) = snapshot.constraints.in_flight {
+        objections.insert(Objection::PlanInFlight(incident));
+    }
+    check_cool_downs(plan, &context, &mut objections);
+    check_origin(plan, finding, &context, &mut objections);
+    moves::check_moves(plan, &context, &mut objections);
+    for step in &plan.steps {
+        broker_steps::check_broker_step(step, &context, &mut objections);
+        change_steps::check_change_step(step, &context, &mut objections);
+    }
+    if plan.steps.is_empty() {
+        objections.insert(Objection::ClusterStateChanged);
+    }
+    if objections.is_empty() { required_approval(plan, policy) } else { Ruling::Held(objections.into_iter().collect()) }
+}
+
+/// Checks one step just before it is sent. The running plan and its cool-downs do not count as objections to its own
+/// steps.
+pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<Objection> {
+    let context = GuardContext { snapshot, policy };
+    let mut objections = Objections::new();
+    check_readiness(&context, &mut objections);
+    if let Some(broker) = failed_broker(plan) {
+        check_blast_radius(&context, &mut objections);
+        if snapshot.constraints.maintenance.contains(&broker) {
+            objections.insert(Objection::Maintenance(broker));
+        }
+    }
+    for expected in &step.preconditions {
+        check_precondition(expected, &context, &mut objections);
+    }
+    moves::recheck_moves(step, &context, &mut objections);
+    broker_steps::check_broker_step(step, &context, &mut objections);
+    change_steps::check_change_step(step, &context, &mut objections);
+    objections.into_iter().collect()
+}
+
+/// Returns an objection if too many brokers are unreachable.
+///
+/// The reports of nodes in poor health count here. If most brokers are down, no node may vote, and Tanist still needs
+/// to give the reason for not acting.
+pub fn too_many_unreachable(snapshot: &Snapshot, policy: &Policy) -> Option<Objection> {
+    let context = GuardContext { snapshot, policy };
+    blast_radius_objection(&reported_unreachable(&context), &context)
+}
+
+fn required_approval(plan: &Plan, policy: &Policy) -> Ruling {
+    let risk = plan.steps.iter().map(|step| step.action.risk()).fold(plan.risk, Risk::max);
+    let needs =
+        |approvals_needed| Ruling::NeedsApproval { risk, approvals_needed, expires_in: policy.act.approval_expires };
+    match (policy.mode, risk) {
+        // People approve a change as a whole, before its first step.
+        _ if matches!(plan.origin, Origin::Change { .. }) => Ruling::Allowed,
+        // It only takes back an approved failback that has stopped writes.
+        _ if matches!(&plan.origin, Origin::Undo { by, .. } if *by == Person::tanist()) => Ruling::Allowed,
+        (Mode::Observe | Mode::Approve | Mode::Auto, Risk::DataLoss) => needs(DATA_LOSS_APPROVERS),
+        (Mode::Approve, _) | (_, Risk::Costly) => needs(1),
+        _ if policy.approval.second_person && matches!(plan.origin, Origin::Undo { .. }) => needs(1),
+        // In mode `observe`, show what `auto` would do.
+        (Mode::Observe | Mode::Auto, Risk::None | Risk::Reversible) => Ruling::Allowed,
+    }
+}
+
+fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
+    let snapshot = context.snapshot;
+    if snapshot.constraints.paused {
+        objections.insert(Objection::Paused);
+    }
+    let own = snapshot.reports.get(&snapshot.taken_by);
+    if !own.is_some_and(|received| received.report.reaches_controller) {
+        objections.insert(Objection::ControllerUnreachable);
+    }
+    let (age, limit) = (snapshot.topology_age, context.policy.limits.topology_age_max);
+    if limit < age {
+        objections.insert(Objection::StaleSnapshot { age, limit });
+    }
+}
+
+/// A single broker may return old metadata. Accept it only if no other broker could be asked.
+fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections) {
+    let sources = &context.snapshot.topology_sources;
+    let (Some(source), 1) = (sources.first().copied(), sources.len()) else { return };
+    let brokers = context.snapshot.topology.brokers.keys();
+    if brokers
+        .filter(|broker| context.votes_needed() <= context.reachable_votes(**broker))
+        .any(|broker| *broker != source)
+    {
+        objections.insert(Objection::SingleMetadataSource(source));
+    }
+}
+
+fn check_cool_downs(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let Some(broker) = plan_broker(plan) else { return };
+    let cool_down = context.snapshot.constraints.cool_downs.get(&broker);
+    if let Some(CoolDown { incident, until }) = cool_down.copied()
+        && context.snapshot.taken_at < until
+        && Some(incident) != own_incident(plan, context.snapshot)
+    {
+        objections.insert(Objection::CoolDown { broker, incident, until });
+    }
+}
+
+fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'_>, objections: &mut Objections) {
+    match &plan.origin {
+        Origin::Finding { kind, broker } => {
+            if finding.is_none_or(|finding| (finding.kind, finding.broker) != (*kind, *broker)) {
+                objections.insert(Objection::ClusterStateChanged);
+            }
+            check_precondition(&Precondition::StillUnreachable(*broker), context, objections);
+            check_blast_radius(context, objections);
+            if context.snapshot.constraints.maintenance.contains(broker) {
+                objections.insert(Objection::Maintenance(*broker));
+            }
+            // If connections are refused, do not wait for signs of client traffic.
+            let refused_and_unclassified = *kind == FindingKind::LeaderUnreachable && context.mostly_refused(*broker);
+            if !refused_and_unclassified && !context.is_unreachable_and_lagging(*broker) {
+                check_client_traffic(*broker, context, objections);
+            }
+        }
+        Origin::Failback { broker, .. } => {
+            check_precondition(&Precondition::Reachable(*broker), context, objections);
+            check_blast_radius(context, objections);
+            if context.snapshot.constraints.maintenance.contains(broker) {
+                objections.insert(Objection::Maintenance(*broker));
+            }
+        }
+        // Only hold what is impossible or harmful, because the operator sees the cluster.
+        Origin::Undo { .. } | Origin::Change { .. } => {}
+    }
+}
+
+fn check_blast_radius(context: &GuardContext<'_>, objections: &mut Objections) {
+    let unreachable = unreachable_brokers(context);
+    objections.extend(blast_radius_objection(&unreachable, context));
+}
+
+fn check_client_traffic(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
+    let active_partitions = context.growing_partitions(broker);
+    if 0 < active_partitions {
+        objections.insert(Objection::ClientTraffic { active_partitions });
+    }
+}
+
+/// Checks a precondition about a broker. `moves` checks those about partitions.
+fn check_precondition(expected: &Precondition, context: &GuardContext<'_>, objections: &mut Objections) {
+    match expected {
+        Precondition::StillUnreachable(broker) => {
+            let (votes, needed) = (context.unreachable_votes(*broker), context.votes_needed());
+            if votes < needed {
+                objections.insert(Objection::NoMajority { votes, needed });
+            }
+        }
+        Precondition::Reachable(broker) => {
+            // A failback is never urgent, so a broker that lags has to wait.
+            if context.reachable_votes(*broker) < context.votes_needed() || context.is_lagging(*broker) {
+                objections.insert(Objection::ClusterStateChanged);
+            }
+        }
+        Precondition::MovesStillValid | Precondition::AllInSync | Precondition::NotReassigning => {}
+    }
+}
+
+fn plan_broker(plan: &Plan) -> Option<BrokerId> {
+    match &plan.origin {
+        Origin::Finding { broker, .. } | Origin::Failback { broker, .. } => Some(*broker),
+        Origin::Undo { .. } | Origin::Change { .. } => None,
+    }
+}
+
+fn failed_broker(plan: &Plan) -> Option<BrokerId> {
+    match &plan.origin {
+        Origin::Finding { broker, .. } => Some(*broker),
+        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => None,
+    }
+}
+
+fn own_incident(plan: &Plan, snapshot: &Snapshot) -> Option<IncidentId> {
+    match &plan.origin {
+        Origin::Finding { broker, .. } => snapshot.constraints.incidents.get(broker).map(|incident| incident.id),
+        Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => Some(*incident),
+        Origin::Change { change, .. } => Some(change.0),
+    }
+}

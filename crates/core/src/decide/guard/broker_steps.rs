@@ -1,0 +1,74 @@
+//! The guard's checks of steps that take a broker out of service.
+
+use super::Objections;
+use super::context::{GuardContext, expected_blast_radius_objection};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::plan::{Action, Step};
+use tanist_model::ruling::Objection;
+use tanist_model::topology::{Partition, PartitionSet};
+
+pub(super) fn check_broker_step(step: &Step, context: &GuardContext<'_>, objections: &mut Objections) {
+    match &step.action {
+        Action::RemoveFromIsr { broker, .. } => objections.extend(expected_blast_radius_objection(*broker, context)),
+        Action::Unregister { broker } => {
+            objections.extend(expected_blast_radius_objection(*broker, context));
+            check_unregister(*broker, context, objections);
+            check_collateral(*broker, context, objections);
+        }
+        Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => {}
+    }
+}
+
+/// Kafka refuses all replica lists that name an unregistered broker. And if the broker is the only in-sync member of a
+/// partition, no other replica can lead it.
+fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
+    let topology = &context.snapshot.topology;
+    let left = topology.brokers.keys().filter(|other| **other != broker && context.is_registered(**other)).count();
+    let factor = topology.partitions.values().map(|partition| partition.replicas.len()).max().unwrap_or(0);
+    if !context.is_registered(broker) || left < factor {
+        objections.insert(Objection::NamesUnregistered(broker));
+    }
+    let partitions: PartitionSet = topology
+        .partitions
+        .iter()
+        .filter(|(_, partition)| is_only_member(broker, partition))
+        .map(|(id, _)| *id)
+        .collect();
+    if !partitions.is_empty() {
+        objections.insert(Objection::OnlyMember { broker, partitions });
+    }
+}
+
+/// If a broker is alone in the ISR, Kafka can elect a member of the ELR. An ELR with only this broker counts even if the ISR
+/// has members, because it can lead if the ISR is lost.
+fn is_only_member(broker: BrokerId, partition: &Partition) -> bool {
+    let only = |set: &std::collections::BTreeSet<BrokerId>| set.len() == 1 && set.contains(&broker);
+    only(&partition.elr) || (only(&partition.isr) && partition.elr.is_empty())
+}
+
+/// Objects if partitions would become unavailable or fall below the minimum ISR, although Kafka alone would not cause
+/// that. If the minimum ISR is unknown, all replicas are required.
+fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
+    let (mut unavailable, mut under_min_isr): (Vec<PartitionId>, Vec<PartitionId>) = (Vec::new(), Vec::new());
+    let unreachable = context.votes_needed() <= context.unreachable_votes(broker);
+    for (id, partition) in &context.snapshot.topology.partitions {
+        if !partition.isr.contains(&broker) {
+            continue;
+        }
+        let is_available = partition.leader.is_some_and(|leader| leader != broker || !unreachable);
+        let configured = context.snapshot.topology.topics.get(&id.topic).and_then(|topic| topic.min_isr);
+        let min_isr = configured.map_or(partition.replicas.len(), |min| usize::from(min).min(partition.replicas.len()));
+        let (in_sync, left) = (partition.isr.len(), partition.isr.len() - 1);
+        if is_available && left == 0 {
+            unavailable.push(*id);
+        } else if is_available && min_isr <= in_sync && left < min_isr {
+            under_min_isr.push(*id);
+        }
+    }
+    if !unavailable.is_empty() {
+        objections.insert(Objection::Collateral(unavailable.into_iter().collect()));
+    }
+    if !under_min_isr.is_empty() {
+        objections.insert(Objection::MinIsr(under_min_isr.into_iter().collect()));
+    }
+}

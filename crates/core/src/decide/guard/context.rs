@@ -1,0 +1,227 @@
+//! Facts about brokers that the guard needs. It counts them again instead of using the code of `votes`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::decide::policy::Policy;
+use tanist_model::ids::{BrokerId, Rack};
+use tanist_model::observation::{BrokerObservation, ClientTraffic, MetadataLagState, Reachability, Report};
+use tanist_model::ruling::Objection;
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::BrokerState;
+
+/// A broker that Kafka has fenced no longer counts towards the blast radius after this time, so that Tanist can act when
+/// the next one fails. Kafka fences a dead broker within 10 s, and failures within 30 s may have the same cause.
+const IGNORE_FENCED_AFTER: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy)]
+pub(super) struct GuardContext<'a> {
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) policy: &'a Policy,
+}
+
+impl GuardContext<'_> {
+    pub(super) fn votes_needed(&self) -> u8 {
+        let majority = self.snapshot.voters.len() / 2 + 1;
+        u8::try_from(majority).unwrap_or(u8::MAX).max(2)
+    }
+
+    /// Returns all fresh observations with the age of the report, also from nodes that may not vote.
+    fn all_observations(&self, broker: BrokerId) -> impl Iterator<Item = (&Report, &BrokerObservation, Duration)> {
+        self.snapshot
+            .reports
+            .iter()
+            .filter(|(node, received)| {
+                self.snapshot.voters.contains(node) && received.age <= self.policy.limits.report_age_max
+            })
+            .filter_map(move |(_, received)| {
+                received.report.brokers.get(&broker).map(|observation| (&received.report, observation, received.age))
+            })
+    }
+
+    /// Returns the fresh observations of nodes that may vote, with the age of the report.
+    fn voting_observations(&self, broker: BrokerId) -> impl Iterator<Item = (&BrokerObservation, Duration)> {
+        self.all_observations(broker)
+            .filter(move |(report, ..)| {
+                report.local_health < self.policy.limits.abstain_at_health_score && !report.no_vote_on.contains(&broker)
+            })
+            .map(|(_, observation, age)| (observation, age))
+    }
+
+    /// Returns the number of nodes that see the broker as unreachable, minus those that contradict. A node contradicts
+    /// if it got an answer to a request that it sent after the first of them saw the failure.
+    pub(super) fn unreachable_votes(&self, broker: BrokerId) -> u8 {
+        let unreachable = |(observation, age): (&BrokerObservation, Duration)| {
+            observation.reachability.is_unreachable().then(|| observation.unchanged_for.saturating_add(age))
+        };
+        let durations: Vec<Duration> = self.voting_observations(broker).filter_map(unreachable).collect();
+        let Some(longest) = durations.iter().max() else { return 0 };
+        let contradicts = |(own, age): &(&BrokerObservation, Duration)| {
+            let answers =
+                matches!(own.reachability, Reachability::Reachable | Reachability::Late | Reachability::Recovering);
+            answers && own.last_success_sent_ago.is_some_and(|ago| ago.saturating_add(*age) < *longest)
+        };
+        let contradicting = self.voting_observations(broker).filter(contradicts).count();
+        u8::try_from(durations.len().saturating_sub(contradicting)).unwrap_or(u8::MAX)
+    }
+
+    pub(super) fn reachable_votes(&self, broker: BrokerId) -> u8 {
+        let reachable = self
+            .voting_observations(broker)
+            .filter(|(observation, _)| observation.reachability == Reachability::Reachable)
+            .count();
+        u8::try_from(reachable).unwrap_or(u8::MAX)
+    }
+
+    /// Returns `true` if more nodes were refused than got no answer.
+    pub(super) fn mostly_refused(&self, broker: BrokerId) -> bool {
+        let reachabilities: Vec<Reachability> =
+            self.voting_observations(broker).map(|(observation, _)| observation.reachability).collect();
+        let refused = reachabilities.iter().filter(|reachability| **reachability == Reachability::Refused).count();
+        let silent = reachabilities.iter().filter(|reachability| **reachability == Reachability::TimedOut).count();
+        silent < refused
+    }
+
+    /// Returns `true` if a node sees the broker as unreachable and lagging, and no other node that cannot reach it has
+    /// seen it fetch a metadata record since.
+    pub(super) fn is_unreachable_and_lagging(&self, broker: BrokerId) -> bool {
+        let unreachable = || {
+            self.voting_observations(broker)
+                .map(|(observation, _)| observation)
+                .filter(|observation| observation.reachability.is_unreachable())
+        };
+        let has_caught_up = |observation: &BrokerObservation| {
+            observation.metadata_lag.state == MetadataLagState::CaughtUp
+                && 0 < observation.metadata_lag.caught_up_records
+                && 0 < observation.metadata_lag.records_since_unreachable
+        };
+        unreachable().any(|observation| observation.metadata_lag.state.is_lagging())
+            && !unreachable().any(has_caught_up)
+    }
+
+    /// Returns `true` if a majority sees the broker lag in the metadata log.
+    pub(super) fn is_lagging(&self, broker: BrokerId) -> bool {
+        let lagging = self
+            .voting_observations(broker)
+            .filter(|(observation, _)| observation.metadata_lag.state.is_lagging())
+            .count();
+        usize::from(self.votes_needed()) <= lagging
+    }
+
+    /// Returns `true` if the broker has been unreachable for a long time and Kafka does not use it either. It then does
+    /// not count towards the blast radius.
+    fn is_long_fenced(&self, broker: BrokerId) -> bool {
+        let state = self.snapshot.topology.brokers.get(&broker).map(|registration| registration.state);
+        let unreachable_for_long = |(_, observation, age): &(&Report, &BrokerObservation, Duration)| {
+            observation.reachability.is_unreachable()
+                && IGNORE_FENCED_AFTER <= observation.unchanged_for.saturating_add(*age)
+        };
+        state.is_some_and(BrokerState::is_out_of_service)
+            && usize::from(self.votes_needed()) <= self.all_observations(broker).filter(unreachable_for_long).count()
+    }
+
+    /// Returns how long a majority has seen the broker as unreachable. `None` if there is no majority.
+    fn unreachable_for(&self, broker: BrokerId) -> Option<Duration> {
+        let unreachable = |(observation, age): (&BrokerObservation, Duration)| {
+            observation.reachability.is_unreachable().then(|| observation.unchanged_for.saturating_add(age))
+        };
+        let mut durations: Vec<Duration> = self.voting_observations(broker).filter_map(unreachable).collect();
+        durations.sort_unstable_by(|a, b| b.cmp(a));
+        durations.get(usize::from(self.votes_needed()).saturating_sub(1)).copied()
+    }
+
+    /// Returns the brokers that may have failed together with this one.
+    ///
+    /// These are brokers that lag according to a node that also sees this one lag, and that have not answered since it
+    /// failed. If two processes are killed at the same time, one of them can keep its connections open for 100 ms
+    /// longer.
+    fn may_have_failed_with(&self, broker: BrokerId) -> BTreeSet<BrokerId> {
+        // After the longest timeout, a broker that failed at the same time counts as unreachable itself.
+        let window = self.policy.detect.timeout_max();
+        let Some(unreachable_for) = self.unreachable_for(broker).filter(|duration| *duration < window) else {
+            return BTreeSet::new();
+        };
+        let is_lagging = |report: &Report, id: BrokerId| {
+            report.brokers.get(&id).is_some_and(|observation| observation.metadata_lag.state.is_lagging())
+        };
+        let lags_too = |other| {
+            self.all_observations(broker).any(|(report, ..)| is_lagging(report, broker) && is_lagging(report, other))
+        };
+        let answered = |(observation, age): (&BrokerObservation, Duration)| {
+            observation.last_success_sent_ago.is_some_and(|ago| ago.saturating_add(age) < unreachable_for)
+        };
+        let brokers =
+            self.snapshot.topology.brokers.iter().filter(|(_, registration)| !registration.state.is_out_of_service());
+        brokers
+            .map(|(other, _)| *other)
+            .filter(|other| *other != broker && !self.snapshot.constraints.maintenance.contains(other))
+            .filter(|other| lags_too(*other) && !self.voting_observations(*other).any(answered))
+            .collect()
+    }
+
+    /// Returns how many of the broker's partitions gained records, according to the node that saw most of them.
+    pub(super) fn growing_partitions(&self, broker: BrokerId) -> u32 {
+        let active_partitions = |(observation, _): (&BrokerObservation, Duration)| match observation.client_traffic {
+            ClientTraffic::Active(partitions) => partitions,
+            ClientTraffic::Unknown | ClientTraffic::None => 0,
+        };
+        self.voting_observations(broker).map(active_partitions).max().unwrap_or(0)
+    }
+
+    pub(super) fn is_registered(&self, broker: BrokerId) -> bool {
+        let registration = self.snapshot.topology.brokers.get(&broker);
+        registration.is_some_and(|registration| registration.state != BrokerState::Unregistered)
+    }
+}
+
+/// Returns the brokers that a majority sees as unreachable. Leaves out brokers in maintenance and those that Kafka
+/// fenced long ago.
+pub(super) fn unreachable_brokers(context: &GuardContext<'_>) -> BTreeSet<BrokerId> {
+    brokers_where(context, |broker| {
+        context.voting_observations(broker).filter(|(observation, _)| observation.reachability.is_unreachable()).count()
+    })
+}
+
+/// The same, but also counts nodes in poor health, which may not vote.
+pub(super) fn reported_unreachable(context: &GuardContext<'_>) -> BTreeSet<BrokerId> {
+    brokers_where(context, |broker| {
+        context.all_observations(broker).filter(|(_, observation, _)| observation.reachability.is_unreachable()).count()
+    })
+}
+
+fn brokers_where(context: &GuardContext<'_>, unreachable: impl Fn(BrokerId) -> usize) -> BTreeSet<BrokerId> {
+    let brokers = context.snapshot.topology.brokers.keys().copied();
+    brokers
+        .filter(|broker| !context.snapshot.constraints.maintenance.contains(broker))
+        .filter(|broker| {
+            usize::from(context.votes_needed()) <= unreachable(*broker) && !context.is_long_fenced(*broker)
+        })
+        .collect()
+}
+
+/// Objects if too many brokers are unreachable, or brokers in several racks. Tanist's own network may then be at fault.
+pub(super) fn blast_radius_objection(
+    unreachable: &BTreeSet<BrokerId>,
+    context: &GuardContext<'_>,
+) -> Option<Objection> {
+    let brokers = &context.snapshot.topology.brokers;
+    let share = u64::try_from(brokers.len()).unwrap_or(u64::MAX) * u64::from(context.policy.guard.blast_radius.0);
+    let racks_of_all: BTreeSet<Option<Rack>> = unreachable
+        .iter()
+        .map(|broker| brokers.get(broker).and_then(|registration| registration.rack.clone()))
+        .collect();
+    // With eight brokers in three racks, a rack has up to three brokers, which is more than a third.
+    let is_one_rack = racks_of_all.len() == 1 && !racks_of_all.contains(&None);
+    let limit = if is_one_rack { share.div_ceil(1000) } else { share / 1000 };
+    let limit = u32::try_from(limit).unwrap_or(u32::MAX).max(1);
+    let racks: BTreeSet<Rack> = racks_of_all.into_iter().flatten().collect();
+    let count = u32::try_from(unreachable.len()).unwrap_or(u32::MAX);
+    (limit < count || 1 < racks.len()).then_some(Objection::BlastRadius { unreachable: count, limit, racks })
+}
+
+/// The same, but also counts brokers that may have failed together with `broker`. `None` if there are none.
+pub(super) fn expected_blast_radius_objection(broker: BrokerId, context: &GuardContext<'_>) -> Option<Objection> {
+    let unreachable = unreachable_brokers(context);
+    let suspected = &context.may_have_failed_with(broker) - &unreachable;
+    if suspected.is_empty() { None } else { blast_radius_objection(&(&unreachable | &suspected), context) }
+}

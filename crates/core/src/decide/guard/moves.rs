@@ -1,0 +1,257 @@
+//! The guard's checks of partition moves.
+
+use std::collections::BTreeMap;
+
+use super::Objections;
+use super::context::GuardContext;
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::plan::{Action, Move, Origin, Plan, Precondition, Step};
+use tanist_model::ruling::Objection;
+use tanist_model::topology::{Partition, PartitionSet};
+
+pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let mut earlier = BTreeMap::new();
+    for (index, step) in plan.steps.iter().enumerate() {
+        check_size(index, step, plan, context, objections);
+        for moved in step.action.moves() {
+            check_move(moved, &step.action, &earlier, context, objections);
+        }
+        if let Action::RemoveFromIsr { moves, .. } = &step.action {
+            earlier.extend(moves.iter().flat_map(|moved| moved.partitions.iter().map(move |id| (id, moved))));
+        }
+    }
+    check_plan_records_at_risk(plan, context, objections);
+}
+
+/// The plan may lose as many acks=1 records of a topic as the topic gains in this time. Log ends can be read 5 s apart,
+/// so a smaller limit would hold back plans that lose nothing.
+const AT_RISK_SECONDS_MAX: u64 = 20;
+
+/// So many records may always be lost, also if the topic's traffic is unknown.
+const AT_RISK_RECORDS_MIN: u64 = 10_000;
+
+/// The partitions of one topic whose live leaders the plan replaces.
+#[derive(Default)]
+struct TopicAtRisk {
+    partitions: Vec<PartitionId>,
+    /// The records that the new leaders lack.
+    records: u64,
+    records_per_s: u64,
+    lacks_log_ends: bool,
+}
+
+/// What to do if it is unknown how many records would be lost.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MissingLogEnd {
+    Accept,
+    Reject,
+}
+
+/// Checks how many acks=1 records the plan may lose.
+///
+/// If the leader is dead, they are lost in any case. For an undo, the plan shows the number to the operator. A failback
+/// is never urgent, so an unknown number is an objection.
+fn check_plan_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let missing_log_end = match &plan.origin {
+        Origin::Finding { kind: FindingKind::ClientListenerUnreachable, .. } => MissingLogEnd::Accept,
+        Origin::Failback { .. } => MissingLogEnd::Reject,
+        Origin::Finding { .. } | Origin::Undo { .. } | Origin::Change { .. } => return,
+    };
+    check_records_at_risk(&plan.steps, missing_log_end, context, objections);
+}
+
+/// Counts, for each topic, the records of live leaders that the new leaders lack.
+fn check_records_at_risk(
+    steps: &[Step],
+    missing_log_end: MissingLogEnd,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    let mut topics: BTreeMap<TopicId, TopicAtRisk> = BTreeMap::new();
+    for moved in steps.iter().flat_map(|step| step.action.moves()) {
+        let target = moved.new_leader;
+        let Some(leader) = moved.leader.filter(|leader| *leader != target) else { continue };
+        for id in moved.partitions.iter() {
+            let end = |broker: BrokerId| Some(context.snapshot.log_ends.get(&id, broker)?.offset.0);
+            let unreplicated = end(leader).zip(end(target)).map(|(old, new)| old.saturating_sub(new));
+            let per_s = context.snapshot.records_in_per_sec.get(&id, leader).unwrap_or_default();
+            let topic = topics.entry(id.topic).or_default();
+            topic.partitions.push(id);
+            topic.records_per_s = topic.records_per_s.saturating_add(per_s);
+            match unreplicated {
+                Some(records) => topic.records = topic.records.saturating_add(records),
+                None => topic.lacks_log_ends = true,
+            }
+        }
+    }
+    for topic in topics.into_values() {
+        let limit = topic.records_per_s.saturating_mul(AT_RISK_SECONDS_MAX).max(AT_RISK_RECORDS_MIN);
+        let records = Some(topic.records).filter(|_| !topic.lacks_log_ends);
+        if records.map_or(missing_log_end == MissingLogEnd::Reject, |records| limit < records) {
+            let partitions = topic.partitions.into_iter().collect();
+            objections.insert(Objection::AtRisk { partitions, records, limit });
+        }
+    }
+}
+
+fn check_size(index: usize, step: &Step, plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let limits = &context.policy.limits;
+    let limit = match &plan.origin {
+        Origin::Finding { .. } => limits.partitions_per_request,
+        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } if index == 0 => 1,
+        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => limits.partitions_per_batch,
+    };
+    let moves: usize = step.action.moves().iter().map(|moved| moved.partitions.len()).sum();
+    let moves = u32::try_from(moves).unwrap_or(u32::MAX);
+    if limit < moves {
+        objections.insert(Objection::TooManyMoves { moves, limit });
+    }
+}
+
+/// `earlier` contains the moves of the steps before this one.
+fn check_move(
+    moved: &Move,
+    action: &Action,
+    earlier: &BTreeMap<PartitionId, &Move>,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    let (target, is_reordered) = (moved.new_leader, is_permutation(&moved.old_replicas, &moved.new_replicas));
+    // The request elects the first replica, whatever the plan says.
+    let elects_new_leader =
+        !matches!(action, Action::ReorderAndElect { .. }) || moved.new_replicas.first() == Some(&target);
+    let target_is_unhealthy = context.votes_needed() <= context.unreachable_votes(target) || context.is_lagging(target);
+    let (mut reassigning, mut below_min_isr, mut halting) = (Vec::new(), Vec::new(), Vec::new());
+    for id in moved.partitions.iter() {
+        let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
+            objections.insert(Objection::ClusterStateChanged);
+            continue;
+        };
+        if !is_reordered || !elects_new_leader {
+            objections.insert(Objection::NotAPermutation { partition: id });
+        }
+        let (replicas, leader) = earlier
+            .get(&id)
+            .map_or((&partition.replicas, partition.leader), |before| (&before.new_replicas, Some(before.new_leader)));
+        if *replicas != moved.old_replicas || partition.leader_epoch != moved.leader_epoch || leader != moved.leader {
+            objections.insert(Objection::ClusterStateChanged);
+        }
+        if target_is_unhealthy || !may_lead(target, partition) {
+            objections.insert(Objection::TargetNotInSync { partition: id, target });
+        }
+        if is_reassigning(&id, partition, context) {
+            reassigning.push(id);
+        }
+        if let Action::RemoveFromIsr { broker, .. } = action
+            && stops_writes(*broker, &id, partition, context)
+        {
+            below_min_isr.push(id);
+        }
+        if let Action::RemoveFromIsr { .. } = action
+            && !(moved.changes_every_place() && context.snapshot.knows_directory(&id, partition))
+        {
+            halting.push(id);
+        }
+    }
+    if moved.leader != Some(target) && context.snapshot.constraints.maintenance.contains(&target) {
+        objections.insert(Objection::Maintenance(target));
+    }
+    if !reassigning.is_empty() {
+        objections.insert(Objection::ReassignmentInProgress(reassigning.into_iter().collect()));
+    }
+    if !halting.is_empty() {
+        objections.insert(Objection::MayHaltControllers(halting.into_iter().collect()));
+    }
+    if !below_min_isr.is_empty() {
+        objections.insert(Objection::MinIsr(below_min_isr.into_iter().collect()));
+    }
+    if let Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } = action {
+        let unregistered = moved.new_replicas.iter().filter(|broker| !context.is_registered(**broker));
+        objections.extend(unregistered.map(|broker| Objection::NamesUnregistered(*broker)));
+        let cordoned = moved.new_replicas.iter().filter(|broker| context.snapshot.cordoned.contains(broker));
+        objections.extend(cordoned.map(|broker| Objection::NamesCordoned(*broker)));
+    }
+}
+
+/// Returns `true` if a partition that another broker leads would refuse writes without this one.
+fn stops_writes(broker: BrokerId, id: &PartitionId, partition: &Partition, context: &GuardContext<'_>) -> bool {
+    let configured = context.snapshot.topology.topics.get(&id.topic).and_then(|topic| topic.min_isr);
+    let min_isr = configured.map_or(1, |min| usize::from(min).min(partition.replicas.len()));
+    partition.leader != Some(broker) && partition.isr.len().saturating_sub(1) < min_isr
+}
+
+/// Checks the moves of a step just before it is sent.
+///
+/// Objects only if no partition can be moved any more. The actuator leaves out single partitions and reports them.
+pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections: &mut Objections) {
+    let moves = step.action.moves();
+    if moves.is_empty() {
+        return;
+    }
+    let (mut movable, mut reassigning, mut out_of_sync) = (0_usize, Vec::new(), None);
+    for moved in moves {
+        for id in moved.partitions.iter() {
+            let Some(partition) = context.snapshot.topology.partitions.get(&id) else { continue };
+            // A partition that is already in the new order is fine, because applying a step twice changes nothing.
+            if partition.replicas != moved.old_replicas && partition.replicas != moved.new_replicas {
+                continue;
+            }
+            let target = moved.new_leader;
+            if matches!(step.action, Action::RemoveFromIsr { .. }) {
+                check_lists_are_accepted(&id, partition, context, objections);
+            }
+            let all_in_sync = !step.preconditions.contains(&Precondition::AllInSync)
+                || moved.new_replicas.iter().all(|replica| partition.isr.contains(replica));
+            if is_reassigning(&id, partition, context) {
+                reassigning.push(id);
+            } else if !all_in_sync || !may_lead(target, partition) {
+                out_of_sync = out_of_sync.or(Some((id, target)));
+            } else {
+                movable += 1;
+            }
+        }
+    }
+    if 0 < movable {
+        return;
+    }
+    if let Some((partition, target)) = out_of_sync {
+        objections.insert(Objection::TargetNotInSync { partition, target });
+    } else if reassigning.is_empty() {
+        objections.insert(Objection::ClusterStateChanged);
+    }
+    if !reassigning.is_empty() {
+        objections.insert(Objection::ReassignmentInProgress(reassigning.into_iter().collect::<PartitionSet>()));
+    }
+}
+
+/// Checks that Kafka accepts both lists of a removal from the ISR. If it refused the second one, the broker would no longer
+/// be a replica.
+fn check_lists_are_accepted(
+    id: &PartitionId,
+    partition: &Partition,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    if !context.snapshot.knows_directory(id, partition) {
+        objections.insert(Objection::MayHaltControllers([*id].into_iter().collect()));
+    }
+    let unregistered = partition.replicas.iter().filter(|broker| !context.is_registered(**broker));
+    objections.extend(unregistered.map(|broker| Objection::NamesUnregistered(*broker)));
+    let cordoned = partition.replicas.iter().filter(|broker| context.snapshot.cordoned.contains(broker));
+    objections.extend(cordoned.map(|broker| Objection::NamesCordoned(*broker)));
+}
+
+fn is_reassigning(id: &PartitionId, partition: &Partition, context: &GuardContext<'_>) -> bool {
+    partition.reassigning || context.snapshot.reassigning.contains(id)
+}
+
+/// A replica can lead without data loss if it is in the ISR or, if the ISR is empty, in the ELR.
+fn may_lead(broker: BrokerId, partition: &Partition) -> bool {
+    if partition.isr.is_empty() { partition.elr.contains(&broker) } else { partition.isr.contains(&broker) }
+}
+
+fn is_permutation(old: &[BrokerId], new: &[BrokerId]) -> bool {
+    let once = |broker: &BrokerId, list: &[BrokerId]| list.iter().filter(|other| *other == broker).count() == 1;
+    !old.is_empty() && old.len() == new.len() && old.iter().all(|broker| once(broker, old) && once(broker, new))
+}

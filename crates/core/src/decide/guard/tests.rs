@@ -1,0 +1,368 @@
+//! Tests of the guard. Each objection has a test in which one change causes it.
+
+mod recheck;
+mod unhealthy;
+
+use expect_test::expect;
+
+use super::guard;
+use crate::decide::detect::detect;
+use crate::decide::fixture::{PLAIN, REFUSED, parse, partition};
+use crate::decide::plan::{plan_failback, plan_for};
+use crate::decide::policy::Policy;
+use tanist_model::change::{ChangeStep, ReplicaChange};
+use tanist_model::finding::Finding;
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::plan::{Action, OriginalAssignment, Plan, Risk};
+use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::PartitionSet;
+
+const CRASHED: &str = "n1 sees b1 refused 400ms\nn2 sees b1 refused 400ms\nn3 sees b1 late 100ms\n\
+    n1 metadata b1 lagging 1 records 1\nn2 metadata b1 lagging 1 records 1\n";
+
+/// Makes a plan that the guard allows.
+fn allowed_plan(fixture: &str) -> (Plan, Finding, Snapshot, Policy) {
+    let (snapshot, policy) = parse(fixture);
+    let finding = detect(&snapshot, &policy).remove(0);
+    let plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
+    assert_eq!(guard(&plan, Some(&finding), &snapshot, &policy), Ruling::Allowed, "allowed without the change");
+    (plan, finding, snapshot, policy)
+}
+
+/// The objections if `change` is added to the fixture after the plan was made.
+fn objections(fixture: &str, change: &str) -> Vec<Objection> {
+    let (plan, finding, _, _) = allowed_plan(fixture);
+    let (snapshot, policy) = parse(&format!("{fixture}{change}"));
+    held(guard(&plan, Some(&finding), &snapshot, &policy))
+}
+
+/// The objections if the plan is changed after it was made.
+fn objections_to_changed_plan(fixture: &str, change: impl FnOnce(&mut Plan)) -> Vec<Objection> {
+    let (mut plan, finding, snapshot, policy) = allowed_plan(fixture);
+    change(&mut plan);
+    held(guard(&plan, Some(&finding), &snapshot, &policy))
+}
+
+fn held(ruling: Ruling) -> Vec<Objection> {
+    match ruling {
+        Ruling::Held(objections) => objections,
+        Ruling::Allowed | Ruling::NeedsApproval { .. } => Vec::new(),
+    }
+}
+
+fn names(objections: &[Objection]) -> Vec<&'static str> {
+    objections.iter().map(Objection::name).collect()
+}
+
+fn refused(extra: &str) -> String {
+    format!("{PLAIN}{REFUSED}{extra}")
+}
+
+fn crashed(extra: &str) -> String {
+    format!("{PLAIN}{CRASHED}{extra}")
+}
+
+fn cut_off_from_clients() -> String {
+    crashed("").replace("lagging 1 records 1", "caught-up records 1")
+}
+
+#[test]
+fn no_majority() {
+    assert_eq!(names(&objections(&refused(""), "n2 sees b1 reachable 60s\n")), ["NoMajority"]);
+    // One node contradicts, because it got an answer to a request that it sent after the failure.
+    assert_eq!(
+        objections(&refused(""), "n3 sees b1 reachable 60s sent 10ms\n"),
+        [Objection::NoMajority { votes: 1, needed: 2 }]
+    );
+}
+
+#[test]
+fn controller_unreachable() {
+    assert_eq!(names(&objections(&refused(""), "n1 no-controller\n")), ["ControllerUnreachable"]);
+    assert_eq!(names(&objections(&refused(""), "n2 no-controller\n")), [""; 0]);
+}
+
+#[test]
+fn stale_snapshot() {
+    assert_eq!(names(&objections(&refused(""), "topology-age 6s\n")), ["StaleSnapshot"]);
+    assert_eq!(names(&objections(&refused(""), "topology-age 5s\n")), [""; 0]);
+}
+
+#[test]
+fn reassignment_in_progress() {
+    let objections = objections(&refused(""), "reassigning p2\n");
+    assert_eq!(objections, [Objection::ReassignmentInProgress([partition(2)].into_iter().collect())]);
+}
+
+#[test]
+fn maintenance() {
+    assert_eq!(objections(&refused(""), "maintenance b1\n"), [Objection::Maintenance(BrokerId(1))]);
+    let target_objections = objections(&refused(""), "maintenance b2\n");
+    assert_eq!(target_objections, [Objection::Maintenance(BrokerId(2))]);
+}
+
+#[test]
+fn paused() {
+    assert_eq!(objections(&refused(""), "paused\n"), [Objection::Paused]);
+}
+
+#[test]
+fn cool_down() {
+    assert_eq!(names(&objections(&refused(""), "cool-down b1 inc-3 10s\n")), ["CoolDown"]);
+    assert_eq!(names(&objections(&refused(""), "cool-down b1 inc-3 0s\n")), [""; 0]);
+    assert_eq!(names(&objections(&refused(""), "cool-down b2 inc-3 10s\n")), [""; 0]);
+    let own = "cool-down b1 inc-3 10s\nincident b1 inc-3 leader_unreachable acted\n";
+    assert_eq!(names(&objections(&refused(""), own)), [""; 0]);
+}
+
+#[test]
+fn blast_radius() {
+    let second = "n1 sees b2 timed-out 2s\nn3 sees b2 timed-out 2s\n";
+    let objections = objections(&refused(""), second);
+    assert!(names(&objections).contains(&"BlastRadius"), "{objections:?}");
+    // Two of six brokers may be unreachable if they are in the same rack.
+    let six = refused("broker b4\nbroker b5\nbroker b6\n").replace(" rack b", " rack a");
+    let second_of_six = "n1 sees b6 timed-out 2s\nn3 sees b6 timed-out 2s\n";
+    assert_eq!(names(&super::tests::objections(&six, second_of_six)), [""; 0]);
+    let other_rack = six.replace("broker b6", "broker b6 rack c");
+    assert_eq!(names(&super::tests::objections(&other_rack, second_of_six)), ["BlastRadius"]);
+    assert_eq!(names(&super::tests::objections(&other_rack, &format!("{second_of_six}maintenance b6\n"))), [""; 0]);
+}
+
+#[test]
+fn client_traffic() {
+    assert_eq!(
+        objections(&cut_off_from_clients(), "n2 progress b1 3\n"),
+        [Objection::ClientTraffic { active_partitions: 3 }]
+    );
+    assert_eq!(names(&objections(&cut_off_from_clients(), "n2 progress b1 0\n")), [""; 0]);
+    assert_eq!(names(&objections(&refused(""), "n2 progress b1 3\n")), [""; 0]);
+    let silent = refused("").replace("refused", "timed-out");
+    assert_eq!(names(&objections(&silent, "n2 progress b1 3\n")), ["ClientTraffic"]);
+}
+
+#[test]
+fn target_not_in_sync() {
+    let shrunk = objections(&refused(""), "p4 led b1 of 1,2,3 isr 1 min 2\n");
+    assert_eq!(names(&shrunk), ["TargetNotInSync"]);
+    let elr = objections(&refused(""), "p4 led b1 of 1,2,3 isr - elr 2,3 min 2\n");
+    assert_eq!(names(&elr), [""; 0], "an ELR member may lead if the ISR is empty");
+}
+
+#[test]
+fn not_a_permutation() {
+    let objections = objections_to_changed_plan(&refused(""), |plan| edit_move(plan, |to| to[1] = BrokerId(9)));
+    assert!(names(&objections).contains(&"NotAPermutation"), "{objections:?}");
+    let fewer = objections_to_changed_plan(&refused(""), |plan| edit_move(plan, |to| to.truncate(2)));
+    assert!(names(&fewer).contains(&"NotAPermutation"), "{fewer:?}");
+}
+
+#[test]
+fn may_halt_controllers() {
+    let new = "unknown-dirs b1\nunknown-dirs b2\nunknown-dirs b3\n";
+    let (some, others): (PartitionSet, PartitionSet) =
+        ((0..=2).map(partition).collect(), (3..=5).map(partition).collect());
+    assert_eq!(objections(&refused(""), new), [some, others].map(Objection::MayHaltControllers));
+    assert_eq!(objections(&refused(""), "unknown-dirs b1\nunknown-dirs b2\n"), [], "one known directory is enough");
+    // Two replicas trade places, and the third one stays where it is.
+    let traded =
+        objections_to_changed_plan(&refused(""), |plan| edit_move(plan, |to| *to = [3, 2, 1].map(BrokerId).to_vec()));
+    assert!(names(&traded).contains(&"MayHaltControllers"), "{traded:?}");
+}
+
+#[test]
+fn min_isr() {
+    // The other broker has left the ISR since the plan was made.
+    let followed = refused("p8 led b2 of 2,1,3 isr 1,2,3 min 2\n");
+    assert_eq!(
+        objections(&followed, "p8 led b2 of 2,1,3 isr 1,2 min 2\n"),
+        [Objection::MinIsr([partition(8)].into_iter().collect())]
+    );
+}
+
+#[test]
+fn single_replica_can_move_although_min_isr_is_two() {
+    let objections = objections_to_changed_plan(&refused("p9 led b2 of 2 isr 2\n"), |plan| {
+        let change = ReplicaChange { partition: partition(9), from: vec![BrokerId(2)], to: vec![BrokerId(3)] };
+        plan.steps[0].action = Action::Change(ChangeStep::Reassign { partitions: vec![change] });
+    });
+    assert!(!names(&objections).contains(&"MinIsr"), "{objections:?}");
+}
+
+#[test]
+fn collateral() {
+    // Since the plan was made, b1 answers two nodes again. p7 works, and its only in-sync replica is on b1.
+    let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
+    let back = "n2 sees b1 reachable 60s\np7 led b1 of 1 isr 1\n";
+    let (snapshot, policy) = parse(&alone);
+    let finding = detect(&snapshot, &policy).remove(0);
+    let plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
+    let (snapshot, policy) = parse(&format!("{alone}{back}"));
+    let objections = held(guard(&plan, Some(&finding), &snapshot, &policy));
+    assert!(names(&objections).contains(&"Collateral"), "{objections:?}");
+}
+
+#[test]
+fn names_unregistered() {
+    let unregistered = objections(&refused(""), "broker b3 rack c unregistered\n");
+    assert_eq!(unregistered, [Objection::NamesUnregistered(BrokerId(3))]);
+    // Without b4, only two brokers would remain for three replicas.
+    assert_eq!(objections_to_unregistration("broker b4 unregistered\n"), [Objection::NamesUnregistered(BrokerId(1))]);
+}
+
+#[test]
+fn names_cordoned() {
+    let cordoned = objections(&refused(""), "cordoned b3\n");
+    assert_eq!(cordoned, [Objection::NamesCordoned(BrokerId(3))]);
+    // An election contains no replica list.
+    let ordered = cut_off_from_clients().replace("of 1,2,3 isr 1,2,3", "of 2,1 isr 1,2");
+    assert_eq!(names(&objections(&ordered, "cordoned b1\n")), [""; 0]);
+}
+
+#[test]
+fn single_metadata_source() {
+    assert_eq!(objections(&refused(""), "single-source\n"), [Objection::SingleMetadataSource(BrokerId(2))]);
+    // No other broker could be asked.
+    let alone = "single-source\nn1 sees b3 late 10ms\nn2 sees b3 late 10ms\n";
+    assert!(!names(&objections(&refused(""), alone)).contains(&"SingleMetadataSource"));
+}
+
+#[test]
+fn only_member() {
+    let partitions = [partition(7)].into_iter().collect();
+    let only = [Objection::OnlyMember { broker: BrokerId(1), partitions }];
+    assert_eq!(objections_to_unregistration("p7 led b1 of 1,2 isr 1\n"), only);
+    assert_eq!(objections_to_unregistration("p7 led none of 1,2 isr - elr 1\n"), only);
+    assert_eq!(objections_to_unregistration("p7 led b2 of 1,2 isr 2 elr 1\n"), only);
+    assert_eq!(objections_to_unregistration("p7 led b2 of 1,2,3 isr 2 elr 1,3\n"), []);
+}
+
+/// The objections to the unregistration of a live leader that is alone in the ISR, if `change` is added to the fixture.
+fn objections_to_unregistration(change: &str) -> Vec<Objection> {
+    let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
+    let (snapshot, policy) = parse(&alone);
+    let finding = detect(&snapshot, &policy).remove(0);
+    let plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
+    assert!(matches!(plan.steps[0].action, Action::Unregister { .. }), "{plan:?}");
+    assert!(matches!(guard(&plan, Some(&finding), &snapshot, &policy), Ruling::NeedsApproval { .. }));
+    let (snapshot, policy) = parse(&format!("{alone}{change}"));
+    held(guard(&plan, Some(&finding), &snapshot, &policy))
+}
+
+/// Returns the test that causes the objection, so that a new objection does not compile without a test.
+fn test_of(objection: &Objection) -> fn() {
+    match objection {
+        Objection::NoMajority { .. } => no_majority,
+        Objection::ControllerUnreachable => controller_unreachable,
+        Objection::StaleSnapshot { .. } => stale_snapshot,
+        Objection::SingleMetadataSource(_) => single_metadata_source,
+        Objection::ReassignmentInProgress(_) => reassignment_in_progress,
+        Objection::Maintenance(_) => maintenance,
+        Objection::Paused => paused,
+        Objection::CoolDown { .. } => cool_down,
+        Objection::BlastRadius { .. } => blast_radius,
+        Objection::ClientTraffic { .. } => client_traffic,
+        Objection::TargetNotInSync { .. } => target_not_in_sync,
+        Objection::NotAPermutation { .. } => not_a_permutation,
+        Objection::MayHaltControllers(_) => may_halt_controllers,
+        Objection::MinIsr(_) => min_isr,
+        Objection::Collateral(_) => collateral,
+        Objection::NamesUnregistered(_) => names_unregistered,
+        Objection::NamesCordoned(_) => names_cordoned,
+        Objection::OnlyMember { .. } => only_member,
+        Objection::TooManyMoves { .. } => too_many_moves,
+        Objection::AtRisk { .. } => at_risk,
+        Objection::PlanInFlight(_) => plan_in_flight,
+        Objection::ClusterStateChanged => cluster_state_changed,
+    }
+}
+
+#[test]
+fn every_objection_has_a_test() {
+    test_of(&Objection::Paused)();
+}
+
+#[test]
+fn too_many_moves() {
+    assert_eq!(objections(&refused(""), "policy request-max 5\n"), [Objection::TooManyMoves { moves: 6, limit: 5 }]);
+}
+
+#[test]
+fn at_risk() {
+    let offsets = "ends p1 1=60000 2=10000 3=10000\nends p2 1=20000 2=10000 3=10000\n";
+    let grows = |records: u64| format!("{offsets}grows p0..p5 {records} 0\n");
+    let partitions = (0..=5).map(partition).collect();
+    // Each of the six partitions gains 499 records a second.
+    let held = Objection::AtRisk { partitions, records: Some(60_000), limit: 59_880 };
+    assert_eq!(objections(&cut_off_from_clients(), &grows(499)), [held]);
+    assert_eq!(objections(&cut_off_from_clients(), &grows(500)), []);
+    assert_eq!(names(&objections(&cut_off_from_clients(), offsets)), ["AtRisk"], "the traffic is unknown");
+    // If the leader is dead, the records are lost in any case.
+    assert_eq!(objections(&refused(""), offsets), []);
+}
+
+#[test]
+fn plan_in_flight() {
+    assert_eq!(objections(&refused(""), "in-flight inc-3\n"), [Objection::PlanInFlight(IncidentId(3))]);
+}
+
+#[test]
+fn cluster_state_changed() {
+    assert_eq!(objections(&refused(""), "p4 led b2 of 1,2,3 isr 1,2,3 min 2 e 8\n"), [Objection::ClusterStateChanged]);
+    assert_eq!(objections(&refused(""), "p4 led b1 of 1,3,2 isr 1,2,3 min 2\n"), [Objection::ClusterStateChanged]);
+    assert_eq!(objections_to_changed_plan(&refused(""), |plan| plan.steps.clear()), [Objection::ClusterStateChanged]);
+    let (plan, _, snapshot, policy) = allowed_plan(&refused(""));
+    assert_eq!(held(guard(&plan, None, &snapshot, &policy)), [Objection::ClusterStateChanged], "there is no finding");
+}
+
+#[test]
+fn mode_and_risk_decide_who_must_approve() {
+    let ruling = |fixture: &str, risk: Option<Risk>| {
+        let (snapshot, policy) = parse(fixture);
+        let finding = detect(&snapshot, &policy).remove(0);
+        let mut plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
+        plan.risk = risk.unwrap_or(plan.risk);
+        format!("{:?}", guard(&plan, Some(&finding), &snapshot, &policy))
+    };
+    assert_eq!(ruling(&refused(""), None), "Allowed");
+    assert_eq!(ruling(&refused("policy observe\n"), None), "Allowed");
+    expect!["NeedsApproval { risk: Reversible, approvals_needed: 1, expires_in: 600s }"]
+        .assert_eq(&ruling(&refused("policy approve\n"), None));
+    let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
+    expect!["NeedsApproval { risk: Costly, approvals_needed: 1, expires_in: 600s }"].assert_eq(&ruling(&alone, None));
+    expect!["NeedsApproval { risk: DataLoss, approvals_needed: 2, expires_in: 600s }"]
+        .assert_eq(&ruling(&refused(""), Some(Risk::DataLoss)));
+}
+
+#[test]
+fn failback_needs_a_healthy_broker_and_small_batches() {
+    let fixture = "broker b1\nbroker b2\nbroker b3\np0..p5 led b2 of 2,3,1 isr 1,2,3\n";
+    let undo = [OriginalAssignment {
+        partitions: (0..=5).map(partition).collect(),
+        replicas: [1, 2, 3].map(BrokerId).to_vec(),
+        leader: Some(BrokerId(1)),
+    }];
+    let (snapshot, policy) = parse(fixture);
+    let plan = plan_failback(BrokerId(1), IncidentId(5), &undo, &snapshot, &policy).expect("a plan");
+    assert_eq!(guard(&plan, None, &snapshot, &policy), Ruling::Allowed);
+    let change = |change: &str| {
+        let (snapshot, policy) = parse(&format!("{fixture}{change}"));
+        held(guard(&plan, None, &snapshot, &policy))
+    };
+    assert_eq!(change("n1 sees b1 recovering 3s\nn2 sees b1 recovering 3s\n"), [Objection::ClusterStateChanged]);
+    assert_eq!(change("policy batch 4\n"), [Objection::TooManyMoves { moves: 5, limit: 4 }]);
+    assert_eq!(names(&change("cool-down b1 inc-4 10s\n")), ["CoolDown"]);
+    assert_eq!(names(&change("cool-down b1 inc-5 10s\n")), [""; 0]);
+    assert_eq!(names(&change("maintenance b1\n")), ["Maintenance"]);
+    assert_eq!(names(&change("ends p0..p5 1=1000 2=2667 3=1000\n")), ["AtRisk"]);
+    assert_eq!(names(&change("ends p0..p5 1=1000 2=2666 3=1000\n")), [""; 0]);
+    assert_eq!(names(&change("ends p3 2=1000 3=1000\n")), ["AtRisk"], "the log end offset of b1 is unknown");
+}
+
+fn edit_move(plan: &mut Plan, edit: impl FnOnce(&mut Vec<BrokerId>)) {
+    let Action::RemoveFromIsr { moves, .. } = &mut plan.steps[0].action else {
+        panic!("{:?} changes no replicas", plan.steps[0].action)
+    };
+    edit(&mut moves[0].new_replicas);
+}

@@ -1,0 +1,234 @@
+//! Planning: turns a finding into the steps that restore service. The guard decides whether the plan may run.
+
+mod choose;
+mod remove;
+mod restore;
+mod steps;
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use self::choose::{LeaderChange, LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
+use self::restore::{RestoreCondition, restore};
+pub use self::restore::{healthy_for, is_stable, is_written};
+use self::steps::{PartitionMove, StepBuilder, original_orders};
+use super::policy::Policy;
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::chain::sha256;
+use tanist_model::finding::{Finding, FindingKind};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::plan::{
+    Action, Origin, OriginalAssignment, Plan, PlanDigest, Precondition, Risk, Step, StepCondition,
+};
+use tanist_model::record::NoPlan;
+use tanist_model::snapshot::{MissingData, Snapshot};
+use tanist_model::topology::{BrokerState, PartitionSet};
+
+/// Returns the plan for a finding, or the reason why there is none.
+pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Result<Plan, NoPlan> {
+    let draft = PlanBuilder { finding, snapshot, policy };
+    let load = snapshot.loads.get(&finding.broker).copied().unwrap_or_default();
+    if snapshot.topology.partitions.is_empty() && snapshot.missing.contains(&MissingData::Topology) {
+        return Err(NoPlan::TopologyUnknown);
+    }
+    match finding.kind {
+        // A live broker that is taken out of the ISR by mistake is back within 2 s, so there is no need to wait until it
+        // is certain that the broker is dead.
+        FindingKind::LeaderUnreachable | FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive
+            if 0 < load.partitions_led || 0 < load.shared_isrs =>
+        {
+            let incident = snapshot.constraints.incidents.get(&finding.broker);
+            // If the request has harmed the controllers, it must not be sent again.
+            let is_unanswered = incident.is_some_and(|incident| incident.unanswered);
+            let removal = if is_unanswered { draft.elect() } else { draft.remove_from_isr() };
+            let acted = incident.is_some_and(|incident| incident.acted);
+            let is_back_in_isr = acted && load.partitions_led == 0 && removal.is_ok();
+            match finding.kind {
+                _ if !is_back_in_isr => removal,
+                // Its disk hangs, but it still copies the metadata log, so Kafka never removes it.
+                FindingKind::BrokerUnresponsive => Ok(draft.unregister()),
+                // It is alive: only its clients cannot reach it, or it has just restarted.
+                _ => Err(NoPlan::NothingAffected),
+            }
+        }
+        FindingKind::ClientListenerUnreachable if 0 < load.partitions_led => draft.elect(),
+        _ => Err(NoPlan::NothingAffected),
+    }
+}
+
+struct PlanBuilder<'a> {
+    finding: &'a Finding,
+    snapshot: &'a Snapshot,
+    policy: &'a Policy,
+}
+
+impl<'a> PlanBuilder<'a> {
+    fn broker(&self) -> BrokerId {
+        self.finding.broker
+    }
+
+    /// Removes the broker from the ISR of every partition, and elects new leaders for those that it leads. Where Kafka might
+    /// refuse the removal, this only elects a leader.
+    fn remove_from_isr(&self) -> Result<Plan, NoPlan> {
+        let (broker, snapshot) = (self.broker(), self.snapshot);
+        let chosen = choose_leaders(broker, snapshot, self.policy);
+        let (mut removals, mut elections) = (Vec::new(), Vec::new());
+        for target in &chosen.targets {
+            match remove::from_led_partition(broker, target, snapshot) {
+                Some(removal) => removals.push(removal),
+                None => elections.extend(self.partition_move(target)),
+            }
+        }
+        removals.extend(remove::from_followed_partitions(broker, snapshot));
+        let (mut changes, then): (Vec<PartitionMove<'_>>, Vec<_>) =
+            removals.into_iter().map(|removal| (removal.first, removal.then)).unzip();
+        if changes.is_empty() && elections.is_empty() {
+            return Err(if led_by(broker, snapshot).next().is_some() {
+                no_eligible_replica(&chosen)
+            } else {
+                NoPlan::BrokerNeeded(remove::shared_isrs(broker, snapshot).map(|(id, ..)| *id).collect())
+            });
+        }
+        let mut steps = self.steps();
+        let action = |moves| Action::RemoveFromIsr { broker, moves };
+        steps.push_moves(StepCondition::Immediately, changes.iter(), &self.move_preconditions(), action);
+        steps.push_elections(StepCondition::Immediately, elections.iter(), &self.move_preconditions());
+        changes.extend(elections);
+        let preconditions = [Precondition::MovesStillValid, Precondition::NotReassigning];
+        steps.push_elections(StepCondition::AfterPreviousStep, then.iter().flatten(), &preconditions);
+        Ok(self.build(steps, &chosen, &changes))
+    }
+
+    /// Elects new leaders for all partitions that the broker leads. It stays in the ISR, because it still replicates.
+    fn elect(&self) -> Result<Plan, NoPlan> {
+        let chosen = choose_leaders(self.broker(), self.snapshot, self.policy);
+        let changes: Vec<PartitionMove<'_>> =
+            chosen.targets.iter().filter_map(|target| self.partition_move(target)).collect();
+        if changes.is_empty() {
+            return if self.has_live_elr_member() { Ok(self.unregister()) } else { Err(no_eligible_replica(&chosen)) };
+        }
+        let mut steps = self.steps();
+        steps.push_elections(StepCondition::Immediately, changes.iter(), &self.move_preconditions());
+        Ok(self.build(steps, &chosen, &changes))
+    }
+
+    /// Unregisters a live broker that is alone in the ISR of its partitions. Kafka then elects leaders from the ELR.
+    fn unregister(&self) -> Plan {
+        let broker = self.broker();
+        let preconditions = vec![Precondition::StillUnreachable(broker)];
+        let mut steps = self.steps();
+        steps.push(StepCondition::Immediately, Action::Unregister { broker }, preconditions);
+        self.build(steps, &LeaderChoices::default(), &[])
+    }
+
+    /// Returns `true` if a live ELR member could lead after the broker is unregistered.
+    fn has_live_elr_member(&self) -> bool {
+        let is_live = |broker: &BrokerId| {
+            let state = self.snapshot.topology.brokers.get(broker).map(|known| known.state);
+            *broker != self.broker() && matches!(state, Some(BrokerState::Active | BrokerState::Unknown))
+        };
+        led_by(self.broker(), self.snapshot).any(|(_, partition)| partition.elr.iter().any(is_live))
+    }
+
+    fn steps(&self) -> StepBuilder {
+        StepBuilder::new(self.policy.limits.partitions_per_request)
+    }
+
+    fn move_preconditions(&self) -> [Precondition; 3] {
+        [Precondition::MovesStillValid, Precondition::NotReassigning, Precondition::StillUnreachable(self.broker())]
+    }
+
+    /// Returns `None` if the partition needs a reorder that Kafka would refuse.
+    fn partition_move<'c>(&self, target: &'c Target<'a>) -> Option<PartitionMove<'c>> {
+        let is_ordered = target.partition.replicas.first() == Some(&target.leader);
+        let order = if is_ordered { &target.partition.replicas } else { &target.order };
+        (is_ordered || kafka_accepts(&target.partition.replicas, self.snapshot)).then(|| {
+            PartitionMove::new(target.id, target.topic_kind, target.partition, Cow::Borrowed(order), target.leader)
+        })
+    }
+
+    fn build(&self, steps: StepBuilder, chosen: &LeaderChoices<'_>, changes: &[PartitionMove<'_>]) -> Plan {
+        let steps = steps.finish();
+        let changed: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
+        let affected = self.snapshot.topology.partitions.iter();
+        let affected =
+            affected.filter(|(id, partition)| partition.leader == Some(self.broker()) || changed.contains(id));
+        Plan {
+            parent: None,
+            origin: Origin::Finding { kind: self.finding.kind, broker: self.broker() },
+            risk: steps.iter().map(|step| step.action.risk()).max().unwrap_or(Risk::None),
+            undo: original_orders(affected.map(|(id, partition)| (*id, partition))),
+            records_at_risk: records_at_risk(chosen.targets.iter().map(leader_change)),
+            choices: chosen.choices.clone(),
+            steps,
+        }
+    }
+}
+
+fn leader_change(target: &Target<'_>) -> LeaderChange {
+    LeaderChange { id: target.id, unreplicated_records: target.unreplicated_records }
+}
+
+fn no_eligible_replica(chosen: &LeaderChoices<'_>) -> NoPlan {
+    let unmoved = chosen.targets.iter().map(|target| target.id);
+    NoPlan::NoEligibleReplica(chosen.no_eligible_replica.iter().copied().chain(unmoved).collect::<PartitionSet>())
+}
+
+/// Returns a plan that restores the original replica order of an incident after `broker` has recovered, in batches.
+///
+/// Returns [`NoPlan::NothingToRestore`] if the order is already right, and [`NoPlan::NoEligibleReplica`] if partitions
+/// must still wait.
+pub fn plan_failback(
+    broker: BrokerId,
+    incident: IncidentId,
+    undo: &[OriginalAssignment],
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Result<Plan, NoPlan> {
+    restore(Origin::Failback { broker, incident }, RestoreCondition::AllInSync, undo, snapshot, policy)
+}
+
+/// Returns a plan that restores the original replica order of an incident because an operator asked for it. Returns the
+/// same errors as [`plan_failback`].
+pub fn plan_undo(
+    incident: IncidentId,
+    by: &Person,
+    undo: &[OriginalAssignment],
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Result<Plan, NoPlan> {
+    restore(Origin::Undo { incident, by: by.clone() }, RestoreCondition::FirstInSync, undo, snapshot, policy)
+}
+
+/// Returns a plan that moves leadership to the first replicas of `orders`, which have the same replicas as now. Returns
+/// the same errors as [`plan_failback`].
+pub fn plan_leader_moves(
+    origin: Origin,
+    orders: &[OriginalAssignment],
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Result<Plan, NoPlan> {
+    restore(origin, RestoreCondition::FirstInSync, orders, snapshot, policy)
+}
+
+/// The parts of a plan that its digest covers: everything that changes Kafka or undoes a change.
+#[derive(serde::Serialize)]
+struct DigestContent<'a> {
+    origin: &'a Origin,
+    risk: Risk,
+    steps: &'a [Step],
+    undo: &'a [OriginalAssignment],
+}
+
+/// Returns the SHA-256 that identifies a plan.
+pub fn plan_digest(plan: &Plan) -> PlanDigest {
+    let content = DigestContent { origin: &plan.origin, risk: plan.risk, steps: &plan.steps, undo: &plan.undo };
+    // Serialization of a plan cannot fail. The error branch only satisfies the compiler.
+    match to_canonical_bytes(&content) {
+        Ok(bytes) => sha256(&bytes),
+        Err(error) => sha256(error.to_string().as_bytes()),
+    }
+}

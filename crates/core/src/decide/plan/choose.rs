@@ -1,0 +1,176 @@
+//! Chooses a new leader and replica order for each partition of a failed broker.
+
+use std::collections::BTreeMap;
+
+use crate::decide::policy::Policy;
+use crate::decide::score::{LeaderScorer, PartitionLoad};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::observation::LogEnd;
+use tanist_model::per_replica::SortedLookup;
+use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, RecordsAtRisk};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::{BrokerState, Partition, Topic};
+
+#[derive(Debug, Clone)]
+pub(super) struct Target<'a> {
+    pub(super) id: PartitionId,
+    pub(super) partition: &'a Partition,
+    pub(super) leader: BrokerId,
+    /// The new replica order: the new leader first, the failed broker last.
+    pub(super) order: Vec<BrokerId>,
+    pub(super) topic_kind: TopicKind,
+    /// Records of the old leader that the new leader lacks. `None` if a log end offset is unknown.
+    pub(super) unreplicated_records: Option<u64>,
+}
+
+/// Internal topics are moved last.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum TopicKind {
+    User,
+    Internal,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LeaderChoices<'a> {
+    pub(super) targets: Vec<Target<'a>>,
+    pub(super) no_eligible_replica: Vec<PartitionId>,
+    pub(super) choices: Vec<LeaderChoice>,
+}
+
+pub(super) fn led_by(broker: BrokerId, snapshot: &Snapshot) -> impl Iterator<Item = (&PartitionId, &Partition)> {
+    snapshot.topology.partitions.iter().filter(move |(_, partition)| partition.leader == Some(broker))
+}
+
+/// Chooses a new leader for every partition that `broker` leads.
+pub(super) fn choose_leaders<'a>(broker: BrokerId, snapshot: &'a Snapshot, policy: &'a Policy) -> LeaderChoices<'a> {
+    let mut scorer = LeaderScorer::new(broker, snapshot, policy);
+    let mut chosen = LeaderChoices::default();
+    let mut groups = ChoiceGroups::default();
+    // Lookups in sorted order are much faster: a separate search per partition would take longer than scoring it.
+    let mut log_ends = snapshot.log_ends.sorted_lookup();
+    let (mut records_in, mut bytes_in) =
+        (snapshot.records_in_per_sec.sorted_lookup(), snapshot.bytes_in_per_sec.sorted_lookup());
+    let (mut ends, mut candidates) = (Vec::new(), Vec::new());
+    for (id, partition, topic) in
+        snapshot.topology.partitions_with_topics().filter(|(_, partition, _)| partition.leader == Some(broker))
+    {
+        ends.clear();
+        ends.extend(partition.replicas.iter().filter_map(|broker| Some((*broker, log_ends.get(id, *broker)?))));
+        let fastest = |rates: &mut SortedLookup<'_, u64>| {
+            partition.replicas.iter().filter_map(|broker| rates.get(id, *broker)).max().unwrap_or(0)
+        };
+        let kind = kind_of_topic(topic);
+        let load = PartitionLoad {
+            records_per_s: fastest(&mut records_in),
+            bytes_per_s: fastest(&mut bytes_in),
+            coordinators: u64::from(kind == TopicKind::Internal),
+        };
+        candidates.clear();
+        candidates.extend(scorer.candidates(id, partition, &ends, load));
+        let kafka_choice = scorer.kafka_choice(partition);
+        let leader = best_candidate(&candidates);
+        groups.add((leader, kafka_choice), &candidates, *id);
+        let Some(leader) = leader else {
+            chosen.no_eligible_replica.push(*id);
+            continue;
+        };
+        scorer.assign_leader(leader, load);
+        chosen.targets.push(Target {
+            id: *id,
+            partition,
+            leader,
+            order: reorder(&partition.replicas, leader, broker),
+            topic_kind: kind,
+            unreplicated_records: unreplicated_records(&ends, partition.leader, leader),
+        });
+    }
+    chosen.choices = groups.finish();
+    chosen
+}
+
+/// Groups partitions with the same candidates and the same choice. There are few groups with tens of thousands of
+/// partitions.
+#[derive(Debug, Default)]
+struct ChoiceGroups(BTreeMap<ChosenAndKafkaChoice, BTreeMap<Vec<Candidate>, Vec<PartitionId>>>);
+
+/// The chosen leader, and the broker that Kafka would elect.
+type ChosenAndKafkaChoice = (Option<BrokerId>, Option<BrokerId>);
+
+impl ChoiceGroups {
+    fn add(&mut self, chosen: ChosenAndKafkaChoice, candidates: &[Candidate], id: PartitionId) {
+        let groups = self.0.entry(chosen).or_default();
+        match groups.get_mut(candidates) {
+            Some(ids) => ids.push(id),
+            None => {
+                groups.insert(candidates.to_vec(), vec![id]);
+            }
+        }
+    }
+
+    fn finish(self) -> Vec<LeaderChoice> {
+        let kinds =
+            self.0.into_iter().flat_map(|(chosen, groups)| groups.into_iter().map(move |group| (chosen, group)));
+        let choice = |((chosen, kafka_choice), (candidates, ids)): (_, (Vec<Candidate>, Vec<PartitionId>))| {
+            LeaderChoice { partitions: ids.into_iter().collect(), chosen, kafka_choice, candidates }
+        };
+        kinds.map(choice).collect()
+    }
+}
+
+pub(super) fn topic_kind(id: &PartitionId, snapshot: &Snapshot) -> TopicKind {
+    kind_of_topic(snapshot.topology.topics.get(&id.topic))
+}
+
+pub(super) fn kind_of_topic(topic: Option<&Topic>) -> TopicKind {
+    if topic.is_some_and(|topic| topic.internal) { TopicKind::Internal } else { TopicKind::User }
+}
+
+/// Returns `true` if Kafka accepts a list of these replicas. It refuses unregistered brokers and brokers whose log
+/// directories are all cordoned, even if only the order changes.
+pub(super) fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool {
+    replicas.iter().all(|broker| {
+        let known = snapshot.topology.brokers.get(broker);
+        let registered = known.is_some_and(|registration| registration.state != BrokerState::Unregistered);
+        registered && !snapshot.cordoned.contains(broker)
+    })
+}
+
+/// Returns the acks=1 records that may be lost by these changes, per topic.
+pub(super) fn records_at_risk(changes: impl Iterator<Item = LeaderChange>) -> Vec<RecordsAtRisk> {
+    let mut topics: BTreeMap<_, (Vec<PartitionId>, Option<u64>)> = BTreeMap::new();
+    for change in changes {
+        let entry = topics.entry(change.id.topic).or_insert((Vec::new(), Some(0)));
+        entry.0.push(change.id);
+        entry.1 = entry.1.zip(change.unreplicated_records).map(|(sum, more)| sum.saturating_add(more));
+    }
+    let of_topic =
+        |(ids, records): (Vec<PartitionId>, _)| RecordsAtRisk { partitions: ids.into_iter().collect(), records };
+    topics.into_values().map(of_topic).collect()
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LeaderChange {
+    pub(super) id: PartitionId,
+    pub(super) unreplicated_records: Option<u64>,
+}
+
+/// Returns how many records of the old leader the new leader lacks, according to the last readings.
+pub(super) fn unreplicated_records(ends: &[(BrokerId, LogEnd)], from: Option<BrokerId>, to: BrokerId) -> Option<u64> {
+    let end = |of: BrokerId| ends.iter().find(|(broker, _)| *broker == of).map(|(_, end)| end.offset.0);
+    Some(end(from?)?.saturating_sub(end(to)?))
+}
+
+fn best_candidate(candidates: &[Candidate]) -> Option<BrokerId> {
+    let scored = candidates.iter().filter_map(|candidate| match candidate.result {
+        CandidateResult::Score(score) => Some((candidate.broker, score)),
+        CandidateResult::Ineligible(_) => None,
+    });
+    scored.min_by_key(|(broker, score)| score.key(*broker)).map(|(broker, _)| broker)
+}
+
+/// Puts the new leader first and the failed broker last, and keeps the order of the others.
+pub(super) fn reorder(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<BrokerId> {
+    let others = replicas.iter().copied().filter(|broker| *broker != leader && *broker != failed);
+    let last = replicas.iter().copied().filter(|broker| *broker == failed);
+    std::iter::once(leader).chain(others).chain(last).collect()
+}

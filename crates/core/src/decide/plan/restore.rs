@@ -1,0 +1,198 @@
+//! Restores the original replica order of an incident: first one partition, then batches. Each batch is verified before
+//! the next.
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::choose::{LeaderChange, kafka_accepts, records_at_risk, topic_kind, unreplicated_records};
+use super::steps::{PartitionMove, StepBuilder};
+use crate::decide::detect::keeps_pausing;
+use crate::decide::policy::Policy;
+use crate::decide::votes;
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::observation::Reachability;
+use tanist_model::plan::{LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition};
+use tanist_model::record::NoPlan;
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::{Partition, has_same_brokers};
+
+/// Which replicas must be in sync before the order is restored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RestoreCondition {
+    AllInSync,
+    /// Only the original leader.
+    FirstInSync,
+}
+
+pub(super) fn restore(
+    origin: Origin,
+    condition: RestoreCondition,
+    undo: &[OriginalAssignment],
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Result<Plan, NoPlan> {
+    let (changes, waiting) = partition_moves(&origin, (condition, undo), snapshot, policy);
+    let mut changes = without_maintenance(changes, snapshot);
+    // The first step shows whether followers copy from the broker. That takes a new leader, and new records.
+    changes.sort_by_cached_key(|change| {
+        (change.leader == Some(change.new_leader), !is_written(&change.id, change.leader, snapshot))
+    });
+    let Some((first, rest)) = changes.split_first() else {
+        return Err(if waiting.is_empty() {
+            NoPlan::NothingToRestore
+        } else {
+            NoPlan::NoEligibleReplica(waiting.into_iter().collect())
+        });
+    };
+    let preconditions = preconditions(&origin, condition);
+    let mut steps = StepBuilder::new(policy.limits.partitions_per_batch);
+    steps.push_elections(StepCondition::Immediately, [first], &preconditions);
+    steps.push_elections(StepCondition::AfterPreviousStep, rest, &preconditions);
+    let moved: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
+    Ok(Plan {
+        parent: None,
+        origin,
+        risk: Risk::Reversible,
+        steps: steps.finish(),
+        undo: restricted(undo, &moved),
+        records_at_risk: records_at_risk(changes.iter().map(|change| leader_change(change, snapshot))),
+        choices: choices(&changes),
+    })
+}
+
+/// Returns `true` if clients write to a partition at least twice a second.
+pub fn is_written(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> bool {
+    // Slower logs have a rate of 1, too.
+    leader.and_then(|leader| snapshot.records_in_per_sec.get(id, leader)).is_some_and(|rate| 1 < rate)
+}
+
+fn leader_change(change: &PartitionMove<'_>, snapshot: &Snapshot) -> LeaderChange {
+    let ends = snapshot.log_ends.replica_values(change.id).collect::<Vec<_>>();
+    LeaderChange { id: change.id, unreplicated_records: unreplicated_records(&ends, change.leader, change.new_leader) }
+}
+
+fn preconditions(origin: &Origin, condition: RestoreCondition) -> Vec<Precondition> {
+    let mut preconditions = vec![Precondition::MovesStillValid, Precondition::NotReassigning];
+    if condition == RestoreCondition::AllInSync {
+        preconditions.push(Precondition::AllInSync);
+    }
+    match origin {
+        Origin::Failback { broker, .. } => preconditions.push(Precondition::Reachable(*broker)),
+        Origin::Undo { .. } | Origin::Finding { .. } | Origin::Change { .. } => {}
+    }
+    preconditions
+}
+
+/// Returns the moves that are possible now, and the partitions that must wait.
+fn partition_moves<'a>(
+    origin: &Origin,
+    (condition, undo): (RestoreCondition, &'a [OriginalAssignment]),
+    snapshot: &'a Snapshot,
+    policy: &Policy,
+) -> (Vec<PartitionMove<'a>>, Vec<PartitionId>) {
+    let (mut changes, mut waiting) = (Vec::new(), Vec::new());
+    for original in undo {
+        let Some(leader) = original.replicas.first().copied() else { continue };
+        for id in original.partitions.iter() {
+            // Skip partitions that were deleted, or whose replicas somebody else has replaced.
+            let Some(partition) = snapshot.topology.partitions.get(&id) else { continue };
+            if !has_same_brokers(&partition.replicas, &original.replicas) || is_restored(partition, original) {
+                continue;
+            }
+            if may_move(&id, partition, original, condition, snapshot)
+                && may_lead_again(original, origin, snapshot, policy)
+            {
+                changes.push(PartitionMove::new(
+                    id,
+                    topic_kind(&id, snapshot),
+                    partition,
+                    Cow::Borrowed(&original.replicas),
+                    leader,
+                ));
+            } else {
+                waiting.push(id);
+            }
+        }
+    }
+    changes.sort_by_key(|change| (change.topic_kind, change.id));
+    changes.dedup_by_key(|change| change.id);
+    (changes, waiting)
+}
+
+/// Leaves out moves to brokers in maintenance, so that they do not delay the others. If there are no others, keeps
+/// them, and the guard gives the reason for the delay.
+fn without_maintenance<'a>(changes: Vec<PartitionMove<'a>>, snapshot: &Snapshot) -> Vec<PartitionMove<'a>> {
+    let to_maintenance = |change: &PartitionMove<'_>| snapshot.constraints.maintenance.contains(&change.new_leader);
+    let (delayed, others): (Vec<_>, Vec<_>) = changes.into_iter().partition(to_maintenance);
+    if others.is_empty() { delayed } else { others }
+}
+
+fn is_restored(partition: &Partition, original: &OriginalAssignment) -> bool {
+    partition.replicas == original.replicas && partition.leader == original.replicas.first().copied()
+}
+
+fn may_move(
+    id: &PartitionId,
+    partition: &Partition,
+    original: &OriginalAssignment,
+    condition: RestoreCondition,
+    snapshot: &Snapshot,
+) -> bool {
+    let in_sync = match condition {
+        RestoreCondition::AllInSync => original.replicas.iter().all(|replica| partition.isr.contains(replica)),
+        RestoreCondition::FirstInSync => original.replicas.first().is_some_and(|first| partition.isr.contains(first)),
+    };
+    let reassigning = partition.reassigning || snapshot.reassigning.contains(id);
+    in_sync && !reassigning && kafka_accepts(&original.replicas, snapshot)
+}
+
+/// Returns `true` if the original leader is healthy enough to lead again. An undo does not wait for this.
+///
+/// The original leader can be another broker than the recovered one, so it must also have been healthy for long enough.
+/// If it lags in the metadata log, its disk may have stalled.
+fn may_lead_again(original: &OriginalAssignment, origin: &Origin, snapshot: &Snapshot, policy: &Policy) -> bool {
+    match (origin, original.replicas.first()) {
+        (Origin::Failback { broker, .. }, Some(first)) => {
+            !votes::is_lagging(*first, snapshot, policy) && (first == broker || is_stable(*first, snapshot, policy))
+        }
+        (Origin::Finding { .. } | Origin::Undo { .. } | Origin::Change { .. }, _) | (_, None) => true,
+    }
+}
+
+/// Returns `true` if a majority has seen the broker as healthy for `act.failback_after`, and it does not keep pausing.
+pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    Some(policy.act.failback_after) <= healthy_for(broker, snapshot) && !keeps_pausing(broker, snapshot, policy)
+}
+
+/// Returns for how long a broker has answered a majority in time. `None` if it does not now.
+pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
+    let seen = snapshot.reports.values().filter_map(|received| received.report.brokers.get(&broker));
+    let healthy = seen.filter(|seen| seen.reachability == Reachability::Reachable);
+    let mut times: Vec<Duration> = healthy.map(|seen| seen.unchanged_for).collect();
+    times.sort_unstable();
+    times.into_iter().nth_back(snapshot.voters.len() / 2)
+}
+
+fn restricted(undo: &[OriginalAssignment], moved: &BTreeSet<PartitionId>) -> Vec<OriginalAssignment> {
+    let restrict = |original: &OriginalAssignment| OriginalAssignment {
+        partitions: original.partitions.iter().filter(|id| moved.contains(id)).collect(),
+        ..original.clone()
+    };
+    undo.iter().map(restrict).filter(|original| !original.partitions.is_empty()).collect()
+}
+
+/// There are no scores, because the original order decides who leads.
+fn choices(changes: &[PartitionMove<'_>]) -> Vec<LeaderChoice> {
+    let leaders: BTreeSet<BrokerId> = changes.iter().map(|change| change.new_leader).collect();
+    let choice = |leader: BrokerId| LeaderChoice {
+        partitions: changes.iter().filter(|change| change.new_leader == leader).map(|change| change.id).collect(),
+        chosen: Some(leader),
+        kafka_choice: None,
+        candidates: Vec::new(),
+    };
+    leaders.into_iter().map(choice).collect()
+}

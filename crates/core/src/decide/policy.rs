@@ -1,0 +1,248 @@
+//! The policy: all settings that can change a decision.
+//!
+//! Records contain the settings as one flat map, and its digest identifies the policy. The map is made from the
+//! serialized policy, so no field can be missing. The names in records end in the unit, such as `_ms`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::settings::{flatten, pairs, unflatten};
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::chain::sha256;
+use tanist_model::change::TopicOwner;
+use tanist_model::ids::{BrokerId, Digest};
+pub use tanist_model::operator::view::Mode;
+use tanist_model::setting::{Bytes, DAY, Permille, Presence, Setting, SettingValue, ms, secs, settings};
+use tanist_model::time::Millis;
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Policy {
+    /// The setting `act.mode`.
+    pub mode: Mode,
+    pub act: ActPolicy,
+    pub detect: DetectPolicy,
+    pub score: ScorePolicy,
+    pub guard: GuardPolicy,
+    /// Left out if it equals the default, so that records from before this section keep their digest.
+    #[serde(skip_serializing_if = "is_default")]
+    pub change: ChangePolicy,
+    #[serde(skip_serializing_if = "is_default")]
+    pub approval: ApprovalPolicy,
+    #[serde(skip_serializing_if = "is_default")]
+    pub limits: Limits,
+}
+
+/// How soon after its commit the first step of a plan must be sent. This is shorter than any election among the Tanist
+/// nodes (1 s), so that an old leader sends nothing after a new one has taken over.
+pub const PLAN_VALID_FOR: Duration = ms(800);
+
+/// A reading of the brokers' metadata lag that is older than this does not count. It spans eight readings, so one broker
+/// that hangs does no harm.
+pub const METADATA_LAG_AGE_MAX: Duration = secs(2);
+
+/// Limits that are no settings, because no user has a reason to change them. Tests and the simulator do.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Limits {
+    /// For one request to Kafka. A failover writes three metadata records for each partition, and Kafka accepts at
+    /// most 10,000 in one request.
+    pub partitions_per_request: u32,
+    /// For one batch when a recovered broker gets its leadership back, and for other plans that are not urgent. A
+    /// failover waits until the batch ends.
+    pub partitions_per_batch: u32,
+    /// Tanist does not act if its metadata about the cluster is older than this: five readings at the usual interval.
+    #[serde(with = "Millis", rename = "topology_age_max_ms")]
+    pub topology_age_max: Duration,
+    /// A replica cannot become leader if its log end offset was read longer ago than this: two readings and some delay.
+    #[serde(with = "Millis", rename = "log_end_age_max_ms")]
+    pub log_end_age_max: Duration,
+    /// An older report of another node does not count. Nodes report every 250 ms.
+    #[serde(with = "Millis", rename = "report_age_max_ms")]
+    pub report_age_max: Duration,
+    /// A node does not vote from this health score on (0 is healthy, 8 is worst).
+    pub abstain_at_health_score: u8,
+    /// See [`Policy::cool_down`].
+    #[serde(with = "Millis", rename = "cool_down_max_ms")]
+    pub cool_down_max: Duration,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            partitions_per_request: 2000,
+            partitions_per_batch: 50,
+            topology_age_max: secs(5),
+            log_end_age_max: secs(12),
+            report_age_max: ms(500),
+            abstain_at_health_score: 4,
+            cool_down_max: secs(300),
+        }
+    }
+}
+
+fn is_default<T: Default + PartialEq>(section: &T) -> bool {
+    *section == T::default()
+}
+
+const MODE_HELP: &str = "\
+\"observe\" only records what Tanist would do: start with it. \"approve\" asks a person before each change.
+\"auto\" makes changes at once that can be undone in seconds, and asks about all others.";
+
+settings! {
+    /// What Tanist may change in Kafka.
+    #[derive(Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct ActPolicy {
+        /// How long a broker must be healthy before it leads its partitions again. Increase it if brokers often fail
+        /// again soon after a restart.
+        #[serde(with = "Millis", rename = "failback_after_ms")]
+        failback_after: Duration, default secs(300), within secs(1)..=DAY;
+        /// A plan that waits for an approval expires after this time. If the problem persists, Tanist makes a new plan.
+        #[serde(with = "Millis", rename = "approval_expires_ms")]
+        approval_expires: Duration, default secs(600), within secs(1)..=DAY;
+    }
+}
+
+settings! {
+    /// When a broker counts as failed.
+    #[derive(Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct DetectPolicy {
+        /// A broker counts as failed if it keeps its connections open but does not answer for this long. If it has paused
+        /// for longer within the last day, Tanist waits for up to twice this time. A broker that refuses connections
+        /// counts as failed at once. Increase it if Tanist moves leadership away from brokers that only pause.
+        #[serde(with = "Millis", rename = "timeout_ms")]
+        timeout: Duration, default secs(3), within secs(1)..=secs(60);
+        /// How long a broker must answer after an outage before it counts as healthy.
+        #[serde(with = "Millis", rename = "healthy_after_ms")]
+        healthy_after: Duration, default secs(10), within ms(500)..=secs(600);
+    }
+}
+
+settings! {
+    /// How Tanist chooses new leaders.
+    #[derive(Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct ScorePolicy {
+        /// Which brokers should take over for others, by broker ID: { 3 = "never", 4 = "prefer_not", 5 = "prefer" }.
+        promotion: BTreeMap<BrokerId, PromotionRule>, default BTreeMap::new();
+    }
+}
+
+settings! {
+    /// When Tanist stops its own plans.
+    #[derive(Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct GuardPolicy {
+        /// Tanist does not act if more than this share of the brokers is unreachable at once, or brokers in several racks,
+        /// because its own network may be at fault. 0.34 means 34 %. One broker is always allowed.
+        #[serde(rename = "blast_radius_permille")]
+        blast_radius: Permille, default Permille(340), within Permille(0)..=Permille(500);
+    }
+}
+
+settings! {
+    /// How Tanist carries out the changes that people request.
+    #[derive(Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct ChangePolicy {
+        /// How much each broker may send and receive per second while a change copies replicas. Tanist uses less while
+        /// other replicas fall behind. Lower it if clients become slower during a change.
+        #[serde(rename = "throttle_bytes_per_s")]
+        throttle: Bytes, default Bytes(50_000_000), within Bytes(1_000_000)..=Bytes(100_000_000_000);
+        /// Tanist measures what a change has done when this time has passed after its end. Increase it if your clients
+        /// need longer to find new leaders.
+        // The traffic of each partition is read every 30 s.
+        #[serde(with = "Millis", rename = "measure_after_ms")]
+        measure_after: Duration, default secs(180), within secs(1)..=secs(3600);
+        /// Topics that another tool manages: { "orders*" = "strimzi", "billing" = "terraform" }. These tools would undo a
+        /// change of the replication factor, the partitions or a setting. Tanist then shows what to change there.
+        #[serde(with = "pairs")]
+        owners: BTreeMap<String, TopicOwner>, default BTreeMap::new();
+    }
+}
+
+settings! {
+    /// Who may approve the changes that people request.
+    #[derive(Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct ApprovalPolicy {
+        /// Whether another person must approve a change or an undo than the one who has requested it. What an assistant
+        /// suggests then needs two people.
+        second_person: bool, default false;
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PromotionRule {
+    Prefer,
+    Neutral,
+    PreferNot,
+    Never,
+}
+
+impl Policy {
+    /// Returns the settings of the policy, in the order of the settings file.
+    pub fn entries(&mut self) -> Vec<Setting<'_>> {
+        let default = (Presence::HasDefault, Mode::default().to_file());
+        let mode = Setting::new("act.mode".to_owned(), MODE_HELP, default, None, &mut self.mode);
+        let mut entries = vec![mode];
+        entries.extend(self.act.entries("act"));
+        entries.extend(self.detect.entries("detect"));
+        entries.extend(self.score.entries("score"));
+        entries.extend(self.guard.entries("guard"));
+        entries.extend(self.change.entries("change"));
+        entries.extend(self.approval.entries("approval"));
+        entries
+    }
+
+    /// Returns all settings with dotted keys and JSON values, as records contain them.
+    pub fn settings(&self) -> BTreeMap<String, String> {
+        flatten(self)
+    }
+
+    /// Parses the result of [`Policy::settings`]. Errors: an unknown key or an invalid value.
+    pub fn from_settings(settings: &BTreeMap<String, String>) -> Result<Self, String> {
+        unflatten(settings)
+    }
+
+    /// Returns how long Tanist does not act on a broker because of another incident after it has acted on it. During
+    /// this time, the broker is also the last choice as a new leader.
+    ///
+    /// It ends at the latest when the broker leads again, so that Tanist can act if the broker fails then.
+    pub fn cool_down(&self) -> Duration {
+        self.limits.cool_down_max.min(self.act.failback_after)
+    }
+
+    /// Returns the SHA-256 of the settings, which identifies the policy in each record.
+    pub fn digest(&self) -> Digest {
+        // Serialization of a string map cannot fail. The error branch only satisfies the compiler.
+        match to_canonical_bytes(&self.settings()) {
+            Ok(bytes) => sha256(&bytes),
+            Err(error) => sha256(error.to_string().as_bytes()),
+        }
+    }
+}
+
+impl ChangePolicy {
+    /// Returns the tool that manages a topic.
+    pub fn owner(&self, topic: &str) -> Option<TopicOwner> {
+        let matches = |pattern: &str| match pattern.strip_suffix('*') {
+            Some(beginning) => topic.starts_with(beginning),
+            None => topic == pattern,
+        };
+        self.owners.iter().find(|(pattern, _)| matches(pattern)).map(|(_, owner)| *owner)
+    }
+}
+
+impl DetectPolicy {
+    /// Returns the longest timeout for a broker that pauses for long. With the default (6 s), Tanist is still faster
+    /// than Kafka, which fences a silent broker after 7 to 10 s.
+    pub fn timeout_max(&self) -> Duration {
+        self.timeout * 2
+    }
+}

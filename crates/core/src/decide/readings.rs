@@ -1,0 +1,337 @@
+//! The newest readings of the whole cluster that one node has.
+
+mod disks;
+mod log_dirs;
+mod log_ends;
+mod lost_records;
+mod waiting_writes;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use self::disks::{Disks, Volume};
+pub use self::log_dirs::BrokerLogDirs;
+pub use self::log_ends::BrokerLogEnds;
+use self::lost_records::Acknowledged;
+pub use self::waiting_writes::WaitingPartition;
+use self::waiting_writes::WaitingWrites;
+use tanist_model::change::advice::KafkaTimeout;
+use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::ids::{BrokerId, ControllerEpoch, ControllerId, PartitionId};
+use tanist_model::lost_records::LostRecords;
+use tanist_model::observation::{
+    BrokerSettings, Fact, LogDirsReading, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
+    TopicSettings, TopologyReading,
+};
+use tanist_model::operator::view::UnavailableProbe;
+use tanist_model::snapshot::BrokerLoad;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{OngoingReassignment, Topology};
+
+/// An alert shows lost records for this time.
+const LOST_RECORDS_KEPT_FOR: Duration = Duration::from_hours(1);
+
+/// A controller fetches at least every 0.5 s. Kafka itself waits for 2 s before it elects a new active controller.
+const SILENT_CONTROLLER_AFTER: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct Readings {
+    /// The newest metadata. For each partition, the highest leader epoch so far counts.
+    pub topology: Option<CurrentTopology>,
+    pub log_ends: BTreeMap<BrokerId, BrokerLogEnds>,
+    /// By leader.
+    waiting_writes: BTreeMap<BrokerId, WaitingWrites>,
+    /// Followers for which writes have waited, until they copy again.
+    stuck_followers: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
+    acknowledged: Acknowledged,
+    /// The newest loss of each partition. A restart of this node forgets them.
+    pub lost_records: BTreeMap<PartitionId, LostRecords>,
+    /// Shared, so that copying the readings costs little.
+    pub log_dirs: BTreeMap<BrokerId, Arc<BrokerLogDirs>>,
+    /// With the time of the request.
+    pub reassigning: Option<(Timestamp, BTreeMap<PartitionId, OngoingReassignment>)>,
+    /// With the time of the request that named the controller.
+    pub controller: Option<(ControllerId, ControllerEpoch, Timestamp)>,
+    /// See [`QuorumReading::voters`].
+    pub voters: BTreeMap<ControllerId, Option<Duration>>,
+    /// The monitored settings, with defaults.
+    pub topic_settings: TopicSettings,
+    /// The settings that people can change through Tanist. Contains only values that a topic itself has.
+    pub own_topic_settings: TopicSettings,
+    pub broker_settings: BTreeMap<BrokerId, Arc<BrokerSettings>>,
+    /// Cluster-wide probes without a result, and since when.
+    pub probe_errors: BTreeMap<ProbeKind, (Timestamp, ProbeError)>,
+    pub broker_probe_errors: BTreeMap<(ProbeKind, BrokerId), ProbeError>,
+    /// For each broker, the bytes on its disks and the incoming bytes per second of the partitions that it leads.
+    pub disk_usage: BTreeMap<BrokerId, (u64, Option<u64>)>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct CurrentTopology {
+    pub topology: Arc<Topology>,
+    /// The brokers that have sent it.
+    pub sources: BTreeSet<BrokerId>,
+    /// When it was requested.
+    pub confirmed_at: Timestamp,
+    /// The load of each broker, without bytes.
+    pub loads: Arc<BTreeMap<BrokerId, BrokerLoad>>,
+}
+
+impl Readings {
+    /// Returns Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.
+    pub fn session_timeout(&self) -> Duration {
+        let name = KafkaTimeout::BrokerSession.name();
+        let ms = self.broker_settings.values().find_map(|settings| settings.effective.get(name)?.parse().ok());
+        ms.map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis)
+    }
+
+    /// Stores an observation about the cluster. Ignores observations about connections.
+    pub fn note(&mut self, observation: &Observation) {
+        match &observation.fact {
+            Fact::Topology(reading) => self.note_topology(reading),
+            Fact::Quorum(reading) => self.note_metadata_lag(reading),
+            Fact::Offsets(reading) => self.note_offsets(reading),
+            Fact::LogDirs(reading) => self.note_log_dirs(reading),
+            Fact::Reassignments { sent_at, partitions } => self.note_reassignments(*sent_at, partitions),
+            Fact::TopicSettings { effective, own } => self.note_topic_settings(effective, own),
+            Fact::BrokerSettings { broker, settings } => {
+                self.broker_settings.insert(*broker, Arc::clone(settings));
+                if let Some(current) = &self.topology {
+                    self.broker_settings.retain(|broker, _| current.topology.brokers.contains_key(broker));
+                }
+            }
+            Fact::Unavailable { broker: Some(_), probe: ProbeKind::Connection | ProbeKind::Ping, .. } => {}
+            Fact::Unavailable { broker, probe, error } => {
+                self.note_probe_error(observation.at, *broker, *probe, *error);
+            }
+            Fact::Ping { .. } | Fact::Connection { .. } | Fact::NewConnection { .. } | Fact::LocalHealth(_) => {}
+        }
+    }
+
+    /// Stores new metadata.
+    ///
+    /// If it is older than the newest metadata, only later elections count. The result must not depend on the order in
+    /// which two brokers answer.
+    pub(super) fn note_topology(&mut self, reading: &TopologyReading) {
+        let (topology, sources, confirmed_at) = match &self.topology {
+            Some(known) if reading.sent_at < known.confirmed_at => {
+                (known.topology.completed_by(&reading.topology), known.sources.clone(), known.confirmed_at)
+            }
+            known => {
+                self.probe_errors.remove(&ProbeKind::Metadata);
+                // The answer of a lagging broker must not undo an election that is already known.
+                let completed = known.as_ref().map(|known| reading.topology.completed_by(&known.topology));
+                (completed.unwrap_or_else(|| Arc::clone(&reading.topology)), reading.sources.clone(), reading.sent_at)
+            }
+        };
+        let loads = match &self.topology {
+            Some(current) if Arc::ptr_eq(&current.topology, &topology) => Arc::clone(&current.loads),
+            _ => Arc::new(broker_loads(&topology)),
+        };
+        self.log_ends.retain(|broker, _| loads.contains_key(broker));
+        self.topology = Some(CurrentTopology { topology, sources, confirmed_at, loads });
+    }
+
+    pub(super) fn note_probe_error(
+        &mut self,
+        at: Timestamp,
+        broker: Option<BrokerId>,
+        probe: ProbeKind,
+        error: ProbeError,
+    ) {
+        if let Some(broker) = broker {
+            // Only the broker itself knows what it stores. For all other data, other brokers can be asked.
+            if matches!(probe, ProbeKind::Offsets | ProbeKind::LogDirs) {
+                self.broker_probe_errors.insert((probe, broker), error);
+            }
+            return;
+        }
+        self.probe_errors.entry(probe).or_insert((at, error)).1 = error;
+    }
+
+    pub(super) fn note_metadata_lag(&mut self, reading: &QuorumReading) {
+        self.probe_errors.remove(&ProbeKind::Quorum);
+        if self.controller.is_none_or(|(_, _, at)| at <= reading.sent_at) {
+            self.controller = Some((reading.controller, reading.controller_epoch, reading.sent_at));
+            self.voters.clone_from(&reading.voters);
+        }
+    }
+
+    /// Returns the partitions that Kafka moves to other brokers.
+    ///
+    /// The list of them is read every 30 s, and a failover must not wait for the next one. Newer metadata shows which moves
+    /// have ended: Kafka ends a move as soon as all replicas are in sync.
+    pub fn moving_partitions(&self) -> BTreeSet<PartitionId> {
+        let Some((listed_at, listed)) = &self.reassigning else { return BTreeSet::new() };
+        let newer = self.topology.as_ref().filter(|known| *listed_at < known.confirmed_at);
+        let has_ended = |id: &PartitionId| {
+            newer.is_some_and(|known| {
+                known
+                    .topology
+                    .partitions
+                    .get(id)
+                    .is_none_or(|partition| partition.isr.len() == partition.replicas.len())
+            })
+        };
+        listed.keys().filter(|id| !has_ended(id)).copied().collect()
+    }
+
+    /// Returns the data that this node cannot read, and why.
+    pub fn unavailable_probes(&self) -> impl Iterator<Item = UnavailableProbe> {
+        let unavailable = |probe, broker, error| UnavailableProbe { error, probe, broker };
+        let by_cluster = self.probe_errors.iter().map(move |(probe, (_, error))| unavailable(*probe, None, *error));
+        let by_broker = self.broker_probe_errors.iter();
+        by_cluster.chain(by_broker.map(move |((probe, broker), error)| unavailable(*probe, Some(*broker), *error)))
+    }
+
+    /// Returns the controllers that do not follow the active one.
+    pub fn silent_controllers(&self) -> Vec<ControllerId> {
+        let is_silent = |ago: &Option<Duration>| ago.is_none_or(|ago| SILENT_CONTROLLER_AFTER < ago);
+        self.voters.iter().filter(|(_, ago)| is_silent(ago)).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the time since a request last reached the active controller.
+    pub fn controller_ok_ago(&self, now: Timestamp) -> Option<Duration> {
+        self.controller.map(|(_, _, at)| now.since(at))
+    }
+
+    pub(super) fn note_offsets(&mut self, reading: &OffsetsReading) {
+        self.probe_errors.remove(&ProbeKind::Offsets);
+        self.broker_probe_errors.remove(&(ProbeKind::Offsets, reading.broker));
+        let own = self.log_ends.entry(reading.broker).or_default();
+        if let Some(current) = self.topology.as_ref().filter(|_| !reading.high_watermarks.is_empty()) {
+            self.lost_records.extend(self.acknowledged.note(reading, own, &current.topology));
+            self.lost_records.retain(|id, loss| {
+                let is_recent = reading.sent_at.since(loss.noticed_at) < LOST_RECORDS_KEPT_FOR;
+                is_recent && current.topology.partitions.contains_key(id)
+            });
+        }
+        own.note(reading);
+        if let Some(topology) = &self.topology {
+            let held = topology.loads.get(&reading.broker).map_or(0, |load| load.replicas);
+            if usize::try_from(held).unwrap_or(usize::MAX) < own.len() {
+                own.retain_replicas(reading.broker, &topology.topology);
+            }
+        }
+        if let Some(current) = self.topology.as_ref().filter(|_| !reading.high_watermarks.is_empty()) {
+            self.waiting_writes.entry(reading.broker).or_default().note(reading, &current.topology);
+            self.note_stuck_followers();
+        }
+    }
+
+    fn note_stuck_followers(&mut self) {
+        let Some(topology) = self.topology.as_ref().map(|current| Arc::clone(&current.topology)) else { return };
+        let waiting: Vec<(PartitionId, Vec<BrokerId>)> =
+            self.partitions_that_wait().map(|waiting| (waiting.id, waiting.followers)).collect();
+        // A broker that has failed may only need time to copy records when it returns.
+        let runs = |broker: &BrokerId| topology.is_active(*broker);
+        self.stuck_followers.retain(|id, followers| {
+            let isr = topology.partitions.get(id).map(|partition| &partition.isr);
+            followers.retain(|broker| runs(broker) && isr.is_some_and(|isr| !isr.contains(broker)));
+            !followers.is_empty()
+        });
+        for (id, followers) in waiting {
+            self.stuck_followers.entry(id).or_default().extend(followers.into_iter().filter(runs));
+        }
+    }
+
+    /// Returns whether the follower runs but does not copy the partition.
+    pub fn is_stuck(&self, partition: &PartitionId, follower: BrokerId) -> bool {
+        self.stuck_followers.get(partition).is_some_and(|followers| followers.contains(&follower))
+    }
+
+    /// Returns each leader with a follower that runs but does not copy from it.
+    pub(super) fn broken_pairs(&self) -> BTreeSet<(BrokerId, BrokerId)> {
+        let leader = |id| self.topology.as_ref()?.topology.partitions.get(id)?.leader;
+        let pairs = self.stuck_followers.iter().filter_map(|(id, followers)| Some((leader(id)?, followers)));
+        let pairs = pairs.map(|(leader, followers)| (leader, followers.iter().copied().collect::<Vec<_>>()));
+        // The log end of a follower can show that writes wait, seconds before the next reading of the leader.
+        let waiting =
+            self.partitions_that_wait().filter_map(|waiting| Some((waiting.partition.leader?, waiting.followers)));
+        let pairs = pairs.chain(waiting);
+        let pairs = pairs.flat_map(|(leader, followers)| followers.into_iter().map(move |follower| (leader, follower)));
+        let runs = |broker| self.topology.as_ref().is_some_and(|current| current.topology.is_active(broker));
+        pairs.filter(|(leader, follower)| leader != follower && runs(*follower)).collect()
+    }
+
+    /// Returns the partitions whose writes with acks=all wait for followers that do not copy.
+    pub fn partitions_that_wait(&self) -> impl Iterator<Item = WaitingPartition<'_>> {
+        let topology = self.topology.iter().map(|current| current.topology.as_ref());
+        topology.flat_map(|topology| {
+            let by_leader = self.waiting_writes.iter();
+            by_leader.flat_map(|(leader, writes)| writes.partitions(*leader, topology, &self.log_ends))
+        })
+    }
+
+    /// Returns `true` if another broker has replicas without a known log end offset.
+    pub(super) fn lacks_log_ends(&self, excluded: BrokerId) -> bool {
+        let known = |broker| self.log_ends.get(broker).map_or(0, BrokerLogEnds::len);
+        let expected = |load: &BrokerLoad| usize::try_from(load.replicas).unwrap_or(usize::MAX);
+        let loads = self.topology.iter().flat_map(|topology| topology.loads.iter());
+        loads.filter(|(broker, _)| **broker != excluded).any(|(broker, load)| known(broker) < expected(load))
+    }
+
+    pub(super) fn note_log_dirs(&mut self, reading: &LogDirsReading) {
+        self.probe_errors.remove(&ProbeKind::LogDirs);
+        self.broker_probe_errors.remove(&(ProbeKind::LogDirs, reading.broker));
+        let fresh = BrokerLogDirs::new(reading, self.log_dirs.get(&reading.broker).map(Arc::as_ref));
+        let topology = self.topology.as_ref().map(|current| current.topology.as_ref());
+        // Calculated here because log directories are read only every 30 s, but snapshots are taken all the time.
+        let growth = topology.and_then(|topology| fresh.led_growth_bytes_per_s(reading.broker, topology));
+        self.disk_usage.insert(reading.broker, (fresh.total_replica_bytes(), growth));
+        self.log_dirs.insert(reading.broker, Arc::new(fresh));
+    }
+
+    /// Returns whether Kafka can end a move although a replica that stays is out of sync. Before 4.3, it waits for that
+    /// replica (KAFKA-19975).
+    pub fn moves_end_without_other_replicas(&self) -> bool {
+        !self.log_dirs.is_empty() && self.log_dirs.values().all(|dirs| dirs.is_kafka_4_3())
+    }
+
+    pub(super) fn note_reassignments(
+        &mut self,
+        sent_at: Timestamp,
+        partitions: &BTreeMap<PartitionId, OngoingReassignment>,
+    ) {
+        self.probe_errors.remove(&ProbeKind::Reassignments);
+        if self.reassigning.as_ref().is_none_or(|(at, _)| *at <= sent_at) {
+            self.reassigning = Some((sent_at, partitions.clone()));
+        }
+    }
+
+    /// Stores the settings of these topics, and forgets those of deleted topics.
+    fn note_topic_settings(&mut self, effective: &TopicSettings, own: &TopicSettings) {
+        for (known, fresh) in [(&mut self.topic_settings, effective), (&mut self.own_topic_settings, own)] {
+            let known = Arc::make_mut(known);
+            known.extend(fresh.iter().map(|(topic, values)| (*topic, values.clone())));
+            if let Some(current) = &self.topology {
+                known.retain(|topic, _| current.topology.topics.contains_key(topic));
+            }
+        }
+    }
+}
+
+pub(super) fn broker_loads(topology: &Topology) -> BTreeMap<BrokerId, BrokerLoad> {
+    let mut loads: BTreeMap<BrokerId, BrokerLoad> =
+        topology.brokers.keys().map(|broker| (*broker, BrokerLoad::default())).collect();
+    for (_, partition, topic) in topology.partitions_with_topics() {
+        if let Some(leader) = partition.leader {
+            let load = loads.entry(leader).or_default();
+            load.partitions_led += 1;
+            load.internal_partitions_led += u32::from(topic.is_some_and(|topic| topic.internal));
+        }
+        for replica in &partition.replicas {
+            loads.entry(*replica).or_default().replicas += 1;
+        }
+        if 1 < partition.isr.len() {
+            for member in &partition.isr {
+                loads.entry(*member).or_default().shared_isrs += 1;
+            }
+        }
+    }
+    loads
+}

@@ -1,0 +1,117 @@
+//! How full the volumes of a broker are, and which of them new replicas fill.
+
+use tanist_model::observation::LogDirsReading;
+
+/// The log directories of a broker and their volumes, as a plan changes them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Disks {
+    dirs: Vec<LogDir>,
+    volumes: Vec<Volume>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct LogDir {
+    /// The position of its volume. `None` if the broker does not report the volume.
+    volume: Option<usize>,
+    replicas: usize,
+    takes_replicas: bool,
+}
+
+/// The total and the used bytes of a volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Volume {
+    pub total: u64,
+    pub used: u64,
+}
+
+impl Volume {
+    pub fn percent(self) -> u16 {
+        u16::try_from(self.used.saturating_mul(100) / self.total.max(1)).unwrap_or(u16::MAX)
+    }
+}
+
+impl Disks {
+    /// Returns `None` if the broker reports no volume.
+    pub(super) fn new(reading: &LogDirsReading) -> Option<Self> {
+        let mut disks = Self { dirs: Vec::new(), volumes: Vec::new() };
+        let mut known: Vec<(u64, u64)> = Vec::new();
+        for dir in &reading.dirs {
+            let bytes = dir.volume_bytes.filter(|(total, _)| !dir.offline && *total != 0);
+            // Directories on the same volume report the same bytes.
+            let position = bytes.and_then(|bytes| known.iter().position(|other| *other == bytes));
+            if let (None, Some((total, free))) = (position, bytes) {
+                known.push((total, free));
+                disks.volumes.push(Volume { total, used: total.saturating_sub(free) });
+            }
+            let volume = position.or_else(|| bytes.and_then(|_| disks.volumes.len().checked_sub(1)));
+            let takes_replicas = !dir.offline && dir.cordoned != Some(true);
+            disks.dirs.push(LogDir { volume, replicas: 0, takes_replicas });
+        }
+        for dir in reading.replica_dirs.values() {
+            if let Some(dir) = disks.dirs.get_mut(*dir) {
+                dir.replicas += 1;
+            }
+        }
+        (!disks.volumes.is_empty()).then_some(disks)
+    }
+
+    pub fn volumes(&self) -> &[Volume] {
+        &self.volumes
+    }
+
+    /// Returns the position of the volume that contains the directory at this position.
+    pub fn volume_of(&self, dir: usize) -> Option<usize> {
+        self.dirs.get(dir)?.volume
+    }
+
+    /// Returns the volume of the directory at this position.
+    pub(super) fn volume(&self, dir: usize) -> Option<Volume> {
+        self.volumes.get(self.dirs.get(dir)?.volume?).copied()
+    }
+
+    /// Returns the use of the fullest volume.
+    pub fn percent(&self) -> u16 {
+        self.volumes.iter().map(|volume| volume.percent()).max().unwrap_or(0)
+    }
+
+    /// Adds a replica where Kafka would create it, and returns the position of that directory. Kafka chooses the one with
+    /// the fewest replicas, however full it is (`LogManager.nextLogDirs`).
+    pub fn add(&mut self, bytes: u64) -> Option<usize> {
+        let free = |dir: &LogDir| {
+            let volume = self.volumes.get(dir.volume?)?;
+            Some(volume.total.saturating_sub(volume.used))
+        };
+        let open = self.dirs.iter().enumerate().filter(|(_, dir)| dir.takes_replicas);
+        // Among equal ones, expect the worst.
+        let (position, _) = open.min_by_key(|(position, dir)| (dir.replicas, free(dir), *position))?;
+        let dir = self.dirs.get_mut(position)?;
+        dir.replicas += 1;
+        if let Some(volume) = dir.volume.and_then(|volume| self.volumes.get_mut(volume)) {
+            volume.used = volume.used.saturating_add(bytes);
+        }
+        Some(position)
+    }
+
+    /// Removes a replica from the directory at this position.
+    pub fn remove(&mut self, dir: usize, bytes: u64) {
+        let Some(dir) = self.dirs.get_mut(dir) else { return };
+        dir.replicas = dir.replicas.saturating_sub(1);
+        if let Some(volume) = dir.volume.and_then(|volume| self.volumes.get_mut(volume)) {
+            volume.used = volume.used.saturating_sub(bytes);
+        }
+    }
+
+    /// Returns how many bytes of new replicas fit before a volume is fuller than `percent_max`, if all replicas have the
+    /// same size. Counts at most `replicas_max` of them.
+    pub fn room(mut self, replica_bytes: u64, percent_max: u8, replicas_max: usize) -> u64 {
+        let mut room = 0_u64;
+        for _ in 0..replicas_max {
+            let volume = self.add(replica_bytes).and_then(|dir| self.volume(dir));
+            if volume.is_none_or(|volume| u16::from(percent_max) < volume.percent()) {
+                break;
+            }
+            room = room.saturating_add(replica_bytes);
+        }
+        room
+    }
+}

@@ -1,0 +1,184 @@
+//! The contents of one broker's log directories, and how fast its replicas grow.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::disks::Disks;
+use super::log_ends::{RATE_INTERVAL_MIN, per_second};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::observation::{LogDirState, LogDirsReading};
+use tanist_model::per_replica::BrokerValues;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{PartitionSet, Topology};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokerLogDirs {
+    reading: LogDirsReading,
+    /// Only replicas that have grown.
+    bytes_per_s: Option<BrokerValues<u64>>,
+    /// `None` if the broker has only one log directory.
+    certain_replicas: Option<CertainReplicas>,
+}
+
+/// A broker with several log directories tells the controllers where it has put a new replica. For 500 new partitions,
+/// this took up to 9 s.
+const DIRECTORY_REPORTED_AFTER: Duration = Duration::from_secs(300);
+
+/// The replicas whose log directory the controllers certainly know.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct CertainReplicas {
+    certain: Arc<PartitionSet>,
+    /// These have been there since the time, and become certain after [`DIRECTORY_REPORTED_AFTER`].
+    waiting: PartitionSet,
+    since: Timestamp,
+}
+
+impl CertainReplicas {
+    fn new(reading: &LogDirsReading, before: Option<&Self>) -> Self {
+        let all = || reading.replica_bytes.keys().copied().collect();
+        let still_there = |set: &PartitionSet| {
+            set.iter().filter(|id| reading.replica_bytes.contains_key(id)).collect::<PartitionSet>()
+        };
+        let Some(before) = before else {
+            return Self { certain: Arc::default(), waiting: all(), since: reading.sent_at };
+        };
+        let waiting = still_there(&before.waiting);
+        if reading.sent_at.since(before.since) < DIRECTORY_REPORTED_AFTER {
+            return Self { certain: Arc::new(still_there(&before.certain)), waiting, since: before.since };
+        }
+        Self { certain: Arc::new(waiting), waiting: all(), since: reading.sent_at }
+    }
+}
+
+impl BrokerLogDirs {
+    pub(super) fn new(reading: &LogDirsReading, before: Option<&Self>) -> Self {
+        let before_certain = before.and_then(|before| before.certain_replicas.as_ref());
+        Self {
+            reading: reading.clone(),
+            bytes_per_s: before.and_then(|before| before.rates_until(reading)),
+            certain_replicas: (reading.dirs.len() != 1).then(|| CertainReplicas::new(reading, before_certain)),
+        }
+    }
+
+    fn rates_until(&self, fresh: &LogDirsReading) -> Option<BrokerValues<u64>> {
+        let interval = fresh.sent_at.since(self.reading.sent_at);
+        if interval < RATE_INTERVAL_MIN {
+            return self.bytes_per_s.clone();
+        }
+        let mut known = self.bytes_per_s.iter().flat_map(|rates| rates.iter()).peekable();
+        let mut rates = Vec::new();
+        for (id, size) in &fresh.replica_bytes {
+            while known.next_if(|(before, _)| before < id).is_some() {}
+            let known = known.next_if(|(same, _)| same == id).map(|(_, rate)| *rate);
+            let rate = match self.reading.replica_bytes.get(id) {
+                Some(before) if before < size => Some(per_second(size - before, interval)),
+                Some(before) if before == size => None,
+                // Deleted segments hide the growth, so keep the old rate.
+                Some(_) => known,
+                None => None,
+            };
+            rates.extend(rate.map(|rate| (*id, rate)));
+        }
+        Some(Arc::new(rates.into_iter().collect()))
+    }
+
+    /// Returns the reading after replicas have arrived with these sizes, or have left (`None`).
+    pub fn with_replicas(&self, sizes: impl IntoIterator<Item = (PartitionId, Option<u64>)>) -> Self {
+        let mut after = self.clone();
+        let mut disks = self.disks();
+        for (id, size) in sizes {
+            let before = after.reading.replica_bytes.remove(&id);
+            if let (Some(disks), Some(before)) = (&mut disks, before) {
+                disks.remove(self.dir_of(&id), before);
+            }
+            after.reading.replica_dirs.remove(&id);
+            let Some(size) = size else { continue };
+            after.reading.replica_bytes.insert(id, size);
+            let dir = disks.as_mut().and_then(|disks| disks.add(size));
+            after.reading.replica_dirs.extend(dir.filter(|_| 1 < self.dirs().len()).map(|dir| (id, dir)));
+        }
+        for (position, dir) in after.reading.dirs.iter_mut().enumerate() {
+            let volume = disks.as_ref().and_then(|disks| disks.volume(position));
+            dir.volume_bytes = volume.map(|volume| (volume.total, volume.total.saturating_sub(volume.used)));
+        }
+        after
+    }
+
+    /// Returns the replicas whose log directory is certainly in Kafka's metadata. `None` means all of them.
+    pub fn certain_replicas(&self) -> Option<&Arc<PartitionSet>> {
+        self.certain_replicas.as_ref().map(|replicas| &replicas.certain)
+    }
+
+    /// Returns how full the volumes are. `None` if the broker does not report them.
+    pub fn disks(&self) -> Option<Disks> {
+        Disks::new(&self.reading)
+    }
+
+    /// Returns the position of the directory with this replica.
+    pub fn dir_of(&self, partition: &PartitionId) -> usize {
+        self.reading.replica_dirs.get(partition).copied().unwrap_or(0)
+    }
+
+    pub fn dirs(&self) -> &[LogDirState] {
+        &self.reading.dirs
+    }
+
+    pub fn failed_dirs(&self) -> u32 {
+        u32::try_from(self.dirs().iter().filter(|dir| dir.offline).count()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns whether all log directories are cordoned. Kafka then refuses every replica list that names the broker.
+    pub fn all_cordoned(&self) -> bool {
+        !self.dirs().is_empty() && self.dirs().iter().all(|dir| dir.cordoned == Some(true))
+    }
+
+    /// Returns whether the broker runs Kafka 4.3 or later.
+    pub fn is_kafka_4_3(&self) -> bool {
+        self.dirs().iter().any(|dir| dir.cordoned.is_some())
+    }
+
+    pub fn replica_bytes(&self, partition: &PartitionId) -> Option<u64> {
+        self.reading.replica_bytes.get(partition).copied()
+    }
+
+    /// Returns the size of each replica.
+    pub fn replica_sizes(&self) -> BrokerValues<u64> {
+        Arc::new(self.reading.replica_bytes.iter().map(|(id, bytes)| (*id, *bytes)).collect())
+    }
+
+    pub fn total_replica_bytes(&self) -> u64 {
+        self.reading.replica_bytes.values().fold(0, |sum, bytes| u64::saturating_add(sum, *bytes))
+    }
+
+    pub fn knows_rates(&self) -> bool {
+        self.bytes_per_s.is_some()
+    }
+
+    /// Returns the growth of each replica in bytes per second. Empty before the second reading.
+    pub fn rates(&self) -> BrokerValues<u64> {
+        self.bytes_per_s.clone().unwrap_or_default()
+    }
+
+    /// Returns the growth of a replica in bytes per second.
+    pub fn rate(&self, partition: &PartitionId) -> Option<u64> {
+        let rates = self.bytes_per_s.as_ref()?;
+        let position = rates.binary_search_by_key(partition, |(id, _)| *id).ok()?;
+        rates.get(position).map(|(_, rate)| *rate)
+    }
+
+    /// Returns how fast a replica would grow if Kafka deleted nothing. While it deletes records after `kept_for`, the size
+    /// does not show that.
+    pub fn arriving_bytes_per_s(&self, partition: &PartitionId, kept_for: Option<Duration>) -> u64 {
+        let on_average =
+            self.replica_bytes(partition).unwrap_or(0).checked_div(kept_for.map_or(0, |time| time.as_secs()));
+        self.rate(partition).unwrap_or(0).max(on_average.unwrap_or(0))
+    }
+
+    /// Returns the growth of all partitions that `broker` leads, in bytes per second. `None` before the second reading.
+    pub(super) fn led_growth_bytes_per_s(&self, broker: BrokerId, topology: &Topology) -> Option<u64> {
+        let led =
+            |id: &PartitionId| topology.partitions.get(id).is_some_and(|partition| partition.leader == Some(broker));
+        let rates = self.bytes_per_s.as_ref()?;
+        Some(rates.iter().filter(|(id, _)| led(id)).fold(0, |sum, (_, rate)| sum.saturating_add(*rate)))
+    }
+}

@@ -1,0 +1,139 @@
+//! The log end offsets of one broker's replicas, and how fast each log grows.
+//!
+//! The offsets are in a shared list, so snapshots do not have to copy them while all of them are recent.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::observation::{LogEnd, OffsetsReading};
+use tanist_model::per_replica::BrokerValues;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
+
+/// The shortest interval from which a rate is calculated. In a shorter one, a single batch changes the rate too much.
+pub(super) const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokerLogEnds {
+    log_ends: BrokerValues<LogEnd>,
+    /// When the request for each offset was sent.
+    requested_at: Vec<Timestamp>,
+    oldest: Timestamp,
+    newest: Timestamp,
+    /// Only replicas that have ever grown.
+    records_per_s: BrokerValues<u64>,
+}
+
+struct ReplicaLogEnd {
+    id: PartitionId,
+    end: LogEnd,
+    requested_at: Timestamp,
+    records_per_s: u64,
+}
+
+impl Default for BrokerLogEnds {
+    fn default() -> Self {
+        Self {
+            log_ends: BrokerValues::default(),
+            requested_at: Vec::new(),
+            oldest: Timestamp(u64::MAX),
+            newest: Timestamp(0),
+            records_per_s: BrokerValues::default(),
+        }
+    }
+}
+
+impl BrokerLogEnds {
+    /// Stores a reading of all or some replicas. For each replica, the newest request counts.
+    pub(super) fn note(&mut self, reading: &OffsetsReading) {
+        let requested_at = reading.sent_at;
+        let rows = reading.log_ends.iter().map(|(id, end)| ReplicaLogEnd {
+            id: *id,
+            end: *end,
+            requested_at,
+            records_per_s: 0,
+        });
+        let mut fresh = rows.peekable();
+        let mut merged = Vec::with_capacity(self.requested_at.len().max(reading.log_ends.len()));
+        for known in self.replicas() {
+            merged.extend(std::iter::from_fn(|| fresh.next_if(|row| row.id < known.id)));
+            let same = fresh.next_if(|row| row.id == known.id).filter(|row| known.requested_at <= row.requested_at);
+            merged.push(match same {
+                Some(row) => ReplicaLogEnd { records_per_s: growth_rate(&known, &row), ..row },
+                None => known,
+            });
+        }
+        merged.extend(fresh);
+        self.replace(&merged);
+    }
+
+    /// Forgets replicas that the broker no longer has, for example after a topic was deleted.
+    pub(super) fn retain_replicas(&mut self, broker: BrokerId, topology: &Topology) {
+        let is_hosted = |row: &ReplicaLogEnd| {
+            topology.partitions.get(&row.id).is_some_and(|partition| partition.replicas.contains(&broker))
+        };
+        let kept: Vec<ReplicaLogEnd> = self.replicas().filter(is_hosted).collect();
+        self.replace(&kept);
+    }
+
+    fn replicas(&self) -> impl Iterator<Item = ReplicaLogEnd> {
+        let mut rates = self.records_per_s.iter().peekable();
+        self.log_ends.iter().zip(&self.requested_at).map(move |((id, end), at)| {
+            let rate = rates.next_if(|(of, _)| of == id).map_or(0, |(_, rate)| *rate);
+            ReplicaLogEnd { id: *id, end: *end, requested_at: *at, records_per_s: rate }
+        })
+    }
+
+    fn replace(&mut self, rows: &[ReplicaLogEnd]) {
+        let rates =
+            Arc::new(rows.iter().filter(|row| 0 < row.records_per_s).map(|row| (row.id, row.records_per_s)).collect());
+        *self = Self {
+            log_ends: Arc::new(rows.iter().map(|row| (row.id, row.end)).collect()),
+            requested_at: rows.iter().map(|row| row.requested_at).collect(),
+            oldest: rows.iter().map(|row| row.requested_at).min().unwrap_or(Timestamp(u64::MAX)),
+            newest: rows.iter().map(|row| row.requested_at).max().unwrap_or(Timestamp(0)),
+            records_per_s: rates,
+        };
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.requested_at.len()
+    }
+
+    /// Returns the offsets that were requested at `oldest` or later.
+    pub fn since(&self, oldest: Timestamp) -> BrokerValues<LogEnd> {
+        if oldest <= self.oldest {
+            return Arc::clone(&self.log_ends);
+        }
+        if self.newest < oldest {
+            return BrokerValues::default();
+        }
+        let recent = self.log_ends.iter().zip(&self.requested_at).filter(|(_, requested_at)| oldest <= **requested_at);
+        Arc::new(recent.map(|(end, _)| *end).collect())
+    }
+
+    /// Returns the log end of one replica, and when it was requested.
+    pub fn get(&self, partition: &PartitionId) -> Option<(LogEnd, Timestamp)> {
+        let index = self.log_ends.binary_search_by_key(partition, |(id, _)| *id).ok()?;
+        Some((self.log_ends.get(index)?.1, *self.requested_at.get(index)?))
+    }
+
+    /// Returns how fast each log grew in the newest interval in which it grew.
+    pub fn rates(&self) -> BrokerValues<u64> {
+        Arc::clone(&self.records_per_s)
+    }
+}
+
+/// Keeps the old rate if the log has not grown. All logs of a partition stop when its leader fails.
+fn growth_rate(known: &ReplicaLogEnd, fresh: &ReplicaLogEnd) -> u64 {
+    let interval = fresh.requested_at.since(known.requested_at);
+    let gained = fresh.end.offset.0.saturating_sub(known.end.offset.0);
+    if interval < RATE_INTERVAL_MIN || gained == 0 { known.records_per_s } else { per_second(gained, interval) }
+}
+
+pub(super) fn per_second(gained: u64, span: Duration) -> u64 {
+    let rate = u128::from(gained) * 1000 / span.as_millis().max(1);
+    // A slow log must not look like one that does not grow at all.
+    u64::try_from(rate).unwrap_or(u64::MAX).max(1)
+}

@@ -1,0 +1,109 @@
+//! Finds partitions whose writes with acks=all wait, because an in-sync follower does not copy from the leader.
+//!
+//! Kafka removes such a follower from the ISR only after 30 to 45 s, and never if it misses no records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::BrokerLogEnds;
+use tanist_model::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::observation::{LogEnd, OffsetsReading};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{Partition, Topology};
+
+/// A follower fetches at least every 0.5 s, and so moves the high watermark. High watermarks are read every 5 s.
+const STOPPED_AFTER: Duration = Duration::from_secs(3);
+
+/// A follower that copies has every record after this time.
+const COPIED_WITHIN: Duration = Duration::from_secs(1);
+
+/// Log ends are read every 5 s. A broker whose disk hangs does not answer.
+const LOG_ENDS_READ_WITHIN: Duration = Duration::from_secs(10);
+
+/// A partition whose writes with acks=all wait.
+#[derive(Debug)]
+pub struct WaitingPartition<'a> {
+    pub id: PartitionId,
+    pub partition: &'a Partition,
+    /// The followers for which the leader waits.
+    pub followers: Vec<BrokerId>,
+    pub since: Timestamp,
+}
+
+/// The partitions of one leader that have records after the high watermark.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub(super) struct WaitingWrites(BTreeMap<PartitionId, WaitingWrite>);
+
+#[derive(Debug, Clone, PartialEq)]
+struct WaitingWrite {
+    high_watermark: Offset,
+    /// When the request was sent whose answer was the first with this high watermark.
+    since: Timestamp,
+    confirmed_at: Timestamp,
+    /// The ISR when the high watermark was read. A change of the ISR can move it. Empty while it may still move by itself.
+    isr: BTreeSet<BrokerId>,
+}
+
+impl WaitingWrites {
+    pub(super) fn note(&mut self, reading: &OffsetsReading, topology: &Topology) {
+        let waits =
+            |(id, offset): &(&PartitionId, &Offset)| reading.log_ends.get(id).is_some_and(|end| **offset < end.offset);
+        let waiting = reading.high_watermarks.iter().filter(waits).map(|(id, offset)| {
+            let known = self.0.get(id).filter(|known| known.high_watermark == *offset);
+            let since = known.map_or(reading.sent_at, |known| known.since);
+            let has_stopped = STOPPED_AFTER <= reading.sent_at.since(since);
+            // With too few replicas in sync, the high watermark stands still although all of them copy (KIP-966).
+            let has_enough =
+                |partition: &&Partition| partition.min_isr(topology.topics.get(&id.topic)) <= Some(partition.isr.len());
+            let partition = topology.partitions.get(id).filter(|partition| has_stopped && has_enough(partition));
+            let isr = partition.map(|partition| partition.isr.clone()).unwrap_or_default();
+            (*id, WaitingWrite { high_watermark: *offset, since, confirmed_at: reading.sent_at, isr })
+        });
+        self.0 = waiting.collect();
+    }
+
+    /// Returns the partitions whose high watermark has not moved for seconds, although their log has more records.
+    pub(super) fn partitions<'a>(
+        &'a self,
+        leader: BrokerId,
+        topology: &'a Topology,
+        log_ends: &'a BTreeMap<BrokerId, BrokerLogEnds>,
+    ) -> impl Iterator<Item = WaitingPartition<'a>> {
+        self.0.iter().filter(|(_, write)| !write.isr.is_empty()).filter_map(move |(id, write)| {
+            let is_same = |partition: &&Partition| partition.leader == Some(leader) && partition.isr == write.isr;
+            let partition = topology.partitions.get(id).filter(is_same)?;
+            let log_end = |broker: BrokerId| log_ends.get(&broker).and_then(|own| own.get(id));
+            let followers = write.delayed_by(leader, partition, log_end);
+            (!followers.is_empty()).then_some(WaitingPartition { id: *id, partition, followers, since: write.since })
+        })
+    }
+}
+
+impl WaitingWrite {
+    /// Returns the followers for which the leader waits. Empty until the log ends are new enough to tell.
+    fn delayed_by(
+        &self,
+        leader: BrokerId,
+        partition: &Partition,
+        log_end: impl Fn(BrokerId) -> Option<(LogEnd, Timestamp)>,
+    ) -> Vec<BrokerId> {
+        let in_sync: Vec<BrokerId> = partition.isr.iter().copied().filter(|broker| *broker != leader).collect();
+        let is_new = |(_, at): &(LogEnd, Timestamp)| self.since.plus(COPIED_WITHIN) <= *at;
+        let may_be_read_soon = self.confirmed_at.since(self.since) < LOG_ENDS_READ_WITHIN;
+        if may_be_read_soon && in_sync.iter().any(|broker| log_end(*broker).is_some_and(|end| !is_new(&end))) {
+            return Vec::new();
+        }
+        let lacks_records =
+            |broker: &BrokerId| log_end(*broker).is_none_or(|(end, _)| end.offset <= self.high_watermark);
+        let behind: Vec<BrokerId> = in_sync.iter().copied().filter(lacks_records).collect();
+        if !behind.is_empty() {
+            return behind;
+        }
+        // The leader also waits for a follower that has almost caught up (`Partition.shouldWaitForReplicaToJoinIsr`).
+        let is_joining =
+            |broker: &BrokerId| !partition.isr.contains(broker) && log_end(*broker).is_some_and(|end| is_new(&end));
+        let joining: Vec<BrokerId> = partition.replicas.iter().copied().filter(is_joining).collect();
+        // If all followers have the last record, their next requests do not reach the leader.
+        if joining.is_empty() { in_sync } else { joining }
+    }
+}

@@ -1,0 +1,98 @@
+//! Which replies count. The statements are those of [`fixture`].
+
+use expect_test::expect;
+use proptest::prelude::*;
+
+use super::super::{REPLY_BYTES_MAX, evaluate_reply, reply_schema};
+use super::fixture;
+use tanist_model::review::ReviewAnswer;
+
+const GOOD: &str = r#"{"because":["S1","S2"],"verdict":"approve","comment":""}"#;
+
+fn check(text: &str, expected: &str) {
+    let result = match evaluate_reply(&fixture(), text) {
+        ReviewAnswer::Valid(reply) => format!("{} {}", reply.verdict, reply.comment),
+        ReviewAnswer::NoReview(why) => why.to_string(),
+    };
+    assert_eq!(result.trim(), expected, "{text}");
+}
+
+#[test]
+fn verdict_without_a_supporting_statement_is_refused() {
+    for (verdict, because, expected) in [
+        ("approve", "S1", "approve"),
+        ("approve", "S3", "unsupported"),
+        ("approve", "S4", "unsupported"),
+        ("veto", "S1", "unsupported"),
+        ("veto", "S3", "unsupported"),
+        ("veto", "S4", "veto"),
+        ("escalate", "S2", "unsupported"),
+        ("escalate", "S3", "unsupported"),
+        ("escalate", "S4", "escalate"),
+        ("veto", r#"S1","S4"#, "veto"),
+        ("approve", r#"S1","S1","S1","S1"#, "approve"),
+        ("approve", r#"S1","S2","S3","S4"#, "malformed"),
+        ("approve", "S5", "malformed"),
+        ("approve", "S13", "malformed"),
+        ("execute", "S1", "malformed"),
+    ] {
+        check(&format!(r#"{{"because":["{because}"],"verdict":"{verdict}","comment":""}}"#), expected);
+    }
+    check(r#"{"because":[],"verdict":"approve","comment":""}"#, "unsupported");
+}
+
+#[test]
+fn text_around_the_reply_is_ignored() {
+    check(&format!("Sure!\n```json\n{GOOD}\n```\n"), "approve");
+    check(&format!("<think>maybe {{\"verdict\": 1}}</think>{GOOD}"), "approve");
+    check(r#"{"because":["S1"],"verdict":"approve"}"#, "approve");
+}
+
+#[test]
+fn reply_with_invalid_or_additional_json_is_refused() {
+    check("", "malformed");
+    check("I approve.", "malformed");
+    check(&GOOD[..GOOD.len() - 1], "truncated");
+    check(&format!("{GOOD}{GOOD}"), "malformed");
+    check(&GOOD.replace("\"comment\"", "\"run\":\"rm\",\"comment\""), "malformed");
+    check(&GOOD.replace("\"comment\"", "\"verdict\":\"veto\",\"comment\""), "malformed");
+    check(&"[".repeat(REPLY_BYTES_MAX), "malformed");
+    check(&format!("{{\"a\":{}", "[".repeat(10_000)), "malformed");
+    check(&" ".repeat(REPLY_BYTES_MAX + 1), "too_large");
+}
+
+#[test]
+fn comment_with_unknown_numbers_or_brokers_is_dropped() {
+    for (comment, is_kept) in [
+        ("All 3 nodes agree that B1 has failed.", true),
+        ("none", false),
+        ("B2 would be better", false),
+        ("It moves 206 partitions", false),
+        ("since 1.5 s", false),
+        ("\u{661} node", false),
+        ("one\nnode", false),
+        ("\u{1b}[31mred", false),
+        ("run <b>rm</b>", false),
+    ] {
+        let reply = serde_json::json!({"because": ["S1"], "verdict": "approve", "comment": comment});
+        check(&reply.to_string(), if is_kept { "approve All 3 nodes agree that B1 has failed." } else { "approve" });
+    }
+}
+
+#[test]
+fn schema_lists_the_statements_in_field_order() {
+    let expected = expect![[
+        r#"{"additionalProperties":false,"properties":{"because":{"items":{"enum":["S1","S2"],"type":"string"},"maxItems":3,"minItems":1,"type":"array"},"comment":{"pattern":"^[A-Za-z0-9 .,'-]{0,60}$","type":"string"},"verdict":{"enum":["approve","veto","escalate"],"type":"string"}},"required":["because","verdict","comment"],"type":"object"}"#
+    ]];
+    expected.assert_eq(&serde_json::to_string(&reply_schema(2)).unwrap());
+}
+
+proptest! {
+    #[test]
+    fn reading_arbitrary_replies_never_panics(text in ".*", at in 0..GOOD.len(), with in any::<char>()) {
+        let _ = evaluate_reply(&fixture(), &text);
+        let mut changed = GOOD.to_owned();
+        changed.replace_range(at..=at, &with.to_string());
+        let _ = evaluate_reply(&fixture(), &changed);
+    }
+}

@@ -1,0 +1,364 @@
+//! Scores the replicas of a partition as its next leader.
+//!
+//! Each hard rule that a replica breaks has a name. For all others, the score keeps every part. The load grows with
+//! each assigned partition, so that the partitions spread over the brokers. Parts are rounded down, so that noise
+//! changes no choice and equal scores share space in the record.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::policy::{Policy, PromotionRule};
+use super::votes;
+use tanist_model::ids::{BrokerId, PartitionId, Rack};
+use tanist_model::observation::{LogEnd, Reachability};
+use tanist_model::plan::{Candidate, CandidateResult, FailedRack, Ineligible, Promotion, Score};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::{BrokerState, Partition, Topology};
+
+/// Scores candidates, and counts the partitions that the plan has assigned to each broker so far.
+#[derive(Debug, Clone)]
+pub struct LeaderScorer<'a> {
+    snapshot: &'a Snapshot,
+    failed_broker: BrokerId,
+    brokers: BTreeMap<BrokerId, BrokerCandidate>,
+    leaders_by_rack: BTreeMap<Rack, u64>,
+    even_share: EvenShare,
+    topology_freshness: TopologyFreshness,
+}
+
+/// Log ends of two brokers can be read this far apart. The growth in this time does not count as lag.
+const READING_SKEW_MAX_MS: u64 = 5000;
+
+/// Lags that get the worst score. Log ends can be read 5 s apart, and a busy partition gains tens of thousands of records
+/// and 100 MB in that time. After 30 s, Kafka removes a replica from the ISR by default.
+const LAG_RECORDS_MAX: u64 = 100_000;
+const LAG_BYTES_MAX: u64 = 1_000_000_000;
+const LAG_MS_MAX: u64 = 30_000;
+
+/// How far above an even share a broker gets the worst load score.
+const LOAD_EXCESS_MAX_PERMILLE: u64 = 500;
+
+/// How much each part counts. A lagging leader delays `acks=all` writes and can lose `acks=1` records.
+const LAG_WEIGHT: u32 = 6;
+const RACK_WEIGHT: u32 = 1;
+const LOAD_WEIGHT: u32 = 2;
+const HEALTH_WEIGHT: u32 = 2;
+
+/// Parts are rounded down to a multiple of this.
+const ROUNDING_PERMILLE: u32 = 100;
+
+/// If an even share of incoming bytes is below this, the cluster is quiet and the difference does not matter.
+const QUIET_BYTES_PER_S: u64 = 1 << 20;
+
+/// The load that comes with leading a partition. 0 if unknown.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PartitionLoad {
+    pub records_per_s: u64,
+    pub bytes_per_s: u64,
+    /// 1 for internal topics, whose leader coordinates groups or transactions. Otherwise 0.
+    pub coordinators: u64,
+}
+
+/// What scoring needs to know about a broker.
+#[derive(Debug, Clone)]
+struct BrokerCandidate {
+    /// The first hard rule that the broker itself breaks, whatever the partition.
+    ineligible: Option<Ineligible>,
+    promotion: Promotion,
+    failed_rack: FailedRack,
+    rack: Option<Rack>,
+    health_permille: u32,
+    leaders: u64,
+    bytes_in: Option<u64>,
+    coordinators: u64,
+}
+
+/// An even share of the load for one broker or rack.
+#[derive(Debug, Clone, Default)]
+struct EvenShare {
+    per_broker: u64,
+    bytes_in: u64,
+    coordinators: u64,
+    per_rack: BTreeMap<Rack, u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum TopologyFreshness {
+    Fresh,
+    Stale,
+}
+
+impl<'a> LeaderScorer<'a> {
+    pub fn new(failed_broker: BrokerId, snapshot: &'a Snapshot, policy: &Policy) -> Self {
+        let topology = snapshot.topology.as_ref();
+        let brokers: BTreeMap<BrokerId, BrokerCandidate> = topology
+            .brokers
+            .keys()
+            .map(|broker| (*broker, broker_candidate(*broker, failed_broker, snapshot, policy)))
+            .collect();
+        let mut leaders_by_rack: BTreeMap<Rack, u64> = BTreeMap::new();
+        for candidate in brokers.values() {
+            if let Some(rack) = &candidate.rack {
+                *leaders_by_rack.entry(rack.clone()).or_default() += candidate.leaders;
+            }
+        }
+        let topology_freshness = if policy.limits.topology_age_max < snapshot.topology_age {
+            TopologyFreshness::Stale
+        } else {
+            TopologyFreshness::Fresh
+        };
+        let even_share = even_share(&brokers, topology);
+        Self { snapshot, failed_broker, brokers, leaders_by_rack, even_share, topology_freshness }
+    }
+
+    /// Returns all replicas of a partition, each with its score or the first hard rule that it breaks. `ends` contains
+    /// the log end offsets of the replicas.
+    pub fn candidates<'c>(
+        &'c self,
+        id: &PartitionId,
+        partition: &'c Partition,
+        ends: &'c [(BrokerId, LogEnd)],
+        load: PartitionLoad,
+    ) -> impl Iterator<Item = Candidate> {
+        let longest = ends.iter().map(|(_, end)| end).filter(|end| comparable(end, partition));
+        let longest = longest.map(|end| end.offset.0).max().unwrap_or_default();
+        let reassigning = partition.reassigning || self.snapshot.reassigning.contains(id);
+        let judge = move |(position, broker): (usize, &BrokerId)| {
+            let end = ends.iter().find(|(owner, _)| owner == broker).map(|(_, end)| end);
+            let result = match (self.ineligible(*broker, partition, end, reassigning), self.brokers.get(broker), end) {
+                (None, Some(candidate), Some(end)) => {
+                    let lag = comparable(end, partition).then(|| longest.saturating_sub(end.offset.0));
+                    CandidateResult::Score(self.score(candidate, lag, load, position))
+                }
+                (ineligible, _, _) => CandidateResult::Ineligible(ineligible.unwrap_or(Ineligible::NotActive)),
+            };
+            Candidate { broker: *broker, result }
+        };
+        partition.replicas.iter().enumerate().map(judge)
+    }
+
+    /// Adds the load of a partition to its new leader.
+    pub fn assign_leader(&mut self, broker: BrokerId, load: PartitionLoad) {
+        let Some(candidate) = self.brokers.get_mut(&broker) else { return };
+        candidate.leaders += 1;
+        candidate.coordinators += load.coordinators;
+        candidate.bytes_in = candidate.bytes_in.map(|bytes_in| bytes_in.saturating_add(load.bytes_per_s));
+        if let Some(rack) = &candidate.rack {
+            *self.leaders_by_rack.entry(rack.clone()).or_default() += 1;
+        }
+    }
+
+    /// Returns the broker that Kafka would elect if the failed broker were fenced: the first active in-sync replica in
+    /// the list (`PartitionChangeBuilder.electAnyLeader`).
+    pub fn kafka_choice(&self, partition: &Partition) -> Option<BrokerId> {
+        let active = |broker: &BrokerId| {
+            let state = self.snapshot.topology.brokers.get(broker).map(|registration| registration.state);
+            matches!(state, Some(BrokerState::Active | BrokerState::Unknown))
+        };
+        partition
+            .replicas
+            .iter()
+            .find(|broker| **broker != self.failed_broker && in_sync(**broker, partition) && active(broker))
+            .copied()
+    }
+
+    /// Returns the first hard rule that the replica breaks.
+    ///
+    /// The rule about a missing log end offset comes after those about the broker, because plans wait for the offset
+    /// only if nothing else is wrong with the replica.
+    fn ineligible(
+        &self,
+        broker: BrokerId,
+        partition: &Partition,
+        end: Option<&LogEnd>,
+        reassigning: bool,
+    ) -> Option<Ineligible> {
+        if broker == self.failed_broker {
+            return Some(Ineligible::FailedBroker);
+        }
+        if !in_sync(broker, partition) {
+            return Some(Ineligible::NotInIsr);
+        }
+        let candidate = self.brokers.get(&broker);
+        if let Some(ineligible) = candidate.map_or(Some(Ineligible::NotActive), |candidate| candidate.ineligible) {
+            return Some(ineligible);
+        }
+        let Some(end) = end else { return Some(Ineligible::LogEndUnknown) };
+        if reassigning {
+            return Some(Ineligible::Reassigning);
+        }
+        // A replica with a higher epoch has taken part in an election that is missing in this metadata.
+        let is_outdated = end.leader_epoch.is_some_and(|epoch| partition.leader_epoch < epoch);
+        (is_outdated || self.topology_freshness == TopologyFreshness::Stale).then_some(Ineligible::StaleMetadata)
+    }
+
+    /// Scores an eligible replica. `lag` is `None` if its log end offset cannot be compared. It then counts as far
+    /// behind.
+    fn score(&self, candidate: &BrokerCandidate, lag: Option<u64>, load: PartitionLoad, position: usize) -> Score {
+        let lag_permille = lag.map_or(1000, |lag| permille(lag, LAG_RECORDS_MAX));
+        let (bytes, time) = lag.map_or((0, 0), |lag| (lag_bytes(lag, load), lag_ms(lag, load)));
+        let bytes_in_permille = candidate.bytes_in.map_or(0, |current| {
+            excess_permille(current.saturating_add(load.bytes_per_s), self.even_share.bytes_in.max(QUIET_BYTES_PER_S))
+        });
+        let internal_permille = match load.coordinators {
+            0 => 0,
+            more => excess_permille(candidate.coordinators + more, self.even_share.coordinators),
+        };
+        let load_permille = excess_permille(candidate.leaders + 1, self.even_share.per_broker);
+        let rack_permille = candidate.rack.as_ref().map_or(0, |rack| {
+            let current = self.leaders_by_rack.get(rack).copied().unwrap_or_default();
+            excess_permille(current + 1, self.even_share.per_rack.get(rack).copied().unwrap_or_default())
+        });
+        let round_down = |part: u32| part - part % ROUNDING_PERMILLE;
+        let mut score = Score {
+            promotion: candidate.promotion,
+            shares_failed_rack: candidate.failed_rack,
+            lag_permille: round_down(lag_permille),
+            lag_bytes_permille: round_down(permille(bytes, LAG_BYTES_MAX)),
+            lag_time_permille: round_down(permille(time, LAG_MS_MAX)),
+            rack_permille: round_down(rack_permille),
+            load_permille: round_down(load_permille),
+            bytes_in_permille: round_down(bytes_in_permille),
+            internal_partitions_permille: round_down(internal_permille),
+            health_permille: round_down(candidate.health_permille),
+            weighted_permille: 0,
+            position: u16::try_from(position).unwrap_or(u16::MAX),
+        };
+        score.weighted_permille = weighted(&score);
+        score
+    }
+}
+
+/// Returns `true` if the replica can lead without data loss.
+fn in_sync(broker: BrokerId, partition: &Partition) -> bool {
+    partition.isr.contains(&broker) || (partition.isr.is_empty() && partition.elr.contains(&broker))
+}
+
+/// Log end offsets are comparable if the replica has applied the current leader epoch. An unknown epoch is accepted.
+fn comparable(end: &LogEnd, partition: &Partition) -> bool {
+    end.leader_epoch.is_none_or(|epoch| epoch == partition.leader_epoch)
+}
+
+/// Converts a lag in records to bytes, with the average size of the partition's records.
+fn lag_bytes(lag: u64, load: PartitionLoad) -> u64 {
+    let bytes = u128::from(lag) * u128::from(load.bytes_per_s) / u128::from(load.records_per_s.max(1));
+    if load.records_per_s == 0 { 0 } else { u64::try_from(bytes).unwrap_or(u64::MAX) }
+}
+
+/// Converts a lag in records to time, and subtracts the possible time between two readings.
+fn lag_ms(lag: u64, load: PartitionLoad) -> u64 {
+    let ms = u128::from(lag) * 1000 / u128::from(load.records_per_s.max(1));
+    if load.records_per_s == 0 { 0 } else { u64::try_from(ms).unwrap_or(u64::MAX).saturating_sub(READING_SKEW_MAX_MS) }
+}
+
+fn weighted(score: &Score) -> u32 {
+    let parts = [
+        // Lag and load each have three measures. Only the worst one counts.
+        (score.lag_permille.max(score.lag_bytes_permille).max(score.lag_time_permille), LAG_WEIGHT),
+        (score.rack_permille, RACK_WEIGHT),
+        (score.load_permille.max(score.bytes_in_permille).max(score.internal_partitions_permille), LOAD_WEIGHT),
+        (score.health_permille, HEALTH_WEIGHT),
+    ];
+    let weight: u32 = parts.iter().map(|(_, weight)| weight).sum();
+    parts.iter().map(|(part, weight)| part * weight).sum::<u32>() / weight.max(1)
+}
+
+fn permille(part: u64, whole: u64) -> u32 {
+    u32::try_from((u128::from(part) * 1000 / u128::from(whole.max(1))).min(1000)).unwrap_or(1000)
+}
+
+/// Returns by how much `held` exceeds an even share, in permille of the allowed excess.
+fn excess_permille(held: u64, even: u64) -> u32 {
+    let limit = even.max(1).saturating_mul(LOAD_EXCESS_MAX_PERMILLE) / 1000;
+    permille(held.saturating_sub(even), limit)
+}
+
+fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>, topology: &Topology) -> EvenShare {
+    let eligible: Vec<&BrokerCandidate> = brokers.values().filter(|candidate| candidate.ineligible.is_none()).collect();
+    let total = u64::try_from(topology.partitions.len()).unwrap_or(u64::MAX);
+    // Count the leaders of the whole cluster, because the snapshot may contain only the affected partitions.
+    let total = total.max(brokers.values().map(|candidate| candidate.leaders).sum());
+    let count = u64::try_from(eligible.len()).unwrap_or(u64::MAX).max(1);
+    let mut per_rack: BTreeMap<Rack, u64> = BTreeMap::new();
+    for rack in eligible.iter().filter_map(|candidate| candidate.rack.as_ref()) {
+        *per_rack.entry(rack.clone()).or_default() += 1;
+    }
+    for members in per_rack.values_mut() {
+        *members = (*members * total).div_ceil(count);
+    }
+    let bytes_in = brokers.values().filter_map(|candidate| candidate.bytes_in).fold(0, u64::saturating_add);
+    let coordinators: u64 = brokers.values().map(|candidate| candidate.coordinators).sum();
+    let share = |of: u64| of.div_ceil(count);
+    EvenShare { per_broker: share(total), bytes_in: share(bytes_in), coordinators: share(coordinators), per_rack }
+}
+
+fn broker_candidate(
+    broker: BrokerId,
+    failed_broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> BrokerCandidate {
+    let rack = snapshot.topology.brokers.get(&broker).and_then(|registration| registration.rack.clone());
+    let failed_rack = snapshot.topology.brokers.get(&failed_broker).and_then(|registration| registration.rack.clone());
+    // A broker that lost leadership recently is the last choice, but still eligible.
+    let deprioritized =
+        snapshot.constraints.deprioritized.get(&broker).is_some_and(|cool_down| snapshot.taken_at < cool_down.until);
+    let configured = policy.score.promotion.get(&broker).copied().unwrap_or(PromotionRule::Neutral);
+    let rule = if deprioritized { PromotionRule::PreferNot } else { configured };
+    BrokerCandidate {
+        ineligible: ineligible_broker(broker, failed_broker, snapshot, policy),
+        promotion: match rule {
+            PromotionRule::Prefer => Promotion::Prefer,
+            PromotionRule::Neutral => Promotion::Neutral,
+            PromotionRule::PreferNot | PromotionRule::Never => Promotion::PreferNot,
+        },
+        failed_rack: if rack.is_some() && rack == failed_rack { FailedRack::Yes } else { FailedRack::No },
+        rack,
+        health_permille: health_permille(broker, snapshot, policy),
+        leaders: snapshot.loads.get(&broker).map_or(0, |load| load.partitions_led.into()),
+        coordinators: snapshot.loads.get(&broker).map_or(0, |load| load.internal_partitions_led.into()),
+        bytes_in: snapshot.loads.get(&broker).and_then(|load| load.bytes_in_per_sec),
+    }
+}
+
+/// Returns the first hard rule that the broker breaks, whatever the partition.
+fn ineligible_broker(
+    broker: BrokerId,
+    failed_broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Ineligible> {
+    let state =
+        snapshot.topology.brokers.get(&broker).map_or(BrokerState::Unregistered, |registration| registration.state);
+    let constraints = &snapshot.constraints;
+    if broker == failed_broker {
+        Some(Ineligible::FailedBroker)
+    } else if !votes::count_votes(broker, snapshot, policy).is_reachable_for_majority() {
+        Some(Ineligible::Unreachable)
+    } else if votes::is_lagging(broker, snapshot, policy) {
+        Some(Ineligible::MetadataLagging)
+    } else if !matches!(state, BrokerState::Active | BrokerState::Unknown) {
+        Some(Ineligible::NotActive)
+    } else if policy.score.promotion.get(&broker) == Some(&PromotionRule::Never) {
+        Some(Ineligible::ExcludedBySetting)
+    } else if constraints.maintenance.contains(&broker) {
+        Some(Ineligible::Maintenance)
+    } else if snapshot.cordoned.contains(&broker) {
+        Some(Ineligible::Cordoned)
+    } else {
+        None
+    }
+}
+
+/// Returns the longest silence relative to the timeout, among the nodes that do not see the broker as healthy.
+fn health_permille(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u32 {
+    let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+    votes::broker_observations(broker, snapshot, policy)
+        .filter(|observation| observation.reachability != Reachability::Reachable)
+        .map(|own| own.silent_for.map_or(1000, |silent| permille(millis(silent), millis(own.timeout))))
+        .max()
+        .unwrap_or(0)
+}

@@ -1,0 +1,234 @@
+//! Changes Tanist's own settings while it runs. All nodes use the new values at once, and after a restart.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value as Json;
+
+use super::change::unknown_setting;
+use super::policy::{Mode, Policy};
+use tanist_model::change::{
+    Change, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
+};
+use tanist_model::people::PersonSetting;
+use tanist_model::plan::Risk;
+use tanist_model::setting::Setting;
+use tanist_model::tanist_setting::{BolderValue, ChangedSettings, TANIST_SETTINGS, tanist_setting};
+use tanist_model::topic_setting::parse_bytes;
+
+const MODE: &str = "act.mode";
+
+/// Returns the policy from a settings file with the values that people have changed since.
+pub fn with_changed_settings(file: &Policy, changed: &ChangedSettings) -> Policy {
+    let mut policy = file.clone();
+    for (name, setting) in changed {
+        // Another version of Tanist may not allow the value. Then the settings file applies.
+        drop(set(&mut policy, name, &setting.value));
+    }
+    policy
+}
+
+/// Plans a request that changes Tanist itself. Returns `None` for all other requests.
+///
+/// `file` is the policy from the settings file of this node.
+pub fn plan_tanist_change(
+    request: &ChangeRequest,
+    file: &Policy,
+    changed: &ChangedSettings,
+    changes: &BTreeMap<ChangeId, Change>,
+) -> Option<Result<ChangePlan, ChangeRefusal>> {
+    let own = |name: &str| changed.get(name).map(|setting| setting.value.clone());
+    let (name, value) = match request {
+        ChangeRequest::TanistSetting { name, value, .. } => (name, value),
+        // Operators may undo changes, but only admins may change Tanist.
+        ChangeRequest::Undo { change } => {
+            return changes.get(change)?.plan.tanist_setting().map(|_| Err(ChangeRefusal::OnlyForAdmins));
+        }
+        _ => return None,
+    };
+    let running = changes.iter().find(|(_, change)| change.is_active()).map(|(id, _)| *id);
+    Some(plan_value(file, changed, name, value.as_deref()).and_then(|new| {
+        if let Some(change) = running.filter(|_| name == MODE && new.policy.mode == Mode::Observe) {
+            return Err(ChangeRefusal::ChangeIsRunning { change });
+        }
+        let step = ChangeStep::ChangeTanist { name: name.clone(), from: own(name), to: new.value };
+        let ends_failover = name == MODE && new.policy.mode == Mode::Observe;
+        Ok(ChangePlan {
+            request: request.clone(),
+            risk: new.risk,
+            steps: vec![step],
+            finally: None,
+            preview: ChangePreview::default(),
+            warnings: ends_failover.then_some(ChangeWarning::EndsFailover).into_iter().collect(),
+        })
+    }))
+}
+
+struct NewValue {
+    /// In the form of the settings file. `None` if the settings file applies again.
+    value: Option<String>,
+    policy: Policy,
+    /// [`Risk::None`] if Tanist becomes more careful, which needs no approval.
+    risk: Risk,
+}
+
+fn plan_value(
+    file: &Policy,
+    changed: &ChangedSettings,
+    name: &str,
+    value: Option<&str>,
+) -> Result<NewValue, ChangeRefusal> {
+    let invalid = |allowed: String| {
+        let (name, value) = (name.to_owned(), value.unwrap_or("default").to_owned());
+        ChangeRefusal::InvalidValue { name, value, allowed }
+    };
+    if let Some(setting) = PersonSetting::from_name(name) {
+        value.map_or(Ok(()), |value| setting.check(value)).map_err(|allowed| invalid(allowed.to_owned()))?;
+        let value = value.map(str::to_owned);
+        if value == changed.get(name).map(|now| now.value.clone()) {
+            return Err(ChangeRefusal::NothingToChange);
+        }
+        // Only admins can request this, and lost tokens must end at once.
+        return Ok(NewValue { value, policy: file.clone(), risk: Risk::None });
+    }
+    let Some(setting) = tanist_setting(name) else {
+        return Err(unknown_setting(name, TANIST_SETTINGS.iter().map(|setting| setting.name)));
+    };
+    let before = with_changed_settings(file, changed);
+    let mut policy = before.clone();
+    set(&mut policy, name, value.unwrap_or(&value_of(file, name))).map_err(invalid)?;
+    let (old, new) = (value_of(&before, name), value_of(&policy, name));
+    if old == new && (value.is_some() || !changed.contains_key(name)) {
+        return Err(ChangeRefusal::NothingToChange);
+    }
+    let is_bolder = match setting.bolder {
+        BolderValue::Higher => amount(&old) < amount(&new),
+        BolderValue::Lower => amount(&new) < amount(&old),
+    };
+    let risk = if is_bolder { Risk::Reversible } else { Risk::None };
+    Ok(NewValue { value: value.map(|_| new), policy, risk })
+}
+
+/// Sets a value as people write it. Errors: the values that are allowed.
+fn set(policy: &mut Policy, name: &str, text: &str) -> Result<(), String> {
+    let written = serde_json::from_str(text).unwrap_or_else(|_| text.into());
+    let mut entries = policy.entries();
+    let entry = entries.iter_mut().find(|entry| entry.name == name).ok_or_else(String::new)?;
+    let allowed = allowed(entry);
+    entry.set(written).map_err(|_error| allowed)
+}
+
+fn allowed(setting: &Setting<'_>) -> String {
+    match &setting.range {
+        Some([min, max]) => format!("{} to {}", plain(min), plain(max)),
+        None => "observe, approve or auto".to_owned(),
+    }
+}
+
+fn value_of(policy: &Policy, name: &str) -> String {
+    let mut policy = policy.clone();
+    let value = policy.entries().into_iter().find(|entry| entry.name == name).map(|entry| entry.value);
+    value.as_ref().map(plain).unwrap_or_default()
+}
+
+fn plain(value: &Json) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Returns a number that grows with the value.
+fn amount(value: &str) -> u128 {
+    let mode = || {
+        value.parse().ok().map(|mode| match mode {
+            Mode::Observe => 0,
+            Mode::Approve => 1,
+            Mode::Auto => 2,
+        })
+    };
+    let bytes = || parse_bytes(value).and_then(|bytes| bytes.try_into().ok());
+    let span = || humantime::parse_duration(value).ok().map(|span| span.as_millis());
+    value.parse().ok().or_else(mode).or_else(span).or_else(bytes).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::ids::{IncidentId, Person};
+    use tanist_model::tanist_setting::ChangedSetting;
+
+    fn changed(values: &[(&str, &str)]) -> ChangedSettings {
+        let setting = |value: &str| ChangedSetting {
+            value: value.to_owned(),
+            change: ChangeId(IncidentId(4)),
+            by: Person("alice".to_owned()),
+            reason: None,
+            wall_ms: 0,
+        };
+        values.iter().map(|(name, value)| ((*name).to_owned(), setting(value))).collect()
+    }
+
+    /// Plans `name=value` for a file with the defaults, and returns the new value and the risk, or why not.
+    fn plan(before: &[(&str, &str)], name: &str, value: Option<&str>) -> String {
+        let value = value.map(str::to_owned);
+        let request = ChangeRequest::TanistSetting { name: name.to_owned(), value, reason: None };
+        match plan_tanist_change(&request, &Policy::default(), &changed(before), &BTreeMap::new()).unwrap() {
+            Ok(plan) => {
+                let (_, from, to) = plan.tanist_setting().unwrap();
+                format!("{} -> {}, {:?}", from.as_deref().unwrap_or("file"), to.as_deref().unwrap_or("file"), plan.risk)
+            }
+            Err(ChangeRefusal::InvalidValue { allowed, .. }) => allowed,
+            Err(ChangeRefusal::UnknownSetting { .. }) => "unknown".to_owned(),
+            Err(other) => format!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn every_setting_has_a_range_and_a_default() {
+        for setting in TANIST_SETTINGS {
+            let mut policy = Policy::default();
+            let entries = policy.entries();
+            let entry = entries.iter().find(|entry| entry.name == setting.name).unwrap();
+            assert_eq!(entry.range.is_none(), setting.name == MODE, "{}", setting.name);
+            assert!(setting.name == MODE || 0 < amount(&plain(&entry.value)), "{}", setting.name);
+        }
+    }
+
+    #[test]
+    fn only_bolder_values_have_a_risk() {
+        let cases = [
+            ("act.mode", Some("auto"), "file -> auto, Reversible"),
+            ("act.mode", Some("AUTO"), "observe, approve or auto"),
+            ("act.mode", Some("observe"), "NothingToChange"),
+            ("act.failback_after", Some("600s"), "file -> 10m, None"),
+            ("act.failback_after", Some("1m"), "file -> 1m, Reversible"),
+            ("act.failback_after", Some("60"), "1s to 1d"),
+            ("act.failback_after", Some("2d"), "1s to 1d"),
+            ("change.throttle", Some("20MB"), "file -> 20MB, None"),
+            ("change.throttle", Some("200MB"), "file -> 200MB, Reversible"),
+            ("change.throttle", Some("2"), "1MB to 100GB"),
+            ("detect.timeout", Some("500ms"), "1s to 1m"),
+            ("detect.timeout", None, "NothingToChange"),
+            ("act.fence.heartbeat", Some("true"), "unknown"),
+        ];
+        for (name, value, expected) in cases {
+            assert_eq!(plan(&[], name, value), expected, "{name}={value:?}");
+        }
+        let before = [("act.mode", "auto"), ("detect.timeout", "5s")];
+        assert_eq!(plan(&before, "act.mode", None), "auto -> file, None");
+        assert_eq!(plan(&before, "act.mode", Some("approve")), "auto -> approve, None");
+        assert_eq!(plan(&before, "detect.timeout", None), "5s -> file, Reversible");
+    }
+
+    #[test]
+    fn admins_decide_at_once_what_people_may_do() {
+        assert_eq!(plan(&[], "api.roles.olga", Some("approver")), "file -> approver, None");
+        assert_eq!(plan(&[], "api.roles.olga", Some("king")), "none, reader, assistant, operator, approver or admin");
+        assert_eq!(plan(&[("api.roles.olga", "approver")], "api.roles.olga", None), "approver -> file, None");
+        assert_eq!(plan(&[], "api.tokens.olga", None), "NothingToChange");
+        assert!(plan(&[], "api.tokens.olga", Some("secret")).contains("tanist people token"));
+    }
+
+    #[test]
+    fn changed_values_replace_those_of_the_file() {
+        let policy = with_changed_settings(&Policy::default(), &changed(&[("act.mode", "auto"), ("act.unknown", "1")]));
+        assert_eq!(policy, Policy { mode: Mode::Auto, ..Policy::default() });
+    }
+}

@@ -1,0 +1,335 @@
+//! Tracks what one node observes of each broker: reachability, metadata lag and client traffic.
+//!
+//! A node observes brokers only through the listener that clients use in its network. The result is this node's vote,
+//! not a finding.
+
+mod change_key;
+mod client_traffic;
+mod connection;
+mod local_health;
+mod metadata_lag;
+mod unhealthy;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use self::change_key::{AffectedBrokers, ChangeKey, PreviousState};
+use self::client_traffic::ClientTrafficCheck;
+use self::connection::BrokerConnection;
+use self::local_health::LocalHealth;
+use self::metadata_lag::MetadataLagTracker;
+use super::policy::{DetectPolicy, METADATA_LAG_AGE_MAX, Policy};
+use super::readings::Readings;
+use tanist_model::ids::{BrokerId, Listener, NodeId, PartitionId};
+use tanist_model::observation::{
+    BrokerObservation, ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeKind, ProbeRequest,
+    Reachability, Report,
+};
+use tanist_model::operator::view::DetectionView;
+use tanist_model::time::{Timestamp, truncate_to_ms};
+
+/// The most partitions that one extra offset probe names. Above this number, a request for all partitions is smaller.
+const PROBE_PARTITIONS_MAX: usize = 1000;
+
+#[derive(Debug, Clone)]
+pub struct BrokerTracker {
+    me: NodeId,
+    policy: DetectPolicy,
+    listener: Listener,
+    no_vote_on: BTreeSet<BrokerId>,
+    connections: BTreeMap<BrokerId, BrokerConnection>,
+    metadata_lags: MetadataLagTracker,
+    traffic_checks: BTreeMap<BrokerId, ClientTrafficCheck>,
+    local_health: LocalHealth,
+    readings: Readings,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[must_use]
+pub struct TrackerUpdate {
+    /// Whether the other nodes should get a new report at once.
+    pub changed: bool,
+    pub probes: Vec<ProbeRequest>,
+}
+
+impl BrokerTracker {
+    pub fn new(me: NodeId, policy: &Policy, path: Listener, no_vote_on: BTreeSet<BrokerId>) -> Self {
+        Self {
+            me,
+            policy: policy.detect.clone(),
+            listener: path,
+            no_vote_on,
+            connections: BTreeMap::new(),
+            metadata_lags: MetadataLagTracker::default(),
+            traffic_checks: BTreeMap::new(),
+            local_health: LocalHealth::default(),
+            readings: Readings::default(),
+        }
+    }
+
+    pub fn set_policy(&mut self, policy: &Policy) {
+        self.policy.clone_from(&policy.detect);
+    }
+
+    pub fn node(&self) -> NodeId {
+        self.me
+    }
+
+    pub fn note(&mut self, observation: &Observation) -> TrackerUpdate {
+        let (at, affected) = (observation.at, AffectedBrokers::from_fact(&observation.fact));
+        let before = self.current_state(at, affected);
+        let mut report_now = false;
+        self.readings.note(observation);
+        match &observation.fact {
+            Fact::Ping { broker, sent_at, outcome, .. } => self.note_ping(at, *broker, *sent_at, *outcome),
+            Fact::Connection { broker, event, .. } => self.note_connection_event(at, *broker, *event),
+            Fact::NewConnection { broker, error } => self.connection(*broker, at).note_new_connection(*error),
+            Fact::Unavailable { broker: Some(broker), probe: ProbeKind::Connection | ProbeKind::Ping, error } => {
+                self.connection(*broker, at).probe_failed(at, *error);
+            }
+            Fact::Topology(_) => {
+                self.apply_topology(at);
+                // This metadata may show that a refused broker has shut down. It may be the last thing that a decision
+                // waits for.
+                report_now |= !self.traffic_checks.is_empty();
+            }
+            Fact::Quorum(reading) => {
+                self.metadata_lags.note(at, reading);
+            }
+            Fact::Offsets(reading) => {
+                for check in self.traffic_checks.values_mut() {
+                    check.note(reading);
+                }
+                // A decision about an unreachable broker may wait only for a candidate's log end offset.
+                report_now |= !self.traffic_checks.is_empty();
+            }
+            Fact::LocalHealth(sample) => self.local_health.note(at, *sample),
+            Fact::LogDirs(_)
+            | Fact::Reassignments { .. }
+            | Fact::TopicSettings { .. }
+            | Fact::BrokerSettings { .. }
+            | Fact::Unavailable { .. } => {}
+        }
+        let update = self.apply_reachability(at, affected, &before, Vec::new());
+        TrackerUpdate { changed: update.changed || report_now, ..update }
+    }
+
+    /// Must be called regularly, because silence causes no observation.
+    pub fn tick(&mut self, now: Timestamp) -> TrackerUpdate {
+        let before = self.current_state(now, AffectedBrokers::All);
+        for connection in self.connections.values_mut() {
+            connection.tick(now, &self.policy);
+        }
+        let (unreachable, all) = self.count_unreachable();
+        self.local_health.tick(now, unreachable, all);
+        let probes = self.probe_client_traffic(now);
+        self.apply_reachability(now, AffectedBrokers::All, &before, probes)
+    }
+
+    /// Requests log end offsets, unless the broker lags. A lagging broker has no client traffic.
+    fn probe_client_traffic(&mut self, now: Timestamp) -> Vec<ProbeRequest> {
+        let mut due = Vec::new();
+        for (broker, check) in &mut self.traffic_checks {
+            if !self.metadata_lags.lag_of(*broker, now).state.is_lagging() && check.start_probe_if_due(now) {
+                due.push((*broker, partitions_to_probe(check)));
+            }
+        }
+        due.into_iter()
+            .map(|(broker, partitions)| ProbeRequest::Offsets { excluded: self.brokers_to_skip(broker), partitions })
+            .collect()
+    }
+
+    fn note_ping(&mut self, at: Timestamp, broker: BrokerId, sent_at: Timestamp, outcome: PingOutcome) {
+        let local_health = self.local_health.score();
+        let connection = connection_entry(&mut self.connections, broker, at);
+        match outcome {
+            PingOutcome::Answered { .. } => connection.answered(at, Some(sent_at), local_health, &self.policy),
+            PingOutcome::TimedOut { .. } => connection.unanswered(at, &self.policy),
+        }
+    }
+
+    fn note_connection_event(&mut self, at: Timestamp, broker: BrokerId, event: ConnectionEvent) {
+        let local_health = self.local_health.score();
+        let connection = connection_entry(&mut self.connections, broker, at);
+        match event {
+            ConnectionEvent::Opened => {
+                connection.note_new_connection(None);
+                connection.answered(at, None, local_health, &self.policy);
+            }
+            ConnectionEvent::Closed => connection.closed(at),
+            ConnectionEvent::Refused => connection.refused(at),
+            ConnectionEvent::TimedOut => connection.unanswered(at, &self.policy),
+        }
+    }
+
+    fn connection(&mut self, broker: BrokerId, at: Timestamp) -> &mut BrokerConnection {
+        connection_entry(&mut self.connections, broker, at)
+    }
+
+    fn apply_topology(&mut self, at: Timestamp) {
+        let Some(current) = &self.readings.topology else { return };
+        let (topology, loads) = (std::sync::Arc::clone(&current.topology), std::sync::Arc::clone(&current.loads));
+        for broker in topology.brokers.keys() {
+            let takes_part = loads.get(broker).is_some_and(|load| 0 < load.partitions_led + load.shared_isrs);
+            let connection = self.connection(*broker, at);
+            if takes_part {
+                connection.takes_part();
+            }
+        }
+        // Forget brokers that are neither registered nor in any replica list, unless they still answer.
+        self.connections.retain(|broker, connection| {
+            topology.brokers.contains_key(broker) || connection.reachability() == Reachability::Reachable
+        });
+        for (broker, check) in &mut self.traffic_checks {
+            check.retain_led(*broker, &topology);
+        }
+    }
+
+    /// Starts and ends client traffic checks after the reachability of a broker has changed, and returns the probes
+    /// that are now needed.
+    fn apply_reachability(
+        &mut self,
+        at: Timestamp,
+        affected: AffectedBrokers,
+        before: &PreviousState,
+        mut probes: Vec<ProbeRequest>,
+    ) -> TrackerUpdate {
+        if self.traffic_checks.is_empty() && self.is_unchanged(at, affected, before) {
+            // The common case: nothing has changed.
+            return TrackerUpdate { changed: false, probes };
+        }
+        let reachabilities: Vec<(BrokerId, Reachability)> = self
+            .affected_connections(affected)
+            .map(|(broker, connection)| (*broker, connection.reachability()))
+            .collect();
+        for (broker, reachability) in reachabilities {
+            let previous = before.reachability_of(broker);
+            if reachability.is_unreachable() && !previous.is_some_and(Reachability::is_unreachable) {
+                probes.extend(self.start_traffic_check(broker, at));
+            } else if !reachability.is_unreachable() && self.traffic_checks.remove(&broker).is_some() {
+                self.metadata_lags.became_reachable(broker);
+            } else if reachability == Reachability::Late && previous != Some(Reachability::Late) {
+                probes.push(ProbeRequest::Ping(broker));
+            }
+        }
+        TrackerUpdate { changed: !self.is_unchanged(at, affected, before), probes }
+    }
+
+    fn start_traffic_check(&mut self, broker: BrokerId, at: Timestamp) -> Vec<ProbeRequest> {
+        let topology = self.readings.topology.as_ref().map(|current| current.topology.as_ref());
+        let mut check = ClientTrafficCheck::new(broker, at, topology);
+        self.metadata_lags.became_unreachable(broker, at);
+        let excluded = self.brokers_to_skip(broker);
+        let mut probes = vec![ProbeRequest::Quorum { excluded: excluded.clone() }];
+        if self.readings.lacks_log_ends(broker) {
+            // Some log end offsets are missing, for example those of a new topic. A plan waits for them only briefly.
+            check.note_probe(at);
+            probes.push(ProbeRequest::Offsets { excluded: excluded.clone(), partitions: partitions_to_probe(&check) });
+        }
+        self.traffic_checks.insert(broker, check);
+        // Only metadata that is requested from now on shows whether the broker has shut down or crashed.
+        probes.push(ProbeRequest::Topology { excluded, attempt: 0 });
+        probes
+    }
+
+    pub fn report(&self, now: Timestamp) -> Report {
+        Report {
+            local_health: self.local_health.score(),
+            reaches_controller: self.readings.controller_ok_ago(now).is_some_and(|ago| ago <= METADATA_LAG_AGE_MAX),
+            brokers: self.connections.keys().map(|broker| (*broker, self.broker_observation(*broker, now))).collect(),
+            no_vote_on: self.no_vote_on.clone(),
+        }
+    }
+
+    fn broker_observation(&self, broker: BrokerId, now: Timestamp) -> BrokerObservation {
+        let ago = |at: Timestamp| truncate_to_ms(now.since(at));
+        let connection = self.connections.get(&broker);
+        BrokerObservation {
+            listener: self.listener.clone(),
+            reachability: connection.map_or(
+                Reachability::Unknown(tanist_model::observation::ProbeError::NotTried),
+                BrokerConnection::reachability,
+            ),
+            unchanged_for: connection.map_or(Duration::ZERO, |connection| ago(connection.since())),
+            last_success_sent_ago: connection.and_then(BrokerConnection::answer_sent_at).map(ago),
+            silent_for: connection.and_then(BrokerConnection::answered_at).map(ago),
+            timeout: connection.map_or(self.policy.timeout, |connection| connection.timeout(now, &self.policy)),
+            metadata_lag: self.metadata_lags.lag_of(broker, now),
+            client_traffic: self.progress(broker),
+            new_connection_error: connection.and_then(BrokerConnection::new_connection_error),
+            long_pauses: connection.map_or(0, |connection| connection.long_pauses(now)),
+            slow_answers: connection.and_then(BrokerConnection::slow_answers),
+            is_catching_up: connection.is_some_and(BrokerConnection::is_catching_up),
+        }
+    }
+
+    fn progress(&self, broker: BrokerId) -> ClientTraffic {
+        self.traffic_checks.get(&broker).map_or(ClientTraffic::Unknown, ClientTrafficCheck::progress)
+    }
+
+    fn affected_connections(&self, affected: AffectedBrokers) -> impl Iterator<Item = (&BrokerId, &BrokerConnection)> {
+        match affected {
+            AffectedBrokers::NoBroker => self.connections.range(..).take(0),
+            AffectedBrokers::One(broker) => self.connections.range(broker..=broker).take(1),
+            AffectedBrokers::All => self.connections.range(..).take(usize::MAX),
+        }
+    }
+
+    fn change_keys(&self, now: Timestamp, affected: AffectedBrokers) -> impl Iterator<Item = ChangeKey> {
+        self.affected_connections(affected).map(move |(broker, connection)| {
+            let metadata_lag = self.metadata_lags.lag_of(*broker, now);
+            ChangeKey::new(*broker, connection.reachability(), metadata_lag, self.progress(*broker))
+        })
+    }
+
+    fn current_state(&self, now: Timestamp, affected: AffectedBrokers) -> PreviousState {
+        PreviousState::new(self.change_keys(now, affected), self.local_health.score())
+    }
+
+    fn is_unchanged(&self, now: Timestamp, affected: AffectedBrokers, before: &PreviousState) -> bool {
+        self.local_health.score() == before.local_health && self.change_keys(now, affected).eq(before.change_keys())
+    }
+
+    pub fn local_health(&self) -> u8 {
+        self.local_health.score()
+    }
+
+    pub fn quorum_reading_count(&self) -> usize {
+        self.metadata_lags.reading_count()
+    }
+
+    pub fn readings(&self) -> &Readings {
+        &self.readings
+    }
+
+    /// Returns how long this node tolerates the silence of a broker, and why.
+    pub fn detection(&self, broker: BrokerId, now: Timestamp) -> Option<DetectionView> {
+        let connection = self.connections.get(&broker)?;
+        Some(DetectionView {
+            response_gap: connection.usual_gap(),
+            longest_pause: connection.longest_pause(now),
+            timeout: connection.timeout(now, &self.policy),
+        })
+    }
+
+    /// Returns whether the last irregularity of a broker was a late answer, and not a failure.
+    pub fn was_late(&self, broker: BrokerId) -> bool {
+        self.connections.get(&broker).is_some_and(BrokerConnection::was_late)
+    }
+}
+
+/// Returns the partitions to request. An empty set means all.
+fn partitions_to_probe(check: &ClientTrafficCheck) -> BTreeSet<PartitionId> {
+    if check.led_partitions().len() <= PROBE_PARTITIONS_MAX { check.led_partitions().clone() } else { BTreeSet::new() }
+}
+
+fn connection_entry(
+    connections: &mut BTreeMap<BrokerId, BrokerConnection>,
+    broker: BrokerId,
+    at: Timestamp,
+) -> &mut BrokerConnection {
+    connections.entry(broker).or_insert_with(|| BrokerConnection::new(at))
+}

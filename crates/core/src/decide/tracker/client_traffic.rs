@@ -1,0 +1,152 @@
+//! Checks whether clients still write to the partitions of an unreachable broker, from the log ends of all their
+//! replicas.
+//!
+//! Only readings from after the failure count. Two readings are compared only if the leader epoch is the same, because
+//! growth under a new leader says nothing about the old one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::observation::{ClientTraffic, LogEnd, OffsetsReading};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
+
+/// If two readings are closer together and equal, they do not show yet that writing has stopped.
+const COMPARE_INTERVAL_MIN: Duration = Duration::from_millis(250);
+
+/// Time from the failure to the first request. By then, a dead broker is usually known to lag, and the other brokers
+/// are spared the request.
+const FIRST_PROBE_DELAY: Duration = Duration::from_millis(150);
+
+/// Time between two requests. It is longer than [`COMPARE_INTERVAL_MIN`], so that the readings can be compared.
+const PROBE_INTERVAL: Duration = Duration::from_millis(300);
+
+/// The most extra requests. After that, regular polling provides new readings.
+const PROBES_MAX: u32 = 10;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ClientTrafficCheck {
+    unreachable_at: Timestamp,
+    led_partitions: BTreeSet<PartitionId>,
+    replicas: BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>,
+    probed_at: Timestamp,
+    probes: u32,
+    /// Cached, because it is read at every event.
+    progress: ClientTraffic,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct ReplicaGrowth {
+    end: LogEnd,
+    sent_at: Timestamp,
+    growth: Growth,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Growth {
+    NotCompared,
+    Unchanged,
+    Grew,
+}
+
+impl ClientTrafficCheck {
+    pub(super) fn new(suspect: BrokerId, unreachable_at: Timestamp, topology: Option<&Topology>) -> Self {
+        let led_partitions = topology.map(|topology| led_user_partitions(suspect, topology)).unwrap_or_default();
+        Self {
+            unreachable_at,
+            led_partitions,
+            replicas: BTreeMap::new(),
+            probed_at: unreachable_at,
+            probes: 0,
+            progress: ClientTraffic::Unknown,
+        }
+    }
+
+    pub(super) fn note_probe(&mut self, now: Timestamp) {
+        self.probed_at = now;
+        self.probes += 1;
+    }
+
+    /// Returns `true` if log ends should be requested now, and records the request.
+    pub(super) fn start_probe_if_due(&mut self, now: Timestamp) -> bool {
+        let delay = if self.probes == 0 { FIRST_PROBE_DELAY } else { PROBE_INTERVAL };
+        let due = self.probes < PROBES_MAX && !self.led_partitions.is_empty() && delay <= now.since(self.probed_at);
+        if due {
+            self.note_probe(now);
+        }
+        due
+    }
+
+    pub(super) fn led_partitions(&self) -> &BTreeSet<PartitionId> {
+        &self.led_partitions
+    }
+
+    pub(super) fn retain_led(&mut self, broker: BrokerId, topology: &Topology) {
+        self.led_partitions
+            .retain(|id| topology.partitions.get(id).is_some_and(|partition| partition.leader == Some(broker)));
+        let led = &self.led_partitions;
+        self.replicas.retain(|(partition, _), _| led.contains(partition));
+        self.progress = summarize_growth(&self.replicas);
+    }
+
+    pub(super) fn note(&mut self, reading: &OffsetsReading) {
+        if reading.sent_at < self.unreachable_at {
+            return;
+        }
+        // Both lists are sorted, so one pass over each is enough.
+        let mut led = self.led_partitions.iter().peekable();
+        for (partition, end) in &reading.log_ends {
+            while led.next_if(|id| *id < partition).is_some() {}
+            if led.next_if_eq(&partition).is_none() {
+                continue;
+            }
+            let new = ReplicaGrowth { end: *end, sent_at: reading.sent_at, growth: Growth::NotCompared };
+            self.replicas.entry((*partition, reading.broker)).or_insert_with(|| new).compare(*end, reading.sent_at);
+        }
+        self.progress = summarize_growth(&self.replicas);
+    }
+
+    pub(super) fn progress(&self) -> ClientTraffic {
+        self.progress
+    }
+}
+
+fn summarize_growth(replicas: &BTreeMap<(PartitionId, BrokerId), ReplicaGrowth>) -> ClientTraffic {
+    // The entries are sorted by partition, so `dedup` removes partitions that grew on several replicas.
+    let mut grew: Vec<PartitionId> = replicas
+        .iter()
+        .filter(|(_, replica)| replica.growth == Growth::Grew)
+        .map(|((partition, _), _)| *partition)
+        .collect();
+    grew.dedup();
+    if !grew.is_empty() {
+        ClientTraffic::Active(u32::try_from(grew.len()).unwrap_or(u32::MAX))
+    } else if replicas.values().any(|replica| replica.growth == Growth::Unchanged) {
+        ClientTraffic::None
+    } else {
+        ClientTraffic::Unknown
+    }
+}
+
+impl ReplicaGrowth {
+    fn compare(&mut self, end: LogEnd, sent_at: Timestamp) {
+        if end.leader_epoch != self.end.leader_epoch {
+            *self = Self { end, sent_at, growth: Growth::NotCompared };
+        } else if self.end.offset < end.offset {
+            *self = Self { end, sent_at, growth: Growth::Grew };
+        } else if COMPARE_INTERVAL_MIN <= sent_at.since(self.sent_at) {
+            *self = Self { end, sent_at, growth: Growth::Unchanged };
+        }
+    }
+}
+
+fn led_user_partitions(leader: BrokerId, topology: &Topology) -> BTreeSet<PartitionId> {
+    topology
+        .partitions
+        .iter()
+        .filter(|(_, partition)| partition.leader == Some(leader))
+        .filter(|(id, _)| topology.topics.get(&id.topic).is_none_or(|topic| !topic.internal))
+        .map(|(id, _)| *id)
+        .collect()
+}

@@ -1,0 +1,289 @@
+//! The reachability of one broker through one listener, from its answers, refusals and silence.
+//!
+//! An unreachable broker must answer first, and then for some time, before it is healthy again.
+
+use std::time::Duration;
+
+use crate::decide::policy::DetectPolicy;
+use tanist_model::observation::{PING_INTERVAL, ProbeError, Reachability};
+use tanist_model::time::Timestamp;
+
+/// The broker counts as unreachable after this many refused connections. A single one can happen during a restart.
+const REFUSALS_MAX: u32 = 2;
+
+/// The usual gap and the usual response time are moving averages over about this many answers.
+const AVERAGE_COUNT: u32 = 8;
+
+/// Kafka answers a ping within a few milliseconds, and from another continent within 300 ms. Longer response times are
+/// reported in multiples of this, so that an alert does not change with each answer.
+const SLOW_ANSWER_UNIT: Duration = Duration::from_millis(500);
+
+/// The timeout after the broker has closed a connection. A broker that only pauses keeps its connections open.
+const TIMEOUT_AFTER_CLOSE: Duration = Duration::from_secs(1);
+
+/// How long a pause is remembered. Some brokers pause only at the busiest time of the day.
+const PAUSE_MEMORY: Duration = Duration::from_hours(24);
+
+/// Clients notice a pause of this length. Garbage collection normally takes less than half a second.
+const LONG_PAUSE_MIN: Duration = Duration::from_secs(2);
+
+/// For how long a long pause counts as recent.
+const LONG_PAUSE_MEMORY: Duration = Duration::from_mins(10);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct BrokerConnection {
+    reachability: Reachability,
+    since: Timestamp,
+    /// Whether the reachability before this one was [`Reachability::Late`].
+    was_late: bool,
+    /// Silence counts from here: the last answer, or the last time that a probe failed for a known reason.
+    silent_since: Timestamp,
+    answered_at: Option<Timestamp>,
+    answer_sent_at: Option<Timestamp>,
+    usual_gap: Duration,
+    usual_response_time: Duration,
+    refusals: u32,
+    /// Whether the connection was closed since the last answer. Such a gap does not count as a pause.
+    interrupted: Interruption,
+    /// When the broker began to answer again after it was unreachable.
+    answering_since: Option<Timestamp>,
+    recovery: RecoveryState,
+    /// Whether the broker has been in no ISR since it returned.
+    is_catching_up: bool,
+    /// The longest silence after which the broker answered on the same connection, and when it ended.
+    longest_pause: (Duration, Timestamp),
+    /// When the recent long pauses ended.
+    long_pauses: Vec<Timestamp>,
+    /// Why the last attempt to open another connection failed.
+    new_connection_error: Option<ProbeError>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Interruption {
+    None,
+    Closed,
+}
+
+/// Whether the broker must answer for some time before it is healthy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum RecoveryState {
+    NotNeeded,
+    Pending,
+}
+
+impl BrokerConnection {
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self {
+            reachability: Reachability::Unknown(ProbeError::NotTried),
+            since: now,
+            was_late: false,
+            silent_since: now,
+            answered_at: None,
+            answer_sent_at: None,
+            usual_gap: PING_INTERVAL,
+            usual_response_time: Duration::ZERO,
+            refusals: 0,
+            interrupted: Interruption::None,
+            answering_since: None,
+            recovery: RecoveryState::NotNeeded,
+            is_catching_up: false,
+            longest_pause: (Duration::ZERO, now),
+            long_pauses: Vec::new(),
+            new_connection_error: None,
+        }
+    }
+
+    pub(super) fn reachability(&self) -> Reachability {
+        self.reachability
+    }
+
+    /// When the reachability changed. For an unreachable broker: when it first became unreachable.
+    pub(super) fn since(&self) -> Timestamp {
+        self.since
+    }
+
+    pub(super) fn was_late(&self) -> bool {
+        self.was_late
+    }
+
+    pub(super) fn answered_at(&self) -> Option<Timestamp> {
+        self.answered_at
+    }
+
+    pub(super) fn answer_sent_at(&self) -> Option<Timestamp> {
+        self.answer_sent_at
+    }
+
+    pub(super) fn usual_gap(&self) -> Duration {
+        self.usual_gap
+    }
+
+    /// Returns the longest pause of the last day, or zero.
+    pub(super) fn longest_pause(&self, now: Timestamp) -> Duration {
+        let (pause, ended_at) = self.longest_pause;
+        if now.since(ended_at) <= PAUSE_MEMORY { pause } else { Duration::ZERO }
+    }
+
+    /// Returns how many long pauses were recent at this time.
+    pub(super) fn long_pauses(&self, now: Timestamp) -> u32 {
+        let recent = self.long_pauses.iter().filter(|ended_at| now.since(**ended_at) <= LONG_PAUSE_MEMORY);
+        u32::try_from(recent.count()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns how long answers take, if the broker answers and clients notice the delay.
+    pub(super) fn slow_answers(&self) -> Option<Duration> {
+        let units = self.usual_response_time.as_millis() / SLOW_ANSWER_UNIT.as_millis();
+        let is_slow = !self.reachability.is_unreachable() && 0 < units;
+        is_slow.then(|| SLOW_ANSWER_UNIT.saturating_mul(u32::try_from(units).unwrap_or(u32::MAX)))
+    }
+
+    /// Returns why new connections fail. If the broker is unreachable, that says nothing more.
+    pub(super) fn new_connection_error(&self) -> Option<ProbeError> {
+        self.new_connection_error.filter(|_| !self.reachability.is_unreachable())
+    }
+
+    pub(super) fn is_catching_up(&self) -> bool {
+        self.is_catching_up
+    }
+
+    /// Must be called if the broker leads a partition or is in an ISR.
+    pub(super) fn takes_part(&mut self) {
+        self.is_catching_up &= self.reachability.is_unreachable();
+    }
+
+    pub(super) fn note_new_connection(&mut self, error: Option<ProbeError>) {
+        self.new_connection_error = error;
+    }
+
+    /// Returns the silence after which the broker counts as unreachable. A broker that has paused for long may do so
+    /// again, so it gets more time.
+    pub(super) fn timeout(&self, now: Timestamp, policy: &DetectPolicy) -> Duration {
+        if self.interrupted == Interruption::Closed {
+            return TIMEOUT_AFTER_CLOSE.min(policy.timeout);
+        }
+        (self.longest_pause(now) * 3 / 2).clamp(policy.timeout, policy.timeout_max())
+    }
+
+    /// Records an answer. `sent_at` is when the request was sent, if known.
+    pub(super) fn answered(
+        &mut self,
+        at: Timestamp,
+        sent_at: Option<Timestamp>,
+        local_health: u8,
+        policy: &DetectPolicy,
+    ) {
+        if self.answered_at.is_some() && self.interrupted == Interruption::None {
+            let gap = at.since(self.silent_since);
+            // Limit the gap, so that an outage does not make long gaps look usual.
+            self.usual_gap = (self.usual_gap * (AVERAGE_COUNT - 1) + gap.min(policy.timeout / 2)) / AVERAGE_COUNT;
+            // If this node did not notice the silence, or is in poor health, it was probably paused itself. After more
+            // than the longest timeout, a failover was right.
+            let has_paused = self.reachability != Reachability::Reachable && local_health == 0;
+            if has_paused && (self.longest_pause(at)..=policy.timeout_max()).contains(&gap) {
+                self.longest_pause = (gap, at);
+            }
+            if has_paused && LONG_PAUSE_MIN <= gap {
+                self.long_pauses.retain(|ended_at| at.since(*ended_at) <= LONG_PAUSE_MEMORY);
+                self.long_pauses.push(at);
+            }
+        }
+        if let Some(sent_at) = sent_at {
+            self.usual_response_time =
+                (self.usual_response_time * (AVERAGE_COUNT - 1) + at.since(sent_at)) / AVERAGE_COUNT;
+        }
+        self.is_catching_up |= self.reachability.is_unreachable();
+        self.answered_at = Some(at);
+        self.answer_sent_at = self.answer_sent_at.max(sent_at);
+        self.silent_since = at;
+        self.refusals = 0;
+        self.interrupted = Interruption::None;
+        if self.recovery == RecoveryState::NotNeeded {
+            return self.set_reachability(Reachability::Reachable, at);
+        }
+        let answering_since = *self.answering_since.get_or_insert(at);
+        if policy.healthy_after <= at.since(answering_since) {
+            self.recovery = RecoveryState::NotNeeded;
+            self.answering_since = None;
+            self.set_reachability(Reachability::Reachable, at);
+        } else {
+            self.set_reachability(Reachability::Recovering, at);
+        }
+    }
+
+    pub(super) fn closed(&mut self, at: Timestamp) {
+        self.interrupted = Interruption::Closed;
+        self.refusals = 0;
+        self.answering_since = None;
+        if self.reachability == Reachability::Reachable {
+            self.set_reachability(Reachability::Late, at);
+        }
+    }
+
+    pub(super) fn refused(&mut self, at: Timestamp) {
+        self.interrupted = Interruption::Closed;
+        self.answering_since = None;
+        self.refusals = self.refusals.saturating_add(1);
+        if REFUSALS_MAX <= self.refusals {
+            self.set_unreachable(Reachability::Refused, at);
+        }
+    }
+
+    /// A ping or a new connection timed out.
+    pub(super) fn unanswered(&mut self, at: Timestamp, policy: &DetectPolicy) {
+        self.refusals = 0;
+        self.answering_since = None;
+        match self.reachability {
+            Reachability::Reachable | Reachability::Unknown(_) => self.set_reachability(Reachability::Late, at),
+            Reachability::Late | Reachability::Recovering | Reachability::Refused | Reachability::TimedOut => {}
+        }
+        self.check_timeout(at, policy);
+    }
+
+    /// The probe failed for a reason that says nothing about the broker. This does not count as silence.
+    pub(super) fn probe_failed(&mut self, at: Timestamp, error: ProbeError) {
+        self.silent_since = at;
+        self.refusals = 0;
+        self.answering_since = None;
+        self.set_reachability(Reachability::Unknown(error), at);
+    }
+
+    /// Must be called regularly.
+    pub(super) fn tick(&mut self, now: Timestamp, policy: &DetectPolicy) {
+        let late = self.usual_gap.max(PING_INTERVAL) * 3 / 2;
+        if late < now.since(self.silent_since) {
+            self.answering_since = None;
+            if self.reachability == Reachability::Reachable {
+                self.set_reachability(Reachability::Late, now);
+            }
+        }
+        self.check_timeout(now, policy);
+    }
+
+    fn check_timeout(&mut self, now: Timestamp, policy: &DetectPolicy) {
+        let silent = self.timeout(now, policy) < now.since(self.silent_since);
+        match self.reachability {
+            Reachability::Late | Reachability::Recovering if silent => {
+                self.set_unreachable(Reachability::TimedOut, now)
+            }
+            // Connections are no longer refused but time out. The broker has been unreachable all the time.
+            Reachability::Refused if silent && self.refusals < REFUSALS_MAX => {
+                self.set_unreachable(Reachability::TimedOut, now)
+            }
+            Reachability::Reachable | Reachability::Late | Reachability::Recovering => {}
+            Reachability::Refused | Reachability::TimedOut | Reachability::Unknown(_) => {}
+        }
+    }
+
+    fn set_unreachable(&mut self, reachability: Reachability, at: Timestamp) {
+        self.recovery = RecoveryState::Pending;
+        self.answering_since = None;
+        self.set_reachability(reachability, at);
+    }
+
+    fn set_reachability(&mut self, reachability: Reachability, at: Timestamp) {
+        if reachability != self.reachability && !(reachability.is_unreachable() && self.reachability.is_unreachable()) {
+            (self.since, self.was_late) = (at, self.reachability == Reachability::Late);
+        }
+        self.reachability = reachability;
+    }
+}

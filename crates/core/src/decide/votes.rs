@@ -1,0 +1,296 @@
+//! Each node's vote on a broker, and the result of all votes.
+//!
+//! Only fresh reports count. A node contradicts a failure only if it got an answer to a request that it sent after the
+//! failure began. A majority is more than half of all nodes, and at least two.
+
+use std::time::Duration;
+
+use super::policy::{Limits, Policy};
+use tanist_model::finding::{Ballot, CatchUpResult, Vote};
+use tanist_model::ids::{BrokerId, NodeId};
+use tanist_model::observation::{
+    BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, ProbeError, Reachability,
+};
+use tanist_model::snapshot::{ReceivedReport, Snapshot};
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct VoteCount {
+    pub(super) unreachable: usize,
+    pub(super) refused: usize,
+    /// Nodes that still get answers.
+    pub(super) contradicting: usize,
+    /// Nodes that see the broker as healthy.
+    pub(super) reachable: usize,
+    /// The same, and nodes that get answers again but wait until the broker is stable.
+    pub(super) answered: usize,
+    /// Nodes that tried but cannot observe the broker.
+    pub(super) unavailable: usize,
+    pub(super) abstaining: usize,
+    pub(super) needed: usize,
+    /// Time since the first node saw the broker as unreachable. Zero if no node does.
+    pub(super) unreachable_for: Duration,
+}
+
+impl VoteCount {
+    pub(super) fn is_unreachable_for_majority(&self) -> bool {
+        self.needed <= self.unreachable
+    }
+
+    /// Returns `true` if a majority reports the broker as unreachable and no node contradicts.
+    pub(super) fn confirmed_unreachable(&self) -> bool {
+        self.is_unreachable_for_majority() && self.contradicting == 0
+    }
+
+    /// Returns `true` if more than half of the nodes that cannot reach the broker were refused. In a tie, the broker
+    /// counts as silent, which is the weaker evidence.
+    pub(super) fn mostly_refused(&self) -> bool {
+        self.unreachable < 2 * self.refused
+    }
+
+    pub(super) fn is_reachable_for_majority(&self) -> bool {
+        self.needed <= self.reachable
+    }
+}
+
+pub(super) fn votes_needed(snapshot: &Snapshot) -> usize {
+    (snapshot.voters.len() / 2 + 1).max(2)
+}
+
+pub(super) fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> VoteCount {
+    let unreachable_for = unreachable_for(broker, snapshot, policy);
+    let mut votes = VoteCount {
+        unreachable: 0,
+        refused: 0,
+        contradicting: 0,
+        reachable: 0,
+        answered: 0,
+        unavailable: 0,
+        abstaining: 0,
+        needed: votes_needed(snapshot),
+        unreachable_for,
+    };
+    for (_, vote) in votes_on(broker, unreachable_for, snapshot, policy) {
+        votes.unreachable += usize::from(vote.ballot == Ballot::Unreachable);
+        votes.refused +=
+            usize::from(vote.ballot == Ballot::Unreachable && vote.reachability == Some(Reachability::Refused));
+        votes.contradicting += usize::from(vote.ballot == Ballot::Reachable);
+        let counts = !matches!(vote.ballot, Ballot::Abstained | Ballot::NoVote | Ballot::NoReport);
+        votes.reachable += usize::from(counts && vote.reachability == Some(Reachability::Reachable));
+        let answers = matches!(vote.reachability, Some(Reachability::Reachable | Reachability::Recovering));
+        votes.answered += usize::from(counts && answers);
+        votes.unavailable +=
+            usize::from(matches!(vote.ballot, Ballot::Unavailable(error) if error != ProbeError::NotTried));
+        votes.abstaining += usize::from(vote.ballot == Ballot::Abstained);
+    }
+    votes
+}
+
+fn unreachable_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Duration {
+    let unreachable = snapshot.voters.iter().filter_map(|node| {
+        match observation_status(broker, snapshot.reports.get(node), &policy.limits) {
+            ObservationStatus::Observed(observation, age) if observation.reachability.is_unreachable() => {
+                Some(observation.unchanged_for.saturating_add(age))
+            }
+            ObservationStatus::Observed(..)
+            | ObservationStatus::NoReport(_)
+            | ObservationStatus::Abstains(_)
+            | ObservationStatus::NoVote(_)
+            | ObservationStatus::NotObserved(_) => None,
+        }
+    });
+    unreachable.max().unwrap_or_default()
+}
+
+pub(super) fn votes_on(
+    broker: BrokerId,
+    unreachable_for: Duration,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> impl Iterator<Item = (NodeId, Vote)> {
+    let view = move |node| observation_status(broker, snapshot.reports.get(node), &policy.limits);
+    snapshot.voters.iter().map(move |node| (*node, vote(&view(node), unreachable_for)))
+}
+
+#[derive(Debug, Clone, Copy)]
+enum ObservationStatus<'a> {
+    NoReport(Duration),
+    Abstains(Duration),
+    NoVote(Duration),
+    /// The node reports, but has not observed this broker.
+    NotObserved(Duration),
+    Observed(&'a BrokerObservation, Duration),
+}
+
+fn observation_status<'a>(
+    broker: BrokerId,
+    received: Option<&'a ReceivedReport>,
+    limits: &Limits,
+) -> ObservationStatus<'a> {
+    let Some(received) = received else { return ObservationStatus::NoReport(Duration::ZERO) };
+    let age = received.age;
+    if limits.report_age_max < age {
+        ObservationStatus::NoReport(age)
+    } else if limits.abstain_at_health_score <= received.report.local_health {
+        ObservationStatus::Abstains(age)
+    } else if received.report.no_vote_on.contains(&broker) {
+        ObservationStatus::NoVote(age)
+    } else {
+        received
+            .report
+            .brokers
+            .get(&broker)
+            .map_or(ObservationStatus::NotObserved(age), |observation| ObservationStatus::Observed(observation, age))
+    }
+}
+
+fn vote(view: &ObservationStatus<'_>, unreachable_for: Duration) -> Vote {
+    let without_observation = |ballot, age| Vote { ballot, age, reachability: None, unchanged_for: Duration::ZERO };
+    match *view {
+        ObservationStatus::NoReport(age) => without_observation(Ballot::NoReport, age),
+        ObservationStatus::Abstains(age) => without_observation(Ballot::Abstained, age),
+        ObservationStatus::NoVote(age) => without_observation(Ballot::NoVote, age),
+        ObservationStatus::NotObserved(age) => without_observation(Ballot::Unavailable(ProbeError::NotTried), age),
+        ObservationStatus::Observed(observation, age) => Vote {
+            ballot: ballot(observation, age, unreachable_for),
+            age,
+            reachability: Some(observation.reachability),
+            unchanged_for: observation.unchanged_for,
+        },
+    }
+}
+
+fn ballot(observation: &BrokerObservation, age: Duration, unreachable_for: Duration) -> Ballot {
+    let sent_after_failure =
+        observation.last_success_sent_ago.is_some_and(|ago| ago.saturating_add(age) < unreachable_for);
+    match observation.reachability {
+        Reachability::Refused | Reachability::TimedOut => Ballot::Unreachable,
+        Reachability::Unknown(error) => Ballot::Unavailable(error),
+        Reachability::Reachable | Reachability::Late | Reachability::Recovering if sent_after_failure => {
+            Ballot::Reachable
+        }
+        Reachability::Reachable | Reachability::Late | Reachability::Recovering => Ballot::Undecided,
+    }
+}
+
+/// Returns all observations of a broker that count, the leader's own first.
+pub(super) fn broker_observations<'a>(
+    broker: BrokerId,
+    snapshot: &'a Snapshot,
+    policy: &'a Policy,
+) -> impl Iterator<Item = &'a BrokerObservation> {
+    let own = snapshot.voters.iter().filter(|node| **node == snapshot.taken_by);
+    let others = snapshot.voters.iter().filter(|node| **node != snapshot.taken_by);
+    own.chain(others).filter_map(move |node| {
+        match observation_status(broker, snapshot.reports.get(node), &policy.limits) {
+            ObservationStatus::Observed(observation, _) => Some(observation),
+            ObservationStatus::NoReport(_)
+            | ObservationStatus::Abstains(_)
+            | ObservationStatus::NoVote(_)
+            | ObservationStatus::NotObserved(_) => None,
+        }
+    })
+}
+
+/// Returns whether a broker follows the metadata log, as seen by the node that has counted the most records.
+///
+/// While some nodes see the broker as unreachable, only their counts matter, because they start when the failure
+/// begins.
+pub(super) fn catch_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> CatchUpResult {
+    let any_unreachable =
+        broker_observations(broker, snapshot, policy).any(|observation| observation.reachability.is_unreachable());
+    let relevant = || {
+        broker_observations(broker, snapshot, policy)
+            .filter(move |observation| !any_unreachable || observation.reachability.is_unreachable())
+    };
+    let known = |metadata_lag: &MetadataLag| metadata_lag.state != MetadataLagState::Unknown;
+    let mut best = MetadataLag::default();
+    for metadata_lag in relevant().map(|observation| observation.metadata_lag) {
+        if (known(&best), best.records_since_unreachable)
+            < (known(&metadata_lag), metadata_lag.records_since_unreachable)
+        {
+            best = metadata_lag;
+        }
+    }
+    CatchUpResult {
+        state: best.state,
+        records_since_unreachable: best.records_since_unreachable,
+        lagged_since_unreachable: relevant().any(|observation| observation.metadata_lag.lagged_since_unreachable),
+        // Records from before the failure say nothing about the broker now.
+        caught_up_records: best.caught_up_records.min(best.records_since_unreachable),
+    }
+}
+
+/// Returns `true` if a broker lags in the metadata log, according to [`catch_up`] or to a majority.
+pub(super) fn is_lagging(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let lagging = broker_observations(broker, snapshot, policy)
+        .filter(|observation| observation.metadata_lag.state.is_lagging())
+        .count();
+    votes_needed(snapshot) <= lagging || catch_up(broker, snapshot, policy).state.is_lagging()
+}
+
+/// Returns `true` if the broker has fetched a metadata record since a majority saw it as unreachable.
+///
+/// A single node may have seen it as unreachable for much longer, while the broker still worked. If no node counts
+/// records, the count in `catch_up` decides.
+pub(super) fn caught_up_since_failure(
+    catch_up: &CatchUpResult,
+    broker: BrokerId,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    let unreachable =
+        broker_observations(broker, snapshot, policy).filter(|observation| observation.reachability.is_unreachable());
+    let lags =
+        unreachable.map(|own| own.metadata_lag).filter(|metadata_lag| metadata_lag.state != MetadataLagState::Unknown);
+    let mut records: Vec<u32> = lags.map(|metadata_lag| metadata_lag.records_since_unreachable).collect();
+    records.sort_unstable_by(|a, b| b.cmp(a));
+    let last_needed = votes_needed(snapshot).saturating_sub(1);
+    let since = records.get(last_needed).or(records.last()).copied().unwrap_or(catch_up.records_since_unreachable);
+    catch_up.state == MetadataLagState::CaughtUp && 0 < since
+}
+
+/// Returns how many long pauses of the broker a majority has seen recently.
+pub(super) fn long_pauses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u32 {
+    let mut seen: Vec<u32> = broker_observations(broker, snapshot, policy).map(|own| own.long_pauses).collect();
+    seen.sort_unstable_by(|a, b| b.cmp(a));
+    seen.get(votes_needed(snapshot).saturating_sub(1)).copied().unwrap_or_default()
+}
+
+/// Returns whether the broker has been in no ISR since it returned, according to a majority.
+pub(super) fn is_catching_up(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    votes_needed(snapshot) <= broker_observations(broker, snapshot, policy).filter(|own| own.is_catching_up).count()
+}
+
+/// Returns how long the broker's answers take, if a majority finds them slow.
+pub(super) fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
+    let mut seen: Vec<Duration> =
+        broker_observations(broker, snapshot, policy).filter_map(|own| own.slow_answers).collect();
+    seen.sort_unstable_by(|a, b| b.cmp(a));
+    seen.get(votes_needed(snapshot).saturating_sub(1)).copied()
+}
+
+/// Returns why new connections to the broker fail, if a majority cannot open one.
+pub(super) fn new_connection_error(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<ProbeError> {
+    let errors = || broker_observations(broker, snapshot, policy).filter_map(|own| own.new_connection_error);
+    errors().max().filter(|_| votes_needed(snapshot) <= errors().count())
+}
+
+/// Returns whether clients still write to the broker. If any node sees growth, they do.
+pub(super) fn progress(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> ClientTraffic {
+    broker_observations(broker, snapshot, policy)
+        .map(|observation| observation.client_traffic)
+        .max()
+        .unwrap_or_default()
+}
+
+/// Counts the brokers that a majority reports as unreachable, even if another node contradicts. Leaves out brokers in
+/// maintenance.
+pub(super) fn unreachable_brokers(snapshot: &Snapshot, policy: &Policy) -> u32 {
+    let unreachable = snapshot
+        .topology
+        .brokers
+        .keys()
+        .filter(|broker| !snapshot.constraints.maintenance.contains(broker))
+        .filter(|broker| count_votes(**broker, snapshot, policy).is_unreachable_for_majority());
+    u32::try_from(unreachable.count()).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,140 @@
+//! One node's connections to the brokers. The probes and the sender of steps share them.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::{Either, select};
+use futures::stream::FuturesUnordered;
+
+use super::known_cluster::KnownCluster;
+use super::network::{CallError, Cause, Network, Peer, Purpose};
+use super::request::{Reply, Request};
+use super::timing::PollIntervals;
+use tanist_model::ids::{BrokerId, Listener};
+use tanist_model::observation::ProbeError;
+use tanist_model::topology::Topology;
+
+type Connections<C> = BTreeMap<(BrokerId, Purpose), Arc<C>>;
+
+pub struct Client<N: Network> {
+    pub network: N,
+    pub(super) intervals: PollIntervals,
+    /// The listener that all connections use.
+    pub(super) listener: Listener,
+    pub(super) known: KnownCluster,
+    connections: Mutex<Connections<N::Connection>>,
+}
+
+impl<N: Network> Client<N> {
+    /// Opens no connection yet.
+    pub fn new(network: N, intervals: PollIntervals, listener: Listener) -> Arc<Self> {
+        Arc::new(Self { network, intervals, listener, known: KnownCluster::default(), connections: Mutex::default() })
+    }
+
+    /// Returns the brokers that this node watches.
+    pub fn brokers(&self) -> Vec<BrokerId> {
+        self.known.brokers()
+    }
+
+    fn connections(&self) -> MutexGuard<'_, Connections<N::Connection>> {
+        // The connections stay valid if a task panics.
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the connection for this purpose, and opens it if necessary.
+    pub(super) async fn connection(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+        within: Duration,
+    ) -> Result<Arc<N::Connection>, CallError> {
+        let known = self.connections().get(&(broker, purpose)).cloned();
+        if let Some(open) = known.filter(|known| self.network.is_open(known)) {
+            return Ok(open);
+        }
+        let connection = Arc::new(self.open(broker, purpose, within).await?);
+        self.connections().insert((broker, purpose), Arc::clone(&connection));
+        Ok(connection)
+    }
+
+    /// Opens a connection that belongs to the caller.
+    pub(super) async fn open(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+        within: Duration,
+    ) -> Result<N::Connection, CallError> {
+        match self.within(within, self.network.connect(Peer::Broker(broker), purpose, within)).await {
+            Some(opened) => opened.map(|(connection, _)| connection),
+            None => Err(CallError::not_sent(
+                Cause::ConnectTimedOut,
+                format!("{broker} accepted no connection within {within:?}"),
+            )),
+        }
+    }
+
+    /// Connects if necessary and sends a request that changes nothing. The time limit applies to each of the two, so that a
+    /// slow network does not prevent every attempt after a lost connection.
+    pub(super) async fn ask(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+        request: Request,
+        within: Duration,
+    ) -> Result<Reply, CallError> {
+        let connection = self.connection(broker, purpose, within).await?;
+        self.network.call(&connection, request, within).await
+    }
+
+    /// Like [`Self::ask`], with the time limit and the errors of probes.
+    pub(super) async fn probe(
+        &self,
+        broker: BrokerId,
+        purpose: Purpose,
+        request: Request,
+    ) -> Result<Reply, ProbeError> {
+        self.ask(broker, purpose, request, self.intervals.request_timeout).await.map_err(|error| error.cause.into())
+    }
+
+    /// Asks all addresses in the settings at the same time which brokers the cluster has.
+    pub async fn find_brokers(&self) -> Result<(), ProbeError> {
+        let ask = |index| async move {
+            let (peer, within) = (Peer::Bootstrap(index), self.intervals.request_timeout);
+            let (connection, _) = self.network.connect(peer, Purpose::Topology, self.intervals.connect_timeout).await?;
+            self.network.call(&connection, Request::DescribeCluster, within).await
+        };
+        let mut replies: FuturesUnordered<_> = (0..self.network.bootstrap_count()).map(ask).collect();
+        let mut last_error = ProbeError::NoAnswer;
+        while let Some(reply) = replies.next().await {
+            match reply {
+                Ok(Reply::Cluster { registered, .. }) => {
+                    self.known.add_brokers(registered.into_keys(), self.network.now());
+                    return Ok(());
+                }
+                Ok(_) => last_error = ProbeError::Malformed,
+                Err(error) => last_error = error.cause.into(),
+            }
+        }
+        Err(last_error)
+    }
+
+    /// Stores the topology, adds new brokers, and closes the connections to those that have left the cluster.
+    pub(super) fn learn_topology(&self, topology: &Arc<Topology>) {
+        let brokers = topology.brokers.keys().copied().filter(|broker| self.network.has_address(*broker));
+        self.known.add_brokers(brokers, self.network.now());
+        let left = self.known.learn_topology(topology);
+        self.connections().retain(|(broker, _), _| !left.contains(broker));
+    }
+
+    /// Returns the output of a future, or `None` if it takes longer than this.
+    pub(super) async fn within<T>(&self, span: Duration, future: impl Future<Output = T> + Send) -> Option<T> {
+        match select(pin!(future), pin!(self.network.sleep(span))).await {
+            Either::Left((output, _)) => Some(output),
+            Either::Right(_) => None,
+        }
+    }
+}

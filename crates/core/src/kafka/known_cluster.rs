@@ -1,0 +1,164 @@
+//! What the tasks of one node know about the cluster. The lock is never held across an `await`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::{AbortHandle, AbortRegistration};
+
+use super::peer_selector;
+use super::rate_limiter::RateLimiter;
+use super::timing::{PollIntervals, TakeoverPause};
+use super::wakeup::Wakeup;
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
+
+#[derive(Debug, Default)]
+pub(super) struct KnownCluster(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    brokers: BTreeMap<BrokerId, KnownBroker>,
+    topology: Option<Arc<Topology>>,
+    min_isr: Arc<BTreeMap<TopicId, u16>>,
+    reassigning: Arc<BTreeSet<PartitionId>>,
+    takeover: TakeoverPause,
+}
+
+#[derive(Debug)]
+struct KnownBroker {
+    /// Whether it has answered the last ping. Other requests prefer such brokers.
+    answers: bool,
+    rate_limiter: RateLimiter,
+    ping_wanted: Arc<Wakeup>,
+    /// The tasks that watch it.
+    tasks: Vec<AbortHandle>,
+}
+
+impl Drop for KnownBroker {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(AbortHandle::abort);
+    }
+}
+
+impl KnownCluster {
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn add_brokers(&self, brokers: impl Iterator<Item = BrokerId>, now: Timestamp) {
+        let new = || KnownBroker {
+            answers: true,
+            rate_limiter: RateLimiter::new(now),
+            ping_wanted: Arc::default(),
+            tasks: Vec::new(),
+        };
+        for broker in brokers {
+            self.known().brokers.entry(broker).or_insert_with(new);
+        }
+    }
+
+    pub(super) fn brokers(&self) -> Vec<BrokerId> {
+        self.known().brokers.keys().copied().collect()
+    }
+
+    /// Returns the brokers that no task watches yet, each with what stops `COUNT` tasks when it leaves the cluster.
+    pub(super) fn take_unwatched<const COUNT: usize>(&self) -> Vec<(BrokerId, [AbortRegistration; COUNT])> {
+        let take = |broker: &mut KnownBroker| {
+            let (handle, registration) = AbortHandle::new_pair();
+            broker.tasks.push(handle);
+            registration
+        };
+        let mut known = self.known();
+        let unwatched = known.brokers.iter_mut().filter(|(_, broker)| broker.tasks.is_empty());
+        unwatched.map(|(id, broker)| (*id, std::array::from_fn(|_| take(broker)))).collect()
+    }
+
+    /// Returns what asks for a ping of this broker at once.
+    pub(super) fn ping_wanted(&self, broker: BrokerId) -> Option<Arc<Wakeup>> {
+        self.known().brokers.get(&broker).map(|known| Arc::clone(&known.ping_wanted))
+    }
+
+    pub(super) fn answers(&self, broker: BrokerId) -> bool {
+        self.known().brokers.get(&broker).is_some_and(|known| known.answers)
+    }
+
+    pub(super) fn note_answer(&self, broker: BrokerId) {
+        if let Some(known) = self.known().brokers.get_mut(&broker) {
+            known.answers = true;
+        }
+    }
+
+    /// Notes an unanswered ping. If the broker answered before, other brokers may now be taking over its leaderships.
+    pub(super) fn note_silence(&self, broker: BrokerId, now: Timestamp, intervals: &PollIntervals) {
+        let mut known = self.known();
+        let Some(silent) = known.brokers.get_mut(&broker) else { return };
+        if std::mem::replace(&mut silent.answers, false) {
+            known.takeover.broker_lost(now, intervals);
+        }
+    }
+
+    /// Returns how long routine requests must still wait, because brokers may be taking over leaderships.
+    pub(super) fn takeover_remaining(&self, now: Timestamp) -> Duration {
+        self.known().takeover.remaining(now)
+    }
+
+    /// Counts a request that is sent at once.
+    pub(super) fn count_request(&self, broker: BrokerId, now: Timestamp) {
+        if let Some(known) = self.known().brokers.get_mut(&broker) {
+            known.rate_limiter.take_urgent(now);
+        }
+    }
+
+    /// Returns whether the broker answers pings, and its rate limit has room for a routine request.
+    pub(super) fn is_free(&self, broker: BrokerId, now: Timestamp) -> bool {
+        self.known().brokers.get_mut(&broker).is_some_and(|known| known.answers && known.rate_limiter.has_room(now))
+    }
+
+    /// Returns whether a routine request may be sent now, and counts it.
+    pub(super) fn may_ask(&self, broker: BrokerId, now: Timestamp) -> bool {
+        self.known().brokers.get_mut(&broker).is_some_and(|known| known.rate_limiter.try_take_routine(now))
+    }
+
+    /// Returns the brokers that are not excluded: those that answer first, then by ID, starting at `offset`.
+    pub(super) fn candidate_brokers(&self, offset: usize, excluded: &BTreeSet<BrokerId>) -> Vec<BrokerId> {
+        let known = self.known();
+        let brokers = known.brokers.keys().filter(|id| !excluded.contains(id)).copied().collect();
+        peer_selector::candidate_brokers(brokers, offset, |id| {
+            known.brokers.get(id).is_some_and(|broker| broker.answers)
+        })
+    }
+
+    pub(super) fn topology(&self) -> Option<Arc<Topology>> {
+        self.known().topology.clone()
+    }
+
+    /// Stores the topology, and forgets the brokers that have left the cluster. Returns these.
+    ///
+    /// They are neither registered nor in any replica list, and they do not answer. If one of them comes back, the
+    /// metadata contains its address again.
+    pub(super) fn learn_topology(&self, topology: &Arc<Topology>) -> Vec<BrokerId> {
+        let mut known = self.known();
+        known.topology = Some(Arc::clone(topology));
+        let left = known.brokers.extract_if(.., |id, broker| !topology.brokers.contains_key(id) && !broker.answers);
+        left.map(|(id, _)| id).collect()
+    }
+
+    /// Returns `min.insync.replicas` of the topics whose settings are known.
+    pub(super) fn min_isr(&self) -> Arc<BTreeMap<TopicId, u16>> {
+        Arc::clone(&self.known().min_isr)
+    }
+
+    pub(super) fn learn_min_isr(&self, min_isr: BTreeMap<TopicId, u16>) {
+        self.known().min_isr = Arc::new(min_isr);
+    }
+
+    pub(super) fn reassigning(&self) -> Arc<BTreeSet<PartitionId>> {
+        Arc::clone(&self.known().reassigning)
+    }
+
+    pub(super) fn learn_reassigning(&self, partitions: BTreeSet<PartitionId>) {
+        self.known().reassigning = Arc::new(partitions);
+    }
+}

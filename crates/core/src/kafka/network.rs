@@ -1,0 +1,139 @@
+//! What the code in this module needs from its surroundings: connections to brokers, the time, and tasks.
+
+use std::future::Future;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use kafka_protocol::ResponseError;
+
+use super::request::{Reply, Request, is_denial};
+use tanist_model::ids::{BrokerId, Term};
+use tanist_model::observation::{Fact, ProbeError};
+use tanist_model::time::Timestamp;
+
+/// One node's way to the brokers. Production opens TCP connections, and the simulator asks its model of a cluster.
+pub trait Network: Send + Sync + 'static {
+    /// Dropping it closes the connection.
+    type Connection: Send + Sync;
+
+    /// Returns how many addresses of brokers the settings name.
+    fn bootstrap_count(&self) -> usize;
+
+    /// Returns whether a reply has named the address of this broker.
+    fn has_address(&self, broker: BrokerId) -> bool;
+
+    /// Opens a connection and pings the broker on it.
+    fn connect(
+        &self,
+        peer: Peer,
+        purpose: Purpose,
+        within: Duration,
+    ) -> impl Future<Output = Result<(Self::Connection, Pong), CallError>> + Send;
+
+    /// Sends a request and waits for the reply. If there is none in time, closes the connection, even if the caller has
+    /// stopped waiting.
+    fn call(
+        &self,
+        connection: &Self::Connection,
+        request: Request,
+        within: Duration,
+    ) -> impl Future<Output = Result<Reply, CallError>> + Send;
+
+    fn is_open(&self, connection: &Self::Connection) -> bool;
+
+    /// Waits until the connection has closed.
+    fn closed(&self, connection: &Self::Connection) -> impl Future<Output = Cause> + Send;
+
+    fn now(&self) -> Timestamp;
+
+    fn sleep(&self, span: Duration) -> impl Future<Output = ()> + Send;
+
+    /// Starts a task. It ends at the latest when the node stops.
+    fn spawn(&self, task: BoxFuture<'static, ()>);
+
+    /// Passes a fact to the node.
+    fn report(&self, fact: Fact) -> impl Future<Output = ()> + Send;
+
+    /// Returns whether this node leads the trio in this term.
+    fn leads(&self, term: Term) -> bool;
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Peer {
+    Broker(BrokerId),
+    /// The address with this index in the settings.
+    Bootstrap(usize),
+}
+
+/// What a connection is for. Kafka serves one request per connection at a time, so a slow request would delay the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Purpose {
+    Pings,
+    Topology,
+    MetadataLag,
+    Offsets,
+    /// Reassignments and the settings of topics.
+    Background,
+    /// These requests wait while a disk hangs.
+    LogDirs,
+    /// Only to see whether the broker accepts another connection.
+    NewConnection,
+    /// The last check that a broker is dead, before it is unregistered.
+    SignOfLife,
+    /// The steps of plans. All other connections refuse every request that changes Kafka.
+    Steps,
+}
+
+/// The answer to a ping.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Pong {
+    pub sent_at: Timestamp,
+    pub round_trip: Duration,
+    /// How long the broker reads nothing more from this connection, because a quota was exceeded.
+    pub throttled_for: Option<Duration>,
+}
+
+/// Why a connection could not be opened, or a request has no reply.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct CallError {
+    pub cause: Cause,
+    /// If so, a change may have taken effect: read the state back, and do not send the request again.
+    pub may_have_arrived: bool,
+    pub message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    ConnectionRefused,
+    ConnectTimedOut,
+    /// The broker did not answer within this time.
+    NoAnswer(Duration),
+    /// The broker has closed the connection.
+    Closed,
+    /// Kafka has refused the whole request.
+    Kafka(ResponseError),
+    /// Something else, which may say nothing about the broker.
+    Other(ProbeError),
+}
+
+impl CallError {
+    pub fn not_sent(cause: Cause, message: String) -> Self {
+        Self { cause, may_have_arrived: false, message }
+    }
+
+    pub fn sent(cause: Cause, message: String) -> Self {
+        Self { cause, may_have_arrived: true, message }
+    }
+}
+
+impl From<Cause> for ProbeError {
+    fn from(cause: Cause) -> Self {
+        match cause {
+            Cause::Other(error) => error,
+            Cause::Kafka(code) if is_denial(code) => Self::Denied,
+            Cause::Kafka(ResponseError::UnsupportedVersion) => Self::Unsupported,
+            _ => Self::NoAnswer,
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The last check before a step is sent: which brokers to ask, which partitions can still be changed, and what was
+//! done.
+//!
+//! The production actuator and the simulated one both use these functions.
+
+use std::collections::BTreeSet;
+
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::plan::{Action, Move, Precondition, Step};
+use tanist_model::record::{StepRefusal, StepStatus};
+use tanist_model::topology::{Partition, Topology};
+
+use super::request::Reassignment;
+
+#[derive(Debug, Clone)]
+pub struct ReadyPartition {
+    pub id: PartitionId,
+    /// The replicas in the new order.
+    pub replicas: Vec<BrokerId>,
+    /// Those of them that are in sync, the new leader first.
+    pub in_sync: Vec<BrokerId>,
+    pub new_leader: BrokerId,
+    /// Whether the replicas are already in the new order.
+    pub is_ordered: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct PreflightResult {
+    pub ready: Vec<ReadyPartition>,
+    pub already_done: Vec<PartitionId>,
+    /// Partitions that changed after the plan was made, by reason.
+    pub skipped: Vec<(StepRefusal, PartitionId)>,
+}
+
+impl ReadyPartition {
+    /// Returns the changes that take a failed broker out of the ISR. Kafka applies them together.
+    ///
+    /// The first one removes the broker from the replicas, which also elects the new leader. The others add it again, in
+    /// two different orders. Kafka ignores the order that it has already, so one of them always takes effect, even if
+    /// Tanist has read outdated metadata or repeats the request.
+    pub fn without(&self, failed: BrokerId) -> [Reassignment; 3] {
+        let in_sync = self.in_sync.iter().copied().filter(|broker| *broker != failed).collect();
+        let lists = [in_sync, second_order(&self.replicas, failed), self.replicas.clone()];
+        lists.map(|replicas| Reassignment { partition: self.id, replicas: Some(replicas) })
+    }
+}
+
+/// Returns the other order of the replicas that the request contains. They have it afterwards if Kafka had the new order
+/// already. If there are at least three replicas, the failed one does not come first.
+pub fn second_order(replicas: &[BrokerId], failed: BrokerId) -> Vec<BrokerId> {
+    let by = if 2 < replicas.len() && replicas.get(1) == Some(&failed) { 2 } else { 1 };
+    let (end, begin) = replicas.split_at(by.min(replicas.len()));
+    [begin, end].concat()
+}
+
+/// Returns brokers that should not receive the request: the failed broker, or leaders that the action replaces.
+pub fn brokers_to_avoid(action: &Action) -> BTreeSet<BrokerId> {
+    if let Action::RemoveFromIsr { broker, .. } | Action::Unregister { broker } = action {
+        return BTreeSet::from([*broker]);
+    }
+    let moves = action.moves();
+    let leads_after = |broker: BrokerId| moves.iter().any(|moved| moved.new_leader == broker);
+    moves.iter().filter_map(|moved| moved.leader).filter(|leader| !leads_after(*leader)).collect()
+}
+
+/// Combines the results for all partitions into the status of a step that was sent.
+pub fn step_status(done: &[PartitionId], skipped: &[(StepRefusal, PartitionId)]) -> StepStatus {
+    let reasons: BTreeSet<StepRefusal> = skipped.iter().map(|(reason, _)| *reason).collect();
+    let partitions =
+        |reason: StepRefusal| skipped.iter().filter(|(other, _)| *other == reason).map(|(_, id)| *id).collect();
+    StepStatus::Done {
+        applied: done.iter().copied().collect(),
+        refused: reasons.into_iter().map(|reason| (reason, partitions(reason))).collect(),
+    }
+}
+
+/// Returns `true` if there is time to request the reassignments in progress first. During an outage there is not. Then
+/// only a changed replica list reveals a reassignment.
+pub fn may_check_reassignments(step: &Step) -> bool {
+    !step.preconditions.iter().any(|expected| matches!(expected, Precondition::StillUnreachable(_)))
+}
+
+/// Compares the moves of an action with new metadata.
+pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
+    let mut result = PreflightResult::default();
+    for moved in action.moves() {
+        for id in moved.partitions.iter() {
+            // Requests need the topic's name, so partitions without one cannot be changed.
+            let found = fresh.partitions.get(&id).filter(|_| fresh.topics.contains_key(&id.topic));
+            let Some(partition) = found else {
+                result.skipped.push((StepRefusal::Stale, id));
+                continue;
+            };
+            match classify_move(moved, action, partition) {
+                MoveStatus::AlreadyDone => result.already_done.push(id),
+                MoveStatus::Changed => result.skipped.push((StepRefusal::Stale, id)),
+                MoveStatus::Ready { is_ordered } => {
+                    let replicas = moved.new_replicas.clone();
+                    let others = replicas.iter().copied().filter(|broker| *broker != moved.new_leader);
+                    let all = std::iter::once(moved.new_leader).chain(others);
+                    let in_sync = all.filter(|broker| partition.isr.contains(broker)).collect();
+                    result.ready.push(ReadyPartition {
+                        id,
+                        replicas,
+                        in_sync,
+                        new_leader: moved.new_leader,
+                        is_ordered,
+                    });
+                }
+            }
+        }
+    }
+    result
+}
+
+enum MoveStatus {
+    AlreadyDone,
+    Changed,
+    Ready { is_ordered: bool },
+}
+
+fn classify_move(moved: &Move, action: &Action, partition: &Partition) -> MoveStatus {
+    let is_ordered = partition.replicas == moved.new_replicas;
+    let already_leads = partition.leader == Some(moved.new_leader);
+    if !moved.is_not_newer_than(partition) {
+        return MoveStatus::Changed;
+    }
+    if is_ordered && moved.is_elected_in(partition) {
+        return MoveStatus::AlreadyDone;
+    }
+    // If the ISR is empty, an ELR member can lead. Metadata does not show the ELR, so the controller decides. It
+    // returns error 80 if the new leader is not eligible.
+    let is_clean = partition.isr.contains(&moved.new_leader) || partition.isr.is_empty();
+    let is_as_planned = (is_ordered || partition.replicas == moved.old_replicas)
+        && (partition.leader == moved.leader || already_leads || partition.leader.is_none());
+    // Kafka would drop the broker from the replicas if their order stayed the same.
+    let can_remove = |broker| partition.isr.contains(&broker) && !is_ordered;
+    let is_possible = match action {
+        Action::RemoveFromIsr { broker, .. } => can_remove(*broker),
+        _ => true,
+    };
+    if is_as_planned && is_clean && is_possible { MoveStatus::Ready { is_ordered } } else { MoveStatus::Changed }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::ids::{LeaderEpoch, TopicId};
+    use tanist_model::topology::Topic;
+
+    fn cluster(replicas: [i32; 3], isr: &[i32], leader: i32, epoch: i32) -> Topology {
+        let topic = TopicId([1; 16]);
+        let mut topology = Topology::default();
+        topology.topics.insert(topic, Topic { name: "orders".to_owned(), internal: false, min_isr: None });
+        let partition = Partition {
+            leader: (0 < leader).then_some(BrokerId(leader)),
+            leader_epoch: LeaderEpoch(epoch),
+            replicas: replicas.map(BrokerId).to_vec(),
+            isr: isr.iter().copied().map(BrokerId).collect(),
+            elr: std::collections::BTreeSet::new(),
+            reassigning: false,
+        };
+        topology.partitions.insert(PartitionId { topic, number: 0 }, partition);
+        topology
+    }
+
+    fn check(removed: Option<i32>, fresh: &Topology) -> String {
+        let id = PartitionId { topic: TopicId([1; 16]), number: 0 };
+        let moves = vec![Move {
+            partitions: [id].into_iter().collect(),
+            leader: Some(BrokerId(1)),
+            leader_epoch: LeaderEpoch(5),
+            old_replicas: [1, 2, 3].map(BrokerId).to_vec(),
+            new_replicas: [2, 1, 3].map(BrokerId).to_vec(),
+            new_leader: BrokerId(2),
+        }];
+        let action = match removed {
+            Some(broker) => Action::RemoveFromIsr { broker: BrokerId(broker), moves },
+            None => Action::ReorderAndElect { moves },
+        };
+        let result = classify_moves(&action, fresh);
+        match (result.ready.as_slice(), result.already_done.len(), result.skipped.len()) {
+            ([ready], 0, 0) if ready.is_ordered => "elect".to_owned(),
+            ([_], 0, 0) => "reorder".to_owned(),
+            ([], 1, 0) => "already done".to_owned(),
+            ([], 0, 1) => "changed".to_owned(),
+            other => format!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn partition_as_planned_is_ready() {
+        assert_eq!(check(None, &cluster([1, 2, 3], &[1, 2, 3], 1, 5)), "reorder");
+        assert_eq!(check(None, &cluster([1, 2, 3], &[2], -1, 6)), "reorder");
+        assert_eq!(check(None, &cluster([2, 1, 3], &[1, 2, 3], 1, 5)), "elect");
+        assert_eq!(check(Some(1), &cluster([1, 2, 3], &[1, 2, 3], 1, 5)), "reorder");
+    }
+
+    #[test]
+    fn partition_with_the_new_leader_is_done() {
+        assert_eq!(check(None, &cluster([2, 1, 3], &[2, 3], 2, 6)), "already done");
+        assert_eq!(check(Some(1), &cluster([2, 1, 3], &[2, 3], 2, 6)), "already done");
+    }
+
+    #[test]
+    fn partition_changed_by_others_is_skipped() {
+        for removed in [None, Some(1)] {
+            assert_eq!(check(removed, &cluster([1, 2, 4], &[1, 2], 1, 5)), "changed");
+            assert_eq!(check(removed, &cluster([1, 2, 3], &[1, 2, 3], 3, 6)), "changed");
+            assert_eq!(check(removed, &cluster([1, 2, 3], &[1, 3], 1, 5)), "changed");
+            assert_eq!(check(removed, &Topology::default()), "changed");
+        }
+        assert_eq!(check(Some(1), &cluster([1, 2, 3], &[2, 3], 2, 6)), "changed", "Kafka has fenced the broker");
+        assert_eq!(check(Some(1), &cluster([2, 1, 3], &[1, 2, 3], 1, 5)), "changed", "the order would stay the same");
+    }
+
+    #[test]
+    fn metadata_older_than_the_plan_is_skipped() {
+        // During a failback, the state before the plan looks like the new state. A broker that was stopped may return
+        // it.
+        assert_eq!(check(None, &cluster([2, 1, 3], &[1, 2, 3], 2, 4)), "changed");
+        assert_eq!(check(None, &cluster([2, 1, 3], &[1, 2, 3], 2, 5)), "elect");
+    }
+
+    #[test]
+    fn removal_names_replicas_in_sync_and_then_all_in_two_orders() {
+        let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
+        let check = |replicas: &[i32], expected: [&[i32]; 3]| {
+            let id = PartitionId { topic: TopicId([1; 16]), number: 0 };
+            let (replicas, new_leader) = (ids(replicas), BrokerId(3));
+            let ready = ReadyPartition { id, replicas, in_sync: ids(&[3, 2, 1]), new_leader, is_ordered: false };
+            let lists = ready.without(BrokerId(1)).map(|change| change.replicas.unwrap());
+            assert_eq!(lists, expected.map(ids));
+        };
+        check(&[3, 1], [&[3, 2], &[1, 3], &[3, 1]]);
+        check(&[3, 2, 1], [&[3, 2], &[2, 1, 3], &[3, 2, 1]]);
+        check(&[3, 1, 2], [&[3, 2], &[2, 3, 1], &[3, 1, 2]]);
+        check(&[3, 2, 4, 1], [&[3, 2], &[2, 4, 1, 3], &[3, 2, 4, 1]]);
+    }
+}

@@ -1,0 +1,63 @@
+//! Reads the position of every broker in the metadata log. The active controller knows it, and a broker forwards the
+//! question.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+
+use crate::kafka::timing::HEDGE_AFTER;
+use crate::kafka::{Client, Network, Purpose, Reply, Request};
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::{Fact, ProbeError, ProbeKind};
+
+/// After this time, a broker is asked in spite of its rate limit. Without a reading for 2 s, a node believes that it cannot
+/// reach the controller, and sends no failover.
+const READING_GAP_MAX: Duration = Duration::from_millis(700);
+
+impl<N: Network> Client<N> {
+    /// Reads the positions regularly, through one broker after the other.
+    pub(super) async fn watch_metadata_lag(self: Arc<Self>) {
+        let mut asked_at = self.network.now();
+        for offset in 0.. {
+            let began = self.network.now();
+            let mut brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
+            let is_free = |broker: &BrokerId| self.known.is_free(*broker, began);
+            let is_overdue = READING_GAP_MAX <= began.since(asked_at) && !brokers.is_empty();
+            if let Some(first) = brokers.iter().position(is_free).or(is_overdue.then_some(0)) {
+                brokers.swap(0, first);
+                asked_at = began;
+                self.probe_metadata_lag(brokers).await;
+            }
+            self.wait_for_next(began, self.intervals.quorum).await;
+        }
+    }
+
+    /// Asks the first of these brokers. If it is slow, also asks the next one.
+    pub(super) async fn probe_metadata_lag(&self, brokers: Vec<BrokerId>) {
+        let (mut remaining, mut replies, mut error) =
+            (brokers.into_iter(), FuturesUnordered::new(), ProbeError::NoAnswer);
+        loop {
+            if let Some(broker) = remaining.next() {
+                self.known.count_request(broker, self.network.now());
+                replies.push(self.probe(broker, Purpose::MetadataLag, Request::Quorum));
+            }
+            let is_last = remaining.len() == 0;
+            let reply =
+                if is_last { Some(replies.next().await) } else { self.within(HEDGE_AFTER, replies.next()).await };
+            match reply {
+                Some(Some(Ok(Reply::Quorum(mut reading)))) => {
+                    // A combined node is a voter and a broker. A standby controller can be an observer without being a broker.
+                    let brokers = self.known.brokers();
+                    reading.log_ends.retain(|id, _| brokers.contains(id));
+                    return self.network.report(Fact::Quorum(reading)).await;
+                }
+                Some(Some(other)) => error = other.err().unwrap_or(ProbeError::Malformed),
+                Some(None) => return self.report_error(None, ProbeKind::Quorum, error).await,
+                None => {}
+            }
+        }
+    }
+}

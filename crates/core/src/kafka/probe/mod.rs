@@ -1,0 +1,80 @@
+//! The probes. They read the cluster, and report what they observe or why they cannot observe something.
+//!
+//! Each probe runs in a task of its own and uses its own connections, so a broker that hangs does not delay the others.
+
+mod metadata_lag;
+mod pings;
+mod replicas;
+mod topology;
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::Abortable;
+
+use super::client::Client;
+use super::network::Network;
+use super::peer_selector::rotation_offset;
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::{Fact, ProbeError, ProbeKind, ProbeRequest};
+use tanist_model::time::Timestamp;
+
+impl<N: Network> Client<N> {
+    /// Starts the regular probes.
+    pub fn start_probes(self: &Arc<Self>) {
+        self.spawn(Self::watch_topology);
+        self.spawn(Self::watch_reassignments_and_settings);
+        self.spawn(Self::watch_metadata_lag);
+    }
+
+    /// Starts an extra probe at once.
+    pub fn probe_now(self: &Arc<Self>, request: ProbeRequest) {
+        match request {
+            ProbeRequest::Ping(broker) => self.known.ping_wanted(broker).iter().for_each(|wanted| wanted.notify()),
+            ProbeRequest::Quorum { excluded } => self.spawn(async move |client| {
+                client.probe_metadata_lag(client.known.candidate_brokers(0, &excluded)).await;
+            }),
+            ProbeRequest::Topology { excluded, attempt } => {
+                let brokers = self.known.candidate_brokers(rotation_offset(attempt), &excluded);
+                self.spawn(|client| client.probe_topology(brokers.clone()));
+                self.spawn(|client| client.probe_reassignments(brokers));
+            }
+            ProbeRequest::Offsets { excluded, partitions } => {
+                self.spawn(async move |client| client.probe_log_ends(&excluded, &partitions))
+            }
+        }
+    }
+
+    /// Starts the probes of each new broker. They stop when it leaves the cluster.
+    fn watch_new_brokers(self: &Arc<Self>) {
+        for (broker, [pings, log_ends, log_dirs, new_connections]) in self.known.take_unwatched() {
+            self.spawn(|client| Abortable::new(client.watch_pings(broker), pings));
+            self.spawn(|client| Abortable::new(client.watch_log_ends(broker), log_ends));
+            self.spawn(|client| Abortable::new(client.watch_log_dirs(broker), log_dirs));
+            self.spawn(|client| Abortable::new(client.watch_new_connections(broker), new_connections));
+        }
+    }
+
+    fn spawn<F: Future + Send + 'static>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F) {
+        self.network.spawn(task(Arc::clone(self)).map(drop).boxed());
+    }
+
+    async fn report_error(&self, broker: Option<BrokerId>, probe: ProbeKind, error: ProbeError) {
+        self.network.report(Fact::Unavailable { broker, probe, error }).await;
+    }
+
+    /// Waits while brokers may be taking over leaderships.
+    async fn wait_for_takeover(&self) {
+        let remaining = self.known.takeover_remaining(self.network.now());
+        if !remaining.is_zero() {
+            self.network.sleep(remaining).await;
+        }
+    }
+
+    /// Waits until `interval` has passed since `began`.
+    async fn wait_for_next(&self, began: Timestamp, interval: Duration) {
+        self.network.sleep(interval.saturating_sub(self.network.now().since(began))).await;
+    }
+}

@@ -1,0 +1,243 @@
+//! Pings one broker over its own connection and reports the results.
+//!
+//! This connection carries no other requests, because Kafka serves one request per connection at a time. A slow answer
+//! to another request could otherwise look like an outage.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{Either, select};
+
+use crate::kafka::timing::{CONNECTION_LIMIT_CLOSES_MIN, QUICK_CONNECTS_MAX};
+use crate::kafka::wakeup::Wakeup;
+use crate::kafka::{Cause, Client, Network, Peer, Pong, Purpose, Reply, Request};
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::{ConnectionEvent, Fact, PingOutcome, ProbeError, ProbeKind};
+use tanist_model::time::Timestamp;
+
+/// Into how many groups the checks for new connections are spread. Many at once would keep this node busy.
+const NEW_CONNECTION_GROUPS: u32 = 8;
+
+/// An open connection, and the first answer on it.
+type Greeted<N> = (<N as Network>::Connection, Pong);
+
+struct Pinger<'a, N: Network> {
+    client: &'a Client<N>,
+    broker: BrokerId,
+    /// Asks for a ping at once.
+    ping_wanted: Arc<Wakeup>,
+}
+
+enum AfterPing<C> {
+    Keep,
+    /// The broker has closed the connection or does not answer.
+    Reconnect,
+    /// The broker answers on a second connection but not on the first one.
+    Replace(C),
+}
+
+impl<N: Network> Client<N> {
+    /// Pings a broker regularly.
+    pub(super) async fn watch_pings(self: Arc<Self>, broker: BrokerId) {
+        let Some(ping_wanted) = self.known.ping_wanted(broker) else { return };
+        let pinger = Pinger { client: &*self, broker, ping_wanted };
+        loop {
+            let mut connection = pinger.connect().await;
+            while let Some(replacement) = pinger.ping_until_closed(connection).await {
+                connection = replacement;
+            }
+        }
+    }
+
+    /// Checks regularly whether a broker accepts new connections. Open ones can work long after clients can no longer
+    /// connect, for example when the broker's certificate has expired.
+    pub(super) async fn watch_new_connections(self: Arc<Self>, broker: BrokerId) {
+        let group = 1 + broker.0.unsigned_abs() % NEW_CONNECTION_GROUPS;
+        self.network.sleep(self.intervals.new_connection * group / NEW_CONNECTION_GROUPS).await;
+        let mut last_error = None;
+        loop {
+            self.wait_for_takeover().await;
+            // If pings get no answer, their task tries new connections all the time.
+            if self.known.answers(broker) {
+                // Clients wait for a slow broker, too.
+                let opened =
+                    self.network.connect(Peer::Broker(broker), Purpose::NewConnection, self.intervals.ping_timeout);
+                let error = opened.await.err().map(|error| error.cause.into());
+                if error.is_some() || last_error.is_some() {
+                    self.network.report(Fact::NewConnection { broker, error }).await;
+                }
+                last_error = error;
+            }
+            self.network.sleep(self.intervals.next_new_connection(last_error)).await;
+        }
+    }
+}
+
+impl<N: Network> Pinger<'_, N> {
+    /// Tries to connect until the broker has accepted a connection and answered on it.
+    async fn connect(&self) -> Greeted<N> {
+        let intervals = self.client.intervals;
+        let (mut attempts, mut refused, mut capped) = (0_u32, 0_u32, 0_u32);
+        loop {
+            let began = self.client.network.now();
+            let error = match self.open().await {
+                Ok(connection) => {
+                    self.report_opened(connection.1).await;
+                    return connection;
+                }
+                Err(error) => error,
+            };
+            attempts = attempts.saturating_add(1);
+            let is_capped = error == Cause::Other(ProbeError::ConnectionLimit);
+            capped = if is_capped { capped.saturating_add(1) } else { 0 };
+            refused = refused.saturating_add(u32::from(error == Cause::ConnectionRefused));
+            if capped == 0 || CONNECTION_LIMIT_CLOSES_MIN <= capped {
+                self.report_failed(error, began).await;
+            }
+            let retry_soon = refused < 2 && attempts < QUICK_CONNECTS_MAX;
+            let interval = if retry_soon { intervals.reconnect } else { intervals.ping };
+            self.wait_for_next_ping(began, interval).await;
+        }
+    }
+
+    /// Waits until this interval has passed, or a ping is wanted at once.
+    async fn wait_for_next_ping(&self, began: Timestamp, interval: Duration) {
+        // The last attempt was the answer to all earlier wishes. Otherwise, a connection that is refused for some
+        // milliseconds would be refused twice, which counts as a failure.
+        self.ping_wanted.forget();
+        select(pin!(self.client.wait_for_next(began, interval)), pin!(self.ping_wanted.notified())).await;
+    }
+
+    async fn open(&self) -> Result<Greeted<N>, Cause> {
+        self.client.known.count_request(self.broker, self.client.network.now());
+        let opened = self.client.network.connect(
+            Peer::Broker(self.broker),
+            Purpose::Pings,
+            self.client.intervals.connect_timeout,
+        );
+        opened.await.map_err(|error| error.cause)
+    }
+
+    /// Waits, then opens a connection. Also returns when it began to open it.
+    async fn open_after(&self, delay: Duration) -> (Timestamp, Result<Greeted<N>, Cause>) {
+        self.client.network.sleep(delay).await;
+        (self.client.network.now(), self.open().await)
+    }
+
+    /// Pings the broker until the connection closes. Returns its replacement, if there already is one.
+    async fn ping_until_closed(&self, (connection, greeting): Greeted<N>) -> Option<Greeted<N>> {
+        let interval = self.client.intervals.ping;
+        let mut sent_at = greeting.sent_at;
+        let mut closed = pin!(self.client.network.closed(&connection));
+        loop {
+            // If the answer was late, the next ping is due at once.
+            let next = pin!(self.wait_for_next_ping(sent_at, interval));
+            if let Either::Left((error, _)) = select(closed.as_mut(), next).await {
+                self.report_closed(error).await;
+                return None;
+            }
+            sent_at = self.client.network.now();
+            match self.ping(&connection).await {
+                AfterPing::Keep => {}
+                AfterPing::Reconnect => return None,
+                AfterPing::Replace(replacement) => return Some(replacement),
+            }
+        }
+    }
+
+    /// Sends one ping. While the answer is late, also tries second connections.
+    async fn ping(&self, connection: &N::Connection) -> AfterPing<Greeted<N>> {
+        let intervals = self.client.intervals;
+        let sent_at = self.client.network.now();
+        self.client.known.count_request(self.broker, sent_at);
+        let mut ping = pin!(self.client.network.call(connection, Request::Ping, intervals.ping_timeout));
+        let mut delay = intervals.late_after;
+        loop {
+            let second_connection = pin!(self.open_after(delay));
+            match select(ping.as_mut(), second_connection).await {
+                Either::Left((answer, _)) => {
+                    return self.handle_answer(answer.map_err(|error| error.cause), sent_at).await;
+                }
+                Either::Right(((_, Ok(replacement)), _)) => {
+                    self.report_opened(replacement.1).await;
+                    return AfterPing::Replace(replacement);
+                }
+                Either::Right(((began, Err(error)), _)) => {
+                    self.report_failed(error, began).await;
+                    delay = intervals.ping;
+                }
+            }
+        }
+    }
+
+    async fn handle_answer(&self, answer: Result<Reply, Cause>, sent_at: Timestamp) -> AfterPing<Greeted<N>> {
+        match answer {
+            Ok(Reply::Pong(Pong { throttled_for: None, sent_at, round_trip })) => {
+                self.report_answered(sent_at, round_trip).await;
+                AfterPing::Keep
+            }
+            // Do not report it as answered too, or the broker would briefly count as reachable.
+            Ok(Reply::Pong(Pong { throttled_for: Some(throttle_time), .. })) => {
+                self.client.known.note_answer(self.broker);
+                self.client.report_error(Some(self.broker), ProbeKind::Ping, ProbeError::Throttled).await;
+                // The broker does not read from this connection until its throttle time is over.
+                self.client.network.sleep(throttle_time.min(self.client.intervals.ping_timeout)).await;
+                AfterPing::Keep
+            }
+            Ok(_) => AfterPing::Reconnect,
+            Err(Cause::Closed) => {
+                self.report_closed(Cause::Closed).await;
+                AfterPing::Reconnect
+            }
+            Err(error) => {
+                self.report_failed(error, sent_at).await;
+                AfterPing::Reconnect
+            }
+        }
+    }
+
+    async fn report_opened(&self, greeting: Pong) {
+        self.report_event(ConnectionEvent::Opened).await;
+        self.report_answered(greeting.sent_at, greeting.round_trip).await;
+    }
+
+    async fn report_answered(&self, sent_at: Timestamp, rtt: Duration) {
+        self.client.known.note_answer(self.broker);
+        self.report_ping(sent_at, PingOutcome::Answered { rtt }).await;
+    }
+
+    async fn report_closed(&self, error: Cause) {
+        self.client.known.note_silence(self.broker, self.client.network.now(), &self.client.intervals);
+        match error {
+            // This node closed the connection itself, for example because it could not log in again.
+            Cause::Other(error) => self.report_unavailable(error).await,
+            _ => self.report_event(ConnectionEvent::Closed).await,
+        }
+    }
+
+    /// Reports what a failed connection attempt or ping says about the broker.
+    async fn report_failed(&self, error: Cause, began: Timestamp) {
+        self.client.known.note_silence(self.broker, self.client.network.now(), &self.client.intervals);
+        match error {
+            Cause::ConnectionRefused => self.report_event(ConnectionEvent::Refused).await,
+            Cause::ConnectTimedOut => self.report_event(ConnectionEvent::TimedOut).await,
+            Cause::NoAnswer(after) => self.report_ping(began, PingOutcome::TimedOut { after }).await,
+            Cause::Closed | Cause::Kafka(_) | Cause::Other(_) => self.report_unavailable(error.into()).await,
+        }
+    }
+
+    async fn report_unavailable(&self, error: ProbeError) {
+        self.client.report_error(Some(self.broker), ProbeKind::Connection, error).await;
+    }
+
+    async fn report_ping(&self, sent_at: Timestamp, outcome: PingOutcome) {
+        let listener = self.client.listener.clone();
+        self.client.network.report(Fact::Ping { broker: self.broker, listener, sent_at, outcome }).await;
+    }
+
+    async fn report_event(&self, event: ConnectionEvent) {
+        let listener = self.client.listener.clone();
+        self.client.network.report(Fact::Connection { broker: self.broker, listener, event }).await;
+    }
+}

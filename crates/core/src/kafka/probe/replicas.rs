@@ -1,0 +1,92 @@
+//! Reads the log ends and the log directories of each broker.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::kafka::rate_limiter::DEFERRED_RETRY_AFTER;
+use crate::kafka::{Client, Network, Purpose, Reply, Request};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::observation::{Fact, ProbeError, ProbeKind};
+use tanist_model::topology::Partition;
+
+const TOPOLOGY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+impl<N: Network> Client<N> {
+    async fn wait_for_topology(&self) {
+        while self.known.topology().is_none() {
+            self.network.sleep(TOPOLOGY_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Reads the log ends of all replicas of a broker regularly.
+    pub(super) async fn watch_log_ends(self: Arc<Self>, broker: BrokerId) {
+        self.wait_for_topology().await;
+        loop {
+            self.wait_for_takeover().await;
+            while !self.known.may_ask(broker, self.network.now()) {
+                self.network.sleep(DEFERRED_RETRY_AFTER.max(self.known.takeover_remaining(self.network.now()))).await;
+            }
+            let began = self.network.now();
+            let partitions_where = |matches: &(dyn Fn(&Partition) -> bool + Sync)| {
+                let topology = self.known.topology().unwrap_or_default();
+                topology.partitions.iter().filter(|(_, partition)| matches(partition)).map(|(id, _)| *id).collect()
+            };
+            let hosted = partitions_where(&|partition| partition.replicas.contains(&broker));
+            let led = partitions_where(&|partition| partition.leader == Some(broker));
+            self.read_offsets(broker, hosted, led).await;
+            self.wait_for_next(began, self.intervals.offsets).await;
+        }
+    }
+
+    /// Reads the log ends of these partitions once, from all brokers that are not excluded. Reads all partitions if
+    /// `partitions` is empty.
+    pub(super) fn probe_log_ends(self: &Arc<Self>, excluded: &BTreeSet<BrokerId>, partitions: &BTreeSet<PartitionId>) {
+        let mut hosted = self.known.topology().unwrap_or_default().partitions_by_broker(partitions);
+        for broker in self.known.candidate_brokers(0, excluded) {
+            let Some(partitions) = hosted.remove(&broker) else { continue };
+            self.known.count_request(broker, self.network.now());
+            self.spawn(async move |client| client.read_offsets(broker, partitions, Vec::new()).await);
+        }
+    }
+
+    async fn read_offsets(&self, broker: BrokerId, hosted: Vec<PartitionId>, led: Vec<PartitionId>) {
+        match self.probe(broker, Purpose::Offsets, Request::Offsets { hosted, led }).await {
+            Ok(Reply::Offsets(reading)) => self.network.report(Fact::Offsets(reading)).await,
+            other => {
+                self.report_error(Some(broker), ProbeKind::Offsets, other.err().unwrap_or(ProbeError::Malformed)).await
+            }
+        }
+    }
+
+    /// Reads the log directories and the settings of a broker regularly.
+    pub(super) async fn watch_log_dirs(self: Arc<Self>, broker: BrokerId) {
+        self.wait_for_topology().await;
+        loop {
+            self.wait_for_takeover().await;
+            let may_ask = self.known.may_ask(broker, self.network.now());
+            let error = if may_ask { self.read_log_dirs(broker).await } else { Some(ProbeError::NotTried) };
+            // Without an answer, a change of these settings only warns that it cannot be undone exactly.
+            if error.is_none()
+                && let Ok(Reply::BrokerSettings(settings)) =
+                    self.probe(broker, Purpose::LogDirs, Request::BrokerSettings).await
+            {
+                self.network.report(Fact::BrokerSettings { broker, settings: Arc::new(settings) }).await;
+            }
+            self.network.sleep(self.intervals.next_log_dirs(error)).await;
+        }
+    }
+
+    /// Returns the error that it has reported, if any.
+    async fn read_log_dirs(&self, broker: BrokerId) -> Option<ProbeError> {
+        let error = match self.probe(broker, Purpose::LogDirs, Request::LogDirs).await {
+            Ok(Reply::LogDirs(reading)) => {
+                self.network.report(Fact::LogDirs(reading)).await;
+                return None;
+            }
+            other => other.err().unwrap_or(ProbeError::Malformed),
+        };
+        self.report_error(Some(broker), ProbeKind::LogDirs, error).await;
+        Some(error)
+    }
+}

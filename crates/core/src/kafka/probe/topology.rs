@@ -1,0 +1,157 @@
+//! Reads the topology from two brokers at a time and, less often, reassignments and the settings of topics.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+
+use crate::kafka::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
+use crate::kafka::{Client, Network, Purpose, Reply, Request};
+use tanist_model::ids::{BrokerId, TopicId};
+use tanist_model::observation::{Fact, ProbeError, ProbeKind, TopologyReading};
+use tanist_model::topology::{Topology, has_same_brokers};
+
+impl<N: Network> Client<N> {
+    /// Reads the topology regularly.
+    pub(super) async fn watch_topology(self: Arc<Self>) {
+        for offset in 1.. {
+            // If no broker answers, they may all have new addresses.
+            let is_lost = !self.known.brokers().into_iter().any(|broker| self.known.answers(broker));
+            let found = if is_lost { self.find_brokers().await } else { Ok(()) };
+            let brokers = self.known.candidate_brokers(offset, &BTreeSet::new());
+            match found {
+                Err(error) if brokers.is_empty() => self.report_error(None, ProbeKind::Metadata, error).await,
+                _ => Arc::clone(&self).probe_topology(brokers).await,
+            }
+            let partitions = self.known.topology().map_or(0, |topology| topology.partitions.len());
+            self.network.sleep(self.intervals.next_metadata(partitions)).await;
+        }
+    }
+
+    /// Reads the topology once, from the first of these brokers.
+    pub(super) async fn probe_topology(self: Arc<Self>, brokers: Vec<BrokerId>) {
+        self.watch_new_brokers();
+        let (client, sent_at) = (&*self, self.network.now());
+        let read = |broker| async move {
+            // Kafka needs two requests for it.
+            (0..2).for_each(|_| client.known.count_request(broker, sent_at));
+            (broker, client.probe(broker, Purpose::Topology, Request::Topology).await)
+        };
+        let mut replies: FuturesUnordered<_> = brokers.into_iter().take(BROKERS_PER_QUERY).map(read).collect();
+        let (mut sources, mut views, mut error) = (BTreeSet::new(), Vec::new(), ProbeError::NoAnswer);
+        loop {
+            // After the first answer, wait only briefly for the second one.
+            let limit = if views.is_empty() { self.intervals.request_timeout } else { SECOND_REPLY_WITHIN };
+            match self.within(limit, replies.next()).await.flatten() {
+                Some((broker, Ok(Reply::Metadata(view)))) => {
+                    sources.insert(broker);
+                    views.push(view);
+                }
+                Some((_, other)) => error = other.err().unwrap_or(ProbeError::Malformed),
+                None => break,
+            }
+        }
+        let Some(topology) = Topology::merge_answers(views).map(|merged| self.complete(merged)) else {
+            return self.report_error(None, ProbeKind::Metadata, error).await;
+        };
+        self.learn_topology(&topology);
+        self.watch_new_brokers();
+        self.network.report(Fact::Topology(TopologyReading { topology, sources, sent_at })).await;
+    }
+
+    /// Adds `min.insync.replicas` and the reassignments. Copies the topology only if something is missing.
+    fn complete(&self, mut topology: Arc<Topology>) -> Arc<Topology> {
+        let (min_isr, reassigning) = (self.known.min_isr(), self.known.reassigning());
+        let is_complete =
+            topology.topics.iter().all(|(id, topic)| topic.min_isr.is_some() || !min_isr.contains_key(id))
+                && topology.partitions.iter().all(|(id, partition)| partition.reassigning == reassigning.contains(id));
+        if !is_complete {
+            let topology = Arc::make_mut(&mut topology);
+            for (id, topic) in &mut topology.topics {
+                topic.min_isr = topic.min_isr.or(min_isr.get(id).copied());
+            }
+            for (id, partition) in &mut topology.partitions {
+                partition.reassigning = reassigning.contains(id);
+            }
+        }
+        topology
+    }
+
+    /// Reads reassignments and the settings of topics regularly. Reads the settings of new topics soon, and the
+    /// reassignments as soon as a partition has other replicas.
+    pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
+        let (mut all_read_at, mut listed_for) = (None, Arc::<Topology>::default());
+        for offset in 1.. {
+            let began = self.network.now();
+            if let Some(topology) = self.known.topology()
+                && let Some(broker) = self.known.candidate_brokers(offset, &BTreeSet::new()).first().copied()
+                && self.known.takeover_remaining(began).is_zero()
+            {
+                let is_due = all_read_at.is_none_or(|at| self.intervals.background <= began.since(at));
+                let may_differ = !self.known.reassigning().is_empty() || has_other_replicas(&listed_for, &topology);
+                if !(is_due || may_differ) || self.read_reassignments(broker).await {
+                    listed_for = Arc::clone(&topology);
+                }
+                let min_isr = self.known.min_isr();
+                let wanted: BTreeSet<_> =
+                    topology.topics.keys().filter(|id| is_due || !min_isr.contains_key(id)).copied().collect();
+                if !wanted.is_empty() && self.known.may_ask(broker, self.network.now()) {
+                    self.read_topic_settings(broker, wanted, &topology).await;
+                }
+                if is_due {
+                    all_read_at = Some(began);
+                }
+            }
+            self.wait_for_next(began, self.intervals.metadata).await;
+        }
+    }
+
+    /// Asks the first of these brokers for the reassignments in progress, until one of them has answered.
+    pub(super) async fn probe_reassignments(self: Arc<Self>, brokers: Vec<BrokerId>) {
+        let brokers = brokers.into_iter().take(BROKERS_PER_QUERY);
+        let mut answers: FuturesUnordered<_> = brokers.map(|broker| self.read_reassignments(broker)).collect();
+        while answers.next().await.is_some_and(|answered| !answered) {}
+    }
+
+    /// Reads the reassignments in progress from one broker. Returns whether it has answered.
+    async fn read_reassignments(&self, broker: BrokerId) -> bool {
+        let sent_at = self.network.now();
+        self.known.count_request(broker, sent_at);
+        match self.probe(broker, Purpose::Background, Request::ListReassignments).await {
+            Ok(Reply::Reassignments(partitions)) => {
+                self.known.learn_reassigning(partitions.keys().copied().collect());
+                self.network.report(Fact::Reassignments { sent_at, partitions }).await;
+                true
+            }
+            other => {
+                self.report_error(Some(broker), ProbeKind::Reassignments, other.err().unwrap_or(ProbeError::Malformed))
+                    .await;
+                false
+            }
+        }
+    }
+
+    async fn read_topic_settings(&self, broker: BrokerId, topics: BTreeSet<TopicId>, topology: &Topology) {
+        // Without an answer, another broker is asked for the missing values in a later round.
+        let Ok(Reply::TopicSettings(settings)) =
+            self.probe(broker, Purpose::Background, Request::TopicSettings(topics)).await
+        else {
+            return;
+        };
+        let mut min_isr = (*self.known.min_isr()).clone();
+        min_isr.retain(|id, _| topology.topics.contains_key(id));
+        min_isr.extend(settings.min_isr);
+        self.known.learn_min_isr(min_isr);
+        self.network
+            .report(Fact::TopicSettings { effective: Arc::new(settings.effective), own: Arc::new(settings.own) })
+            .await;
+    }
+}
+
+/// Returns whether partitions were added or deleted, or whether one of them has other replicas.
+fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
+    let mut pairs = before.partitions.values().zip(now.partitions.values());
+    before.partitions.len() != now.partitions.len()
+        || pairs.any(|(old, new)| !has_same_brokers(&old.replicas, &new.replicas))
+}

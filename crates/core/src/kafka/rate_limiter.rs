@@ -1,0 +1,94 @@
+//! Limits how many requests this node sends to one broker, with a token bucket.
+//!
+//! Pings and extra probes are always sent, and use up tokens. Regular probes wait if few tokens are left.
+
+use std::time::Duration;
+
+use tanist_model::time::Timestamp;
+
+/// The rate, and the size of the bucket.
+const REQUESTS_PER_SECOND: u32 = 8;
+/// Regular probes leave this much for urgent requests.
+const RESERVED: Duration = TOKEN.saturating_mul(2);
+/// The time after which the bucket gets one more token.
+const TOKEN: Duration = Duration::from_millis(1_000 / REQUESTS_PER_SECOND as u64);
+/// How soon a delayed probe tries again. If it waited for its next turn, more frequent probes would use up the tokens.
+pub(super) const DEFERRED_RETRY_AFTER: Duration = Duration::from_millis(50);
+const FULL: Duration = TOKEN.saturating_mul(REQUESTS_PER_SECOND);
+
+/// The token bucket of one broker. It counts time instead of tokens.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct RateLimiter {
+    saved_time: Duration,
+    refilled_at: Timestamp,
+}
+
+impl RateLimiter {
+    /// Starts with a full bucket.
+    pub(super) fn new(now: Timestamp) -> Self {
+        Self { saved_time: FULL, refilled_at: now }
+    }
+
+    /// Counts a request that is sent in any case.
+    pub(super) fn take_urgent(&mut self, now: Timestamp) {
+        self.refill(now);
+        self.saved_time = self.saved_time.saturating_sub(TOKEN);
+    }
+
+    /// Returns whether a regular probe may be sent now.
+    pub(super) fn has_room(&mut self, now: Timestamp) -> bool {
+        self.refill(now);
+        RESERVED.saturating_add(TOKEN) <= self.saved_time
+    }
+
+    /// Returns whether a regular probe may be sent now, and counts it if so.
+    pub(super) fn try_take_routine(&mut self, now: Timestamp) -> bool {
+        let is_allowed = self.has_room(now);
+        if is_allowed {
+            self.saved_time = self.saved_time.saturating_sub(TOKEN);
+        }
+        is_allowed
+    }
+
+    fn refill(&mut self, now: Timestamp) {
+        self.saved_time = self.saved_time.saturating_add(now.since(self.refilled_at)).min(FULL);
+        self.refilled_at = now;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_stay_below_eight_per_second() {
+        let start = Timestamp(1_000_000);
+        let mut limiter = RateLimiter::new(start);
+        let (mut sent, mut held) = (0, 0);
+        // Four pings and ten regular probes per second, for 20 s.
+        for tick in 0..400_u32 {
+            let now = start.plus(Duration::from_millis(50) * tick);
+            if tick % 5 == 0 {
+                limiter.take_urgent(now);
+                sent += 1;
+            }
+            if tick % 2 == 0 {
+                if limiter.try_take_routine(now) { sent += 1 } else { held += 1 }
+            }
+        }
+        assert!((150..=20 * 8 + 8).contains(&sent), "{sent} sent, {held} held");
+        assert!(0 < held);
+    }
+
+    #[test]
+    fn urgent_requests_delay_regular_probes() {
+        let now = Timestamp(1_000_000);
+        let mut limiter = RateLimiter::new(now);
+        for _ in 0..20 {
+            limiter.take_urgent(now);
+        }
+        assert!(!limiter.try_take_routine(now));
+        assert!(!limiter.try_take_routine(now.plus(Duration::from_millis(200))));
+        assert!(limiter.try_take_routine(now.plus(Duration::from_millis(400))));
+    }
+}

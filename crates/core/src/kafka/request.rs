@@ -1,0 +1,149 @@
+//! The requests that Tanist sends to Kafka, and the replies.
+//!
+//! They use the types of `model`. The network converts topic names, addresses and API versions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kafka_protocol::ResponseError;
+
+use super::network::Pong;
+use tanist_model::change::SettingOwner;
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::observation::{BrokerSettings, LogDirsReading, OffsetsReading, QuorumReading};
+use tanist_model::operator::TopicName;
+pub use tanist_model::topology::OngoingReassignment;
+use tanist_model::topology::{BrokerState, Topology};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Request {
+    Ping,
+    /// Reads all brokers and topics, with the eligible leader replicas. It is slower than [`Self::Metadata`].
+    Topology,
+    /// Reads the positions of all brokers and controllers in the metadata log. The broker asks the active controller.
+    Quorum,
+    /// Reads the log ends of the broker's replicas, and the high watermarks of partitions that it leads.
+    Offsets {
+        hosted: Vec<PartitionId>,
+        led: Vec<PartitionId>,
+    },
+    LogDirs,
+    /// Reads the throttles of the broker, and its settings that people can change.
+    BrokerSettings,
+    TopicSettings(BTreeSet<TopicId>),
+    /// Reads these topics, or all if the set is empty. The broker answers from its own copy of the metadata, which may
+    /// be outdated.
+    Metadata(BTreeSet<TopicId>),
+    DescribeCluster,
+    ListReassignments,
+    /// Changes replica lists. If a partition occurs several times, Kafka computes all changes from the present state and
+    /// commits them together.
+    Reassign {
+        reassignments: Vec<Reassignment>,
+        factor_change: ReplicationFactorChange,
+    },
+    ElectLeaders {
+        kind: ElectionKind,
+        partitions: Vec<PartitionId>,
+    },
+    UnregisterBroker(BrokerId),
+    /// Changes settings of topics and brokers. A broker accepts only its own settings.
+    AlterSettings(NewSettings),
+    /// Adds partitions with these replicas to a topic. Fails unless it has `existing` partitions.
+    CreatePartitions {
+        topic: TopicId,
+        existing: u32,
+        replicas: Vec<Vec<BrokerId>>,
+    },
+    CreateTopic {
+        name: TopicName,
+        replicas: Vec<Vec<BrokerId>>,
+        settings: BTreeMap<String, String>,
+    },
+}
+
+/// The new value of each setting, by topic or broker. `None` returns a setting to its default.
+pub type NewSettings = BTreeMap<SettingOwner, BTreeMap<String, Option<String>>>;
+
+impl Request {
+    /// Returns whether the request can change Kafka.
+    pub fn is_change(&self) -> bool {
+        matches!(
+            self,
+            Self::Reassign { .. }
+                | Self::ElectLeaders { .. }
+                | Self::UnregisterBroker(_)
+                | Self::AlterSettings(_)
+                | Self::CreatePartitions { .. }
+                | Self::CreateTopic { .. }
+        )
+    }
+}
+
+/// A new replica list, or `None` to cancel a reassignment in progress.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Reassignment {
+    pub partition: PartitionId,
+    /// The preferred leader comes first.
+    pub replicas: Option<Vec<BrokerId>>,
+}
+
+/// `AllowReplicationFactorChange` (KIP-860). Kafka ignores it before 4.1.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ReplicationFactorChange {
+    Forbidden,
+    Allowed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ElectionKind {
+    /// Elects the first replica in the list if it is in sync.
+    Preferred,
+    /// Elects a replica that is not in sync, if the partition has no leader. May lose acknowledged records.
+    Unclean,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reply {
+    Pong(Pong),
+    Quorum(QuorumReading),
+    Offsets(OffsetsReading),
+    LogDirs(LogDirsReading),
+    BrokerSettings(BrokerSettings),
+    TopicSettings(TopicSettings),
+    /// The cluster as the broker sees it. It lacks `min.insync.replicas` and reassignments.
+    Metadata(Arc<Topology>),
+    Cluster {
+        /// The registered brokers: `Active` or `Fenced`.
+        registered: BTreeMap<BrokerId, BrokerState>,
+        /// Whether this Kafka version lists fenced brokers (4.0 and later).
+        includes_fenced: bool,
+    },
+    Reassignments(BTreeMap<PartitionId, OngoingReassignment>),
+    /// The error of each partition, or `None` if the request succeeded for it. A partition that occurred several times has an
+    /// error if one of its changes failed.
+    PartitionResults(BTreeMap<PartitionId, Option<ResponseError>>),
+    /// The error of each topic or broker, or `None` if its settings were changed.
+    SettingResults(BTreeMap<SettingOwner, Option<ResponseError>>),
+    TopicCreated(TopicId),
+    Done,
+}
+
+/// See [`Fact::TopicSettings`](tanist_model::observation::Fact).
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct TopicSettings {
+    pub effective: BTreeMap<TopicId, BTreeMap<String, String>>,
+    pub own: BTreeMap<TopicId, BTreeMap<String, String>>,
+    pub min_isr: BTreeMap<TopicId, u16>,
+}
+
+/// Returns whether an error code means that a permission or a login is missing.
+pub fn is_denial(code: ResponseError) -> bool {
+    matches!(
+        code,
+        ResponseError::TopicAuthorizationFailed
+            | ResponseError::GroupAuthorizationFailed
+            | ResponseError::ClusterAuthorizationFailed
+            | ResponseError::SaslAuthenticationFailed
+    )
+}

@@ -1,0 +1,575 @@
+//! Sends changes to Kafka. No other code does. It reads the affected partitions again before each change and never
+//! sends a change twice.
+//!
+//! The actuator does not decide: the intent was committed before. Kafka's reassignments and elections do not check an
+//! expected state, so a delayed request still takes effect. The actuator therefore sends nothing after the step has
+//! expired or the Raft term has changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use kafka_protocol::ResponseError;
+
+use super::client::Client;
+use super::is_denial;
+use super::network::{CallError, Cause, Network, Purpose};
+use super::peer_selector::{PeerSelector, candidate_brokers};
+use super::preflight::{
+    PreflightResult, ReadyPartition, brokers_to_avoid, classify_moves, may_check_reassignments, step_status,
+};
+use super::request::{ElectionKind, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request};
+use super::timing::{
+    BROKERS_PER_QUERY, CONNECT_TIMEOUT, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT, RECHECK_TIMEOUT, RECONNECT_INTERVAL,
+    REPAIR_TIMEOUT, REQUEST_TIMEOUT_MIN,
+};
+use tanist_model::ids::{BrokerId, PartitionId, Term, TopicId};
+use tanist_model::plan::{Action, Move, Step};
+use tanist_model::record::{StepRefusal, StepStatus};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
+
+/// Why a step was not applied. Each variant tells the caller what to do next.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ApplyError {
+    /// Make a new plan.
+    #[error("the cluster has changed since the plan was made ({0:?})")]
+    Stale(StepRefusal),
+    /// Nothing was sent: retry while the step is valid.
+    #[error("cannot reach a Kafka controller, nothing was sent: {0}")]
+    Unreachable(String),
+    /// Read the state back from Kafka. Do not send the step again.
+    #[error("Kafka did not answer, the step may have been applied: {0}")]
+    Unanswered(String),
+    /// Kafka refused the whole request, with this message.
+    #[error("Kafka refused the request: {1}")]
+    Refused(StepRefusal, String),
+    /// Another Raft term has begun. Its leader reads back what became of the intent.
+    #[error("Raft term {0} has ended, so this node may not send changes any more")]
+    Deposed(Term),
+    #[error("the time limit had passed before anything was sent")]
+    Expired,
+}
+
+/// The topology after a plan, as several brokers show it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReadBackResult {
+    /// One for each broker that answered in time, at most two.
+    pub topologies: Vec<Topology>,
+    /// How many were requested: two, or one if only one broker is left.
+    pub topologies_wanted: usize,
+}
+
+impl ReadBackResult {
+    /// Returns whether all brokers answered.
+    pub fn is_complete(&self) -> bool {
+        self.topologies_wanted <= self.topologies.len()
+    }
+}
+
+pub struct StepSender<N: Network> {
+    client: Arc<Client<N>>,
+    /// Chooses the broker for the next change.
+    selector: Mutex<PeerSelector<BrokerId>>,
+}
+
+/// The permission to send the requests of one step. Another node can become leader between them, so this is checked
+/// before each request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SendLease {
+    term: Term,
+    until: Timestamp,
+}
+
+/// Which brokers to ask during a step.
+#[derive(Debug)]
+pub(super) struct PeerPreference {
+    /// Brokers that lose leadership or replicas in this step. They are not asked.
+    excluded: BTreeSet<BrokerId>,
+    /// Those that have just answered. They are asked first, because a stopped process still accepts connections.
+    responsive: Vec<BrokerId>,
+}
+
+impl<N: Network> StepSender<N> {
+    pub fn new(client: Arc<Client<N>>) -> Self {
+        Self { client, selector: Mutex::default() }
+    }
+
+    /// Returns the known brokers except these.
+    fn brokers(&self, excluded: &BTreeSet<BrokerId>) -> Vec<BrokerId> {
+        self.client.brokers().into_iter().filter(|broker| !excluded.contains(broker)).collect()
+    }
+
+    fn selector(&self) -> MutexGuard<'_, PeerSelector<BrokerId>> {
+        // The selector stays valid if a task panics.
+        self.selector.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Opens missing connections every few seconds, so that the next step starts without delay. Never returns.
+    pub async fn keep_connected(&self) {
+        loop {
+            let brokers = self.client.brokers();
+            // A broker that cannot be reached now is tried again when it is needed.
+            join_all(brokers.iter().map(|broker| self.client.connection(*broker, Purpose::Steps, CONNECT_TIMEOUT)))
+                .await;
+            let pause = if brokers.is_empty() { self.client.intervals.ping } else { RECONNECT_INTERVAL };
+            self.client.network.sleep(pause).await;
+        }
+    }
+
+    /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after the term has ended.
+    pub async fn apply(&self, step: &Step, term: Term, within: Duration) -> Result<StepStatus, ApplyError> {
+        let lease = SendLease { term, until: self.client.network.now().plus(within) };
+        match &step.action {
+            Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } => {
+                self.move_leaders(step, lease).await
+            }
+            Action::Unregister { broker } => self.unregister(*broker, lease).await,
+            Action::Change(change) => self.carry_out(change, lease).await,
+        }
+    }
+
+    /// Reads the topology from two brokers outside `excluded`. Delays an incomplete result, because the controller
+    /// repeats the read-back at once.
+    pub async fn read_back(&self, excluded: &BTreeSet<BrokerId>) -> ReadBackResult {
+        // If only one broker is left, its answer must be enough.
+        let topologies_wanted = self.brokers(excluded).len().clamp(1, 2);
+        let answers = self.read_metadata(excluded, &BTreeSet::new(), topologies_wanted, READ_BACK_TIMEOUT).await;
+        let topologies = answers.into_iter().map(|(_, topology)| Arc::unwrap_or_clone(topology)).collect();
+        let result = ReadBackResult { topologies, topologies_wanted };
+        if !result.is_complete() {
+            self.client.network.sleep(READ_BACK_RETRY_DELAY).await;
+        }
+        result
+    }
+
+    async fn move_leaders(&self, step: &Step, lease: SendLease) -> Result<StepStatus, ApplyError> {
+        let topics = step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).map(|id| id.topic).collect();
+        let mut preference = PeerPreference { excluded: brokers_to_avoid(&step.action), responsive: Vec::new() };
+        let answers = self.read_again(&topics, &mut preference, lease).await?;
+        let topology = merge(&answers)?;
+        let PreflightResult { mut ready, already_done: mut done, mut skipped } =
+            classify_moves(&step.action, &topology);
+        if matches!(step.action, Action::RemoveFromIsr { .. }) {
+            // An outdated list could leave replicas in their places.
+            let has_other_list = |partition: &&ReadyPartition| {
+                let lists = answers.iter().filter_map(|answer| Some(&answer.partitions.get(&partition.id)?.replicas));
+                lists.collect::<BTreeSet<_>>().len() != 1
+            };
+            let stale =
+                ready.iter().filter(has_other_list).map(|partition| (StepRefusal::Stale, partition.id)).collect();
+            skip(&mut ready, &mut skipped, stale);
+        }
+        if may_check_reassignments(step) {
+            // A new order would cancel a reassignment.
+            let reassigning = self.ongoing_reassignments(&mut preference, lease).await?;
+            let stale = reassigning.into_keys().map(|id| (StepRefusal::Stale, id)).collect();
+            skip(&mut ready, &mut skipped, stale);
+        }
+        if ready.is_empty() && done.is_empty() {
+            return Err(ApplyError::Stale(StepRefusal::Stale));
+        }
+        match &step.action {
+            _ if ready.is_empty() => {}
+            Action::RemoveFromIsr { broker, moves } => {
+                self.remove_from_isr((*broker, moves), &mut ready, &mut skipped, &preference, lease).await?;
+            }
+            _ => self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease).await?,
+        }
+        done.extend(ready.iter().map(|partition| partition.id));
+        Ok(step_status(&done, &skipped))
+    }
+
+    /// Takes a failed broker out of the ISRs with a request that names each partition three times.
+    ///
+    /// Kafka does not document that this works. If a release refuses it, this only moves the leadership, and writes with
+    /// `acks=all` wait until Kafka fences the broker.
+    async fn remove_from_isr(
+        &self,
+        (failed, moves): (BrokerId, &[Move]),
+        ready: &mut Vec<ReadyPartition>,
+        skipped: &mut Vec<(StepRefusal, PartitionId)>,
+        preference: &PeerPreference,
+        lease: SendLease,
+    ) -> Result<(), ApplyError> {
+        let reassignments = ready.iter().flat_map(|partition| partition.without(failed)).collect();
+        let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed };
+        let (refused, unmoved) = match self.send_for_partitions(request, preference, lease).await {
+            Ok(refused) => (refused, self.cancel_removals(ready, preference, lease.term).await),
+            Err(ApplyError::Refused(refusal, _)) if refusal != StepRefusal::Denied => {
+                (ready.iter().map(|partition| (refusal, partition.id)).collect(), Vec::new())
+            }
+            Err(error @ ApplyError::Unanswered(_)) => {
+                // Kafka may have carried out the request.
+                self.cancel_removals(ready, preference, lease.term).await;
+                return Err(error);
+            }
+            Err(error) => return Err(error),
+        };
+        if refused.len() < ready.len() {
+            skip(ready, skipped, refused);
+            skip(ready, skipped, unmoved);
+            return Ok(());
+        }
+        let is_led =
+            |moved: &&Move| moved.leader == Some(failed) && moved.new_replicas.first() == Some(&moved.new_leader);
+        let led: BTreeSet<PartitionId> =
+            moves.iter().filter(is_led).flat_map(|moved| moved.partitions.iter()).collect();
+        skip(ready, skipped, refused.into_iter().filter(|(_, id)| !led.contains(id)).collect());
+        if ready.is_empty() { Ok(()) } else { self.reorder_and_elect(ready, skipped, preference, lease).await }
+    }
+
+    /// Stops reassignments that the removal of a failed broker has started by mistake.
+    ///
+    /// If another replica has left the ISR since Tanist read it, Kafka waits until that replica is back, and then deletes
+    /// the one on the failed broker. Returns the partitions for which this was so. They have no new leader yet.
+    async fn cancel_removals(
+        &self,
+        named: &[ReadyPartition],
+        preference: &PeerPreference,
+        term: Term,
+    ) -> Vec<(StepRefusal, PartitionId)> {
+        let lease = SendLease { term, until: self.client.network.now().plus(REPAIR_TIMEOUT) };
+        let mut readers = PeerPreference { excluded: preference.excluded.clone(), responsive: Vec::new() };
+        let ongoing = loop {
+            match self.ongoing_reassignments(&mut readers, lease).await {
+                Ok(ongoing) => break ongoing,
+                Err(ApplyError::Unreachable(_)) => self.client.network.sleep(READ_BACK_RETRY_DELAY).await,
+                Err(_) => return Vec::new(),
+            }
+        };
+        // A reassignment that adds replicas belongs to somebody else. But if it began just before Tanist's request, Kafka now
+        // adds and removes the same replicas, which never ends.
+        let only_removes = |OngoingReassignment { adding, removing, .. }: &OngoingReassignment| {
+            !removing.is_empty() && adding.iter().all(|broker| removing.contains(broker))
+        };
+        let removing: Vec<PartitionId> =
+            named.iter().map(|partition| partition.id).filter(|id| ongoing.get(id).is_some_and(only_removes)).collect();
+        if !removing.is_empty() {
+            let cancelled = |partition: &PartitionId| Reassignment { partition: *partition, replicas: None };
+            let reassignments = removing.iter().map(cancelled).collect();
+            let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed };
+            // If this fails, the replicas are added again when the broker is back.
+            drop(self.send_for_partitions(request, &readers, lease).await);
+        }
+        removing.into_iter().map(|id| (StepRefusal::Stale, id)).collect()
+    }
+
+    /// Changes the order of the replicas where it is not right yet, and then elects the preferred leaders.
+    async fn reorder_and_elect(
+        &self,
+        ready: &mut Vec<ReadyPartition>,
+        skipped: &mut Vec<(StepRefusal, PartitionId)>,
+        preference: &PeerPreference,
+        lease: SendLease,
+    ) -> Result<(), ApplyError> {
+        let unordered = ready.iter().filter(|partition| !partition.is_ordered);
+        let reassignments: Vec<Reassignment> = unordered
+            .map(|partition| Reassignment { partition: partition.id, replicas: Some(partition.replicas.clone()) })
+            .collect();
+        let reorders = !reassignments.is_empty();
+        if reorders {
+            let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Forbidden };
+            skip(ready, skipped, self.send_for_partitions(request, preference, lease).await?);
+        }
+        if ready.is_empty() {
+            return Ok(());
+        }
+        let partitions = ready.iter().map(|partition| partition.id).collect();
+        let request = Request::ElectLeaders { kind: ElectionKind::Preferred, partitions };
+        let refused = self.send_for_partitions(request, preference, lease).await;
+        skip(ready, skipped, refused.map_err(|error| if reorders { after_reorder(error) } else { error })?);
+        Ok(())
+    }
+
+    /// Reads the partitions again from brokers that do not lose them, and remembers which brokers have answered.
+    pub(super) async fn reread_partitions(
+        &self,
+        topics: &BTreeSet<TopicId>,
+        preference: &mut PeerPreference,
+        lease: SendLease,
+    ) -> Result<Arc<Topology>, ApplyError> {
+        merge(&self.read_again(topics, preference, lease).await?)
+    }
+
+    /// Returns the answers of the brokers.
+    async fn read_again(
+        &self,
+        topics: &BTreeSet<TopicId>,
+        preference: &mut PeerPreference,
+        lease: SendLease,
+    ) -> Result<Vec<Arc<Topology>>, ApplyError> {
+        let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
+        // A broker that is cut off from the controllers returns old data. Ask two brokers and believe the newer answer.
+        let answers = self.read_metadata(&preference.excluded, topics, BROKERS_PER_QUERY, within).await;
+        preference.responsive = answers.iter().map(|(peer, _)| *peer).collect();
+        Ok(answers.into_iter().map(|(_, topology)| topology).collect())
+    }
+
+    pub(super) async fn ongoing_reassignments(
+        &self,
+        preference: &mut PeerPreference,
+        lease: SendLease,
+    ) -> Result<BTreeMap<PartitionId, OngoingReassignment>, ApplyError> {
+        let read = |reply| match reply {
+            Reply::Reassignments(reassignments) => Some(reassignments),
+            _ => None,
+        };
+        let (peer, reassignments) = self.ask_in_turn(preference, &Request::ListReassignments, read, lease).await?;
+        // This broker reaches the active controller, so it can also forward the change.
+        self.selector().responded(&peer);
+        preference.responsive = vec![peer];
+        Ok(reassignments)
+    }
+
+    /// Unregisters a dead broker, after a last check that it is dead. Kafka itself does not check this, and a live
+    /// broker that was unregistered must be restarted.
+    async fn unregister(&self, broker: BrokerId, lease: SendLease) -> Result<StepStatus, ApplyError> {
+        let mut preference = PeerPreference { excluded: BTreeSet::from([broker]), responsive: Vec::new() };
+        // Before Kafka 4.0, a missing broker may be fenced.
+        let read = |reply| match reply {
+            Reply::Cluster { registered, includes_fenced } => {
+                Some(includes_fenced && !registered.contains_key(&broker))
+            }
+            _ => None,
+        };
+        let (peer, is_unregistered) = self.ask_in_turn(&preference, &Request::DescribeCluster, read, lease).await?;
+        if is_unregistered {
+            return Ok(step_status(&[], &[]));
+        }
+        preference.responsive.push(peer);
+        if self.client.open(broker, Purpose::SignOfLife, self.remaining(lease)?.min(RECHECK_TIMEOUT)).await.is_ok() {
+            return Err(ApplyError::Stale(StepRefusal::BrokerRestarted));
+        }
+        let not_registered = StepRefusal::KafkaError(ResponseError::BrokerIdNotRegistered.code());
+        match self.send(Request::UnregisterBroker(broker), &preference, lease).await {
+            Err(ApplyError::Refused(refusal, _)) if refusal == not_registered => {}
+            result => drop(result?),
+        }
+        Ok(step_status(&[], &[]))
+    }
+
+    /// Sends a change and returns the partitions that Kafka refused.
+    pub(super) async fn send_for_partitions(
+        &self,
+        request: Request,
+        preference: &PeerPreference,
+        lease: SendLease,
+    ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
+        match self.send(request, preference, lease).await? {
+            Reply::PartitionResults(results) => refusals(results),
+            other => Err(ApplyError::Unanswered(format!("unexpected reply {other:?}"))),
+        }
+    }
+
+    /// Sends a change to a broker, which forwards it to the active controller. Tries another broker
+    /// only if the request has certainly had no effect.
+    pub(super) async fn send(
+        &self,
+        request: Request,
+        preference: &PeerPreference,
+        lease: SendLease,
+    ) -> Result<Reply, ApplyError> {
+        self.send_to(self.peers_for_changes(preference), request, lease).await
+    }
+
+    /// Sends a change to the first of these brokers that accepts it.
+    pub(super) async fn send_to(
+        &self,
+        peers: Vec<BrokerId>,
+        request: Request,
+        lease: SendLease,
+    ) -> Result<Reply, ApplyError> {
+        let mut last_error = "no broker is known".to_owned();
+        for peer in peers {
+            let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
+            let connection = match self.client.connection(peer, Purpose::Steps, within).await {
+                Ok(connection) => connection,
+                Err(error) => {
+                    last_error = error.message;
+                    self.selector().timed_out(&peer);
+                    continue;
+                }
+            };
+            // Check the time limit and the Raft term again just before sending.
+            let within = self.remaining(lease)?;
+            match self.client.network.call(&connection, request.clone(), within).await {
+                Ok(reply) => {
+                    self.selector().succeeded(&peer);
+                    return Ok(reply);
+                }
+                Err(CallError { may_have_arrived: false, message, .. }) => last_error = message,
+                Err(CallError {
+                    cause: Cause::Kafka(ResponseError::NotController | ResponseError::NotLeaderOrFollower),
+                    message,
+                    ..
+                }) => {
+                    last_error = message;
+                    self.selector().responded(&peer);
+                }
+                // If the request timed out inside Kafka, Kafka may still carry it out.
+                Err(CallError { cause: Cause::Kafka(code), message, .. }) if code != ResponseError::RequestTimedOut => {
+                    return Err(ApplyError::Refused(refusal_from(code), message));
+                }
+                Err(CallError { message, .. }) => {
+                    self.selector().timed_out(&peer);
+                    return Err(ApplyError::Unanswered(message));
+                }
+            }
+        }
+        Err(ApplyError::Unreachable(last_error))
+    }
+
+    /// Returns the brokers in the order in which to try them.
+    pub(super) fn peers_for_changes(&self, preference: &PeerPreference) -> Vec<BrokerId> {
+        self.selector().by_preference(self.brokers(&preference.excluded), &preference.responsive)
+    }
+
+    /// Asks all brokers that are not excluded at the same time. Returns the first `count` answers.
+    async fn read_metadata(
+        &self,
+        excluded: &BTreeSet<BrokerId>,
+        topics: &BTreeSet<TopicId>,
+        count: usize,
+        within: Duration,
+    ) -> Vec<(BrokerId, Arc<Topology>)> {
+        let ask = |peer: BrokerId| async move {
+            match self.client.ask(peer, Purpose::Steps, Request::Metadata(topics.clone()), within).await {
+                Ok(Reply::Metadata(topology)) => Some((peer, topology)),
+                _ => None,
+            }
+        };
+        let mut requests: FuturesUnordered<_> = self.brokers(excluded).into_iter().map(ask).collect();
+        let mut answers = Vec::new();
+        while answers.len() < count
+            && let Some(answer) = requests.next().await
+        {
+            answers.extend(answer);
+        }
+        answers
+    }
+
+    /// Asks one broker after the other until one returns what `read` accepts, beginning with those that have just
+    /// answered.
+    async fn ask_in_turn<T>(
+        &self,
+        preference: &PeerPreference,
+        request: &Request,
+        read: impl Fn(Reply) -> Option<T> + Send,
+        lease: SendLease,
+    ) -> Result<(BrokerId, T), ApplyError> {
+        let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
+        let brokers = self.brokers(&preference.excluded);
+        for peer in candidate_brokers(brokers, 0, |peer| preference.responsive.contains(peer)) {
+            if let Some(found) =
+                self.client.ask(peer, Purpose::Steps, request.clone(), within).await.ok().and_then(&read)
+            {
+                return Ok((peer, found));
+            }
+        }
+        Err(ApplyError::Unreachable(format!("no broker answered {request:?} in time")))
+    }
+
+    /// Returns the time limit for the next request, or an error if nothing may be sent any more.
+    fn remaining(&self, lease: SendLease) -> Result<Duration, ApplyError> {
+        if !self.client.network.leads(lease.term) {
+            return Err(ApplyError::Deposed(lease.term));
+        }
+        let remaining = lease.until.since(self.client.network.now());
+        if remaining < REQUEST_TIMEOUT_MIN { Err(ApplyError::Expired) } else { Ok(remaining) }
+    }
+}
+
+impl PeerPreference {
+    pub(super) fn any() -> Self {
+        Self { excluded: BTreeSet::new(), responsive: Vec::new() }
+    }
+}
+
+fn merge(answers: &[Arc<Topology>]) -> Result<Arc<Topology>, ApplyError> {
+    Topology::merge_answers(answers.iter().cloned())
+        .ok_or_else(|| ApplyError::Unreachable("no broker returned its metadata in time".to_owned()))
+}
+
+/// Moves partitions from `ready` to `skipped`. Ignores those that are not ready.
+fn skip(
+    ready: &mut Vec<ReadyPartition>,
+    skipped: &mut Vec<(StepRefusal, PartitionId)>,
+    refused: Vec<(StepRefusal, PartitionId)>,
+) {
+    let refused: BTreeMap<PartitionId, StepRefusal> = refused.into_iter().map(|(reason, id)| (id, reason)).collect();
+    skipped.extend(ready.iter().filter_map(|partition| Some((*refused.get(&partition.id)?, partition.id))));
+    ready.retain(|partition| !refused.contains_key(&partition.id));
+}
+
+/// Returns the partitions that Kafka refused.
+fn refusals(
+    results: BTreeMap<PartitionId, Option<ResponseError>>,
+) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
+    if results.values().any(|error| *error == Some(ResponseError::RequestTimedOut)) {
+        return Err(ApplyError::Unanswered("the request timed out inside Kafka".to_owned()));
+    }
+    // The preferred replica already leads, or the reassignment to cancel has ended.
+    let refused = |error: &ResponseError| {
+        !matches!(error, ResponseError::ElectionNotNeeded | ResponseError::NoReassignmentInProgress)
+    };
+    Ok(results.into_iter().filter_map(|(id, error)| Some((refusal_from(error.filter(refused)?), id))).collect())
+}
+
+pub(super) fn refusal_from(code: ResponseError) -> StepRefusal {
+    match code {
+        ResponseError::PreferredLeaderNotAvailable => StepRefusal::PreferredNotAvailable,
+        // `InvalidPartitions`: somebody else has added partitions.
+        ResponseError::UnknownTopicOrPartition | ResponseError::InvalidPartitions => StepRefusal::Stale,
+        ResponseError::TopicAlreadyExists => StepRefusal::TopicExists,
+        ResponseError::PolicyViolation => StepRefusal::PolicyViolation,
+        ResponseError::InvalidReplicaAssignment | ResponseError::InvalidReplicationFactor => {
+            StepRefusal::InvalidReplicas
+        }
+        ResponseError::InvalidConfig => StepRefusal::InvalidSetting,
+        code if is_denial(code) => StepRefusal::Denied,
+        code => StepRefusal::KafkaError(code.code()),
+    }
+}
+
+/// Returns the error of a step whose new replica orders were sent, but whose election failed. The step must not count
+/// as "nothing sent".
+fn after_reorder(error: ApplyError) -> ApplyError {
+    match error {
+        ApplyError::Unanswered(_) => error,
+        error => ApplyError::Unanswered(format!("replicas were reordered, but no leader was elected: {error}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_between_reorder_and_election_has_an_unknown_outcome() {
+        for error in [
+            ApplyError::Expired,
+            ApplyError::Unreachable("no route".to_owned()),
+            ApplyError::Refused(StepRefusal::Denied, "denied".to_owned()),
+            ApplyError::Stale(StepRefusal::Stale),
+            ApplyError::Unanswered("silence".to_owned()),
+            ApplyError::Deposed(Term(3)),
+        ] {
+            assert!(matches!(after_reorder(error.clone()), ApplyError::Unanswered(_)), "{error:?}");
+        }
+    }
+
+    #[test]
+    fn timeout_inside_kafka_counts_as_unanswered() {
+        let id = PartitionId { topic: TopicId([1; 16]), number: 0 };
+        let result = |error| refusals([(id, error)].into());
+        assert!(matches!(result(Some(ResponseError::RequestTimedOut)), Err(ApplyError::Unanswered(_))));
+        assert_eq!(result(None), Ok(Vec::new()));
+        assert_eq!(result(Some(ResponseError::ElectionNotNeeded)), Ok(Vec::new()));
+        let refused = result(Some(ResponseError::PreferredLeaderNotAvailable));
+        assert_eq!(refused, Ok(vec![(StepRefusal::PreferredNotAvailable, id)]));
+    }
+}

@@ -1,0 +1,157 @@
+//! Collects what `/metrics` shows about the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use strum::VariantArray;
+
+use super::Monitor;
+use super::changes::ChangeCounts;
+use super::durations::{DurationCounts, FailoverPhase};
+use super::replication::problems;
+use super::risks::throttled_topics;
+use crate::decide::partition_health::FreshFailures;
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::{LogDirState, LogEnd, ProbeError, ProbeKind};
+use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::replication::{BrokerReplicasView, Lag, PartitionCounts};
+use tanist_model::per_replica::PerReplica;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
+
+/// Older metadata is not shown. Otherwise a node that has lost its connection to Kafka could keep an alert alive that the
+/// other nodes no longer confirm.
+const METADATA_AGE_MAX: Duration = Duration::from_secs(30);
+
+/// The active controller is asked several times a second. Electing a new one takes Kafka up to 3 s.
+const CONTROLLER_AGE_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone)]
+pub struct ClusterMetrics {
+    /// `None` if this node has no recent metadata.
+    pub replication: Option<ReplicationMetrics>,
+    pub changes: ChangeCounts,
+    pub response_times: BTreeMap<BrokerId, DurationCounts>,
+    pub failover_times: BTreeMap<FailoverPhase, DurationCounts>,
+    /// Time since the metadata was last confirmed, or since this node started.
+    pub metadata_age: Duration,
+    /// Whether Kafka has an active controller. `None` if this node cannot tell.
+    pub has_controller: Option<bool>,
+    /// Controllers that do not follow the active one. `None` if no controller is active.
+    pub controllers_behind: Option<usize>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct ReplicationMetrics {
+    pub partitions: PartitionCounts,
+    /// Partitions with several replicas that are all in one of several racks.
+    pub in_one_rack: u32,
+    pub off_preferred_leader: u32,
+    /// Partitions with fewer replicas than `risks.replicas_min`.
+    pub below_policy: u32,
+    /// How long the slowest reassignment has made no progress. Zero if there is none.
+    pub reassignment_idle: Duration,
+    pub throttled_topics: usize,
+    pub brokers: Vec<BrokerReplicasView>,
+    pub metadata_lags: BTreeMap<BrokerId, Duration>,
+    pub log_dirs: Vec<(BrokerId, LogDirState)>,
+}
+
+/// What the metrics of single topics need.
+#[derive(Debug)]
+pub struct TopicMetrics {
+    pub topology: Arc<Topology>,
+    pub log_ends: PerReplica<LogEnd>,
+}
+
+impl Monitor {
+    /// Log ends that are older than `log_end_age_max` do not count for lags.
+    pub fn metrics(&self, now: Timestamp, log_end_age_max: Duration, replicas_min: u32) -> ClusterMetrics {
+        let current = self.readings.topology.as_ref();
+        let confirmed_at = current.map(|current| current.confirmed_at).or(self.started_at);
+        let metadata_age = confirmed_at.map_or(Duration::ZERO, |at| now.since(at));
+        let recent = current.filter(|_| metadata_age <= METADATA_AGE_MAX);
+        // Prometheus does not see the first failover as an increase if there was no zero before.
+        let mut failover_times: BTreeMap<_, _> =
+            FailoverPhase::VARIANTS.iter().map(|phase| (*phase, DurationCounts::default())).collect();
+        failover_times.extend(self.failover_times.clone());
+        let has_controller = recent.and_then(|_| self.has_controller(now));
+        ClusterMetrics {
+            replication: recent
+                .map(|current| self.replication_metrics(&current.topology, now, log_end_age_max, replicas_min)),
+            changes: self.changes.clone(),
+            response_times: self.response_times.clone(),
+            failover_times,
+            metadata_age,
+            has_controller,
+            controllers_behind: (has_controller == Some(true)).then(|| self.readings.silent_controllers().len()),
+        }
+    }
+
+    /// Returns the newest metadata and log ends, which other tasks can read without locking the monitor.
+    pub fn topic_metrics(&self) -> Option<TopicMetrics> {
+        let topology = Arc::clone(&self.readings.topology.as_ref()?.topology);
+        let mut log_ends = PerReplica::default();
+        for (broker, own) in &self.readings.log_ends {
+            log_ends.set_broker(*broker, own.since(Timestamp(0)));
+        }
+        Some(TopicMetrics { topology, log_ends })
+    }
+
+    fn replication_metrics(
+        &self,
+        topology: &Topology,
+        now: Timestamp,
+        log_end_age_max: Duration,
+        replicas_min: u32,
+    ) -> ReplicationMetrics {
+        let brokers = match self.brokers(&BTreeSet::new(), now, log_end_age_max) {
+            OperatorResponse::Brokers(view) => view.brokers,
+            _ => Vec::new(),
+        };
+        let mut metrics = ReplicationMetrics {
+            reassignment_idle: self.reassignments.stalled(now, Duration::ZERO).1,
+            throttled_topics: throttled_topics(&self.readings).count(),
+            metadata_lags: topology.brokers.keys().filter_map(|id| Some((*id, self.metadata_log.lag(*id)?))).collect(),
+            log_dirs: self.log_dirs(topology),
+            brokers,
+            ..ReplicationMetrics::default()
+        };
+        let rack = |broker: &BrokerId| topology.brokers.get(broker).and_then(|registration| registration.rack.as_ref());
+        let has_several_racks = 1 < topology.brokers.keys().map(rack).collect::<BTreeSet<_>>().len();
+        // These metrics count what Kafka's own ones count.
+        let metadata_only = FreshFailures::default();
+        for row @ (_, partition, _) in topology.partitions_with_topics() {
+            // The page shows the lag of each broker instead of the number of lagging partitions.
+            metrics.partitions.add(&problems(topology, row, &metadata_only, Lag::default()), partition.reassigning);
+            let replicas = &partition.replicas;
+            let mut racks = replicas.iter().map(rack);
+            let first_rack = racks.next().flatten();
+            let in_one_rack = first_rack.is_some() && racks.all(|other| other == first_rack);
+            metrics.in_one_rack += u32::from(has_several_racks && 1 < replicas.len() && in_one_rack);
+            let off_preferred = partition.leader.is_some() && partition.leader.as_ref() != replicas.first();
+            metrics.off_preferred_leader += u32::from(off_preferred);
+            metrics.below_policy += u32::from(u32::try_from(replicas.len()).is_ok_and(|count| count < replicas_min));
+        }
+        metrics
+    }
+
+    /// Returns the log directories of all brokers that are in service. The state of others is unknown.
+    fn log_dirs(&self, topology: &Topology) -> Vec<(BrokerId, LogDirState)> {
+        let in_service =
+            |broker: &BrokerId| topology.brokers.get(broker).is_some_and(|known| !known.state.is_out_of_service());
+        let brokers = self.readings.log_dirs.iter().filter(|(broker, _)| in_service(broker));
+        brokers.flat_map(|(broker, dirs)| dirs.dirs().iter().map(|dir| (*broker, dir.clone()))).collect()
+    }
+
+    /// The brokers answer metadata requests even if the controllers have lost their majority.
+    fn has_controller(&self, now: Timestamp) -> Option<bool> {
+        let recent = |at: Timestamp| now.since(at) <= CONTROLLER_AGE_MAX;
+        if self.readings.controller.is_some_and(|(_, _, at)| recent(at)) {
+            return Some(true);
+        }
+        let (since, error) = self.readings.probe_errors.get(&ProbeKind::Quorum)?;
+        (*error == ProbeError::NoAnswer && !recent(*since)).then_some(false)
+    }
+}

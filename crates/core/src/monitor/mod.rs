@@ -1,0 +1,111 @@
+//! What one node knows about the Kafka cluster, for questions, metrics and forecasts. No failover depends on it.
+//!
+//! The monitor receives the same observations as the controller. It has its own copy, so a slow question never delays a
+//! failover.
+
+mod answers;
+mod capacity;
+mod changes;
+mod durations;
+pub mod events;
+mod impact;
+mod leader_logs;
+mod leadership;
+mod metadata_log;
+mod metrics;
+mod names;
+pub mod pauses;
+mod reassignments;
+mod replication;
+mod restart_check;
+pub mod risks;
+
+#[cfg(test)]
+mod consistency;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::decide::readings::Readings;
+pub use answers::AnswerSettings;
+use changes::ChangeCounts;
+pub use durations::{BUCKETS, DurationCounts, FailoverPhase};
+use events::EndedProcesses;
+use impact::StoppedPartitions;
+use leader_logs::LeaderLogs;
+use metadata_log::MetadataLog;
+pub use metrics::{ClusterMetrics, ReplicationMetrics, TopicMetrics};
+use reassignments::Reassignments;
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::{Fact, Observation, PingOutcome};
+use tanist_model::plan::{Origin, PlanDigest};
+use tanist_model::record::{Body, DecisionVerdict, Record};
+use tanist_model::time::Timestamp;
+
+#[derive(Debug, Default)]
+pub struct Monitor {
+    readings: Readings,
+    leader_logs: LeaderLogs,
+    metadata_log: MetadataLog,
+    changes: ChangeCounts,
+    response_times: BTreeMap<BrokerId, DurationCounts>,
+    failover_times: BTreeMap<FailoverPhase, DurationCounts>,
+    /// The plan that now moves leadership away from a failed broker.
+    failover: Option<PlanDigest>,
+    started_at: Option<Timestamp>,
+    reassignments: Reassignments,
+    stopped: StoppedPartitions,
+    ended_processes: EndedProcesses,
+}
+
+impl Monitor {
+    pub fn note(&mut self, observation: &Observation) {
+        self.readings.note(observation);
+        self.started_at.get_or_insert(observation.at);
+        match &observation.fact {
+            Fact::Offsets(reading) => self.leader_logs.note(reading, &self.readings),
+            Fact::Quorum(reading) => self.metadata_log.note(reading),
+            Fact::Reassignments { .. } => self.reassignments.note(&self.readings, observation.at),
+            Fact::Ping { broker, outcome: PingOutcome::Answered { rtt }, .. } => {
+                self.response_times.entry(*broker).or_default().add(*rtt);
+            }
+            Fact::Connection { broker, event, .. } => self.ended_processes.note(*broker, *event, &self.readings),
+            Fact::Topology(_) => self.changes.note(&self.readings),
+            _ => {}
+        }
+        if matches!(observation.fact, Fact::Topology(_) | Fact::Offsets(_)) {
+            self.stopped.note(&self.readings, observation.at);
+        }
+    }
+
+    /// Receives each committed record.
+    pub fn note_record(&mut self, record: &Record) {
+        match &record.body {
+            Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }) => {
+                let is_failover =
+                    decision.plan.as_ref().is_some_and(|plan| matches!(plan.origin, Origin::Finding { .. }));
+                self.failover = decision.plan_digest.filter(|_| is_failover);
+            }
+            Body::Outcome(outcome) if self.failover == Some(outcome.plan) => {
+                durations::add_phases(&mut self.failover_times, outcome);
+            }
+            _ => {}
+        }
+    }
+
+    pub fn readings(&self) -> &Readings {
+        &self.readings
+    }
+}
+
+/// A monitor that several tasks ask.
+#[derive(Debug, Clone, Default)]
+pub struct SharedMonitor(Arc<Mutex<Monitor>>);
+
+impl SharedMonitor {
+    pub fn with<T>(&self, ask: impl FnOnce(&mut Monitor) -> T) -> T {
+        ask(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}

@@ -1,0 +1,56 @@
+//! Tells reassignments that make progress from those that are stuck.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::decide::readings::Readings;
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::per_replica::PerReplica;
+use tanist_model::time::Timestamp;
+
+/// The reassignments in progress, and when each of them last made progress.
+#[derive(Debug, Default)]
+pub(super) struct Reassignments(BTreeMap<PartitionId, (CopyState, Timestamp)>);
+
+/// As long as this stays the same, nothing is copied.
+#[derive(Debug, PartialEq, Eq)]
+struct CopyState {
+    replicas: Vec<BrokerId>,
+    isr: BTreeSet<BrokerId>,
+    /// The log ends of the replicas that are not in sync.
+    copied: Vec<Option<u64>>,
+}
+
+impl Reassignments {
+    pub(super) fn note(&mut self, readings: &Readings, at: Timestamp) {
+        let (Some((_, partitions)), Some(current)) = (&readings.reassigning, &readings.topology) else { return };
+        if partitions.is_empty() {
+            return self.0.clear();
+        }
+        let mut log_ends = PerReplica::default();
+        for (broker, own) in &readings.log_ends {
+            log_ends.set_broker(*broker, own.since(Timestamp(0)));
+        }
+        self.0.retain(|id, _| partitions.contains_key(id));
+        for id in partitions.keys() {
+            let Some(partition) = current.topology.partitions.get(id) else { continue };
+            let behind = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker));
+            let copied = behind.map(|broker| log_ends.get(id, *broker).map(|end| end.offset.0)).collect();
+            let state = CopyState { replicas: partition.replicas.clone(), isr: partition.isr.clone(), copied };
+            match self.0.get(id) {
+                Some((before, _)) if *before == state => {}
+                _ => {
+                    self.0.insert(*id, (state, at));
+                }
+            }
+        }
+    }
+
+    /// Returns the partitions without progress for at least `limit`, and the longest such time.
+    pub(super) fn stalled(&self, now: Timestamp, limit: Duration) -> (Vec<PartitionId>, Duration) {
+        let idle = self.0.iter().map(|(id, (_, since))| (*id, now.since(*since)));
+        let stalled: Vec<(PartitionId, Duration)> = idle.filter(|(_, idle_for)| limit <= *idle_for).collect();
+        let longest = stalled.iter().map(|(_, idle_for)| *idle_for).max().unwrap_or_default();
+        (stalled.into_iter().map(|(id, _)| id).collect(), longest)
+    }
+}

@@ -1,0 +1,404 @@
+//! Answers `tanist brokers` and `tanist partitions`.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::time::Duration;
+
+use super::Monitor;
+use crate::decide::partition_health::FreshFailures;
+use crate::decide::readings::CurrentTopology;
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::operator::impact::Availability;
+use tanist_model::operator::replication::{
+    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionPage, PartitionProblem,
+    PartitionQuery, PartitionView, PartitionsView, ReplicaView,
+};
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{NotFound, OperatorResponse, RequestRefusal};
+use tanist_model::snapshot::BrokerLoad;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Partition, PartitionWithTopic, Topic, Topology};
+
+/// The most partitions in one answer. Such an answer has a few hundred kilobytes, so it does not delay the messages
+/// between the nodes.
+const PARTITIONS_PER_PAGE: usize = 2000;
+
+/// A partition and its problems.
+struct PartitionRow<'a> {
+    id: &'a PartitionId,
+    partition: &'a Partition,
+    topic: Option<&'a Topic>,
+    /// The largest lag of its followers.
+    lag: Lag,
+    problems: Vec<PartitionProblem>,
+}
+
+/// Calculates lags at one moment.
+pub(super) struct LagReader<'a> {
+    monitor: &'a Monitor,
+    /// Older log ends do not count.
+    oldest: Timestamp,
+}
+
+impl Monitor {
+    /// Returns all brokers with their replicas. `silent` are those that do not answer: the nodes notice that earlier than
+    /// Kafka. Log ends that are older than `log_end_age_max` do not count.
+    pub fn brokers(&self, silent: &BTreeSet<BrokerId>, now: Timestamp, log_end_age_max: Duration) -> OperatorResponse {
+        let Some(current) = &self.readings.topology else {
+            return OperatorResponse::Refused(RequestRefusal::NoMetadata);
+        };
+        let lags = self.lags(now, log_end_age_max);
+        let mut out_of_sync: BTreeMap<BrokerId, u32> = BTreeMap::new();
+        let mut slowest: BTreeMap<BrokerId, (Lag, &PartitionId)> = BTreeMap::new();
+        for (id, partition) in &current.topology.partitions {
+            for replica in &partition.replicas {
+                if !partition.isr.contains(replica) {
+                    *out_of_sync.entry(*replica).or_default() += 1;
+                }
+                if let Some(lag) = lags.of(id, partition, *replica).filter(|lag| 0 < lag.records)
+                    && slowest.get(replica).is_none_or(|(largest, _)| *largest < lag)
+                {
+                    slowest.insert(*replica, (lag, id));
+                }
+            }
+        }
+        let partition_name = |id: &PartitionId| {
+            let topic = current.topology.topics.get(&id.topic)?;
+            Some(format!("{}-{}", topic.name, id.number))
+        };
+        let view = |(id, load): (&BrokerId, &BrokerLoad)| {
+            let registration = current.topology.brokers.get(id);
+            let slowest = slowest.get(id);
+            BrokerReplicasView {
+                id: *id,
+                rack: registration.and_then(|registration| registration.rack.clone()),
+                state: registration.map_or(BrokerState::Unregistered, |registration| registration.state),
+                unreachable: silent.contains(id),
+                partitions_led: load.partitions_led,
+                replicas: load.replicas,
+                replicas_out_of_sync: out_of_sync.get(id).copied().unwrap_or_default(),
+                lag: lags.is_known(*id).then(|| slowest.map(|(lag, _)| *lag).unwrap_or_default()),
+                slowest_partition: slowest.and_then(|(_, id)| partition_name(id)),
+                log_bytes: self.readings.disk_usage.get(id).map(|(bytes, _)| *bytes),
+                bytes_in_per_s: self.readings.disk_usage.get(id).and_then(|(_, growth)| *growth),
+                disk_percent: self.readings.log_dirs.get(id).and_then(|dirs| dirs.disks()).map(|disks| disks.percent()),
+            }
+        };
+        let metadata_age = now.since(current.confirmed_at);
+        OperatorResponse::Brokers(BrokersView { metadata_age, brokers: current.loads.iter().map(view).collect() })
+    }
+
+    /// Lists partitions. Log ends that are older than `log_end_age_max` do not count.
+    pub fn partitions(
+        &self,
+        query: &PartitionQuery,
+        status: &StatusView,
+        now: Timestamp,
+        log_end_age_max: Duration,
+    ) -> OperatorResponse {
+        let Some(current) = &self.readings.topology else {
+            return OperatorResponse::Refused(RequestRefusal::NoMetadata);
+        };
+        if let Some(name) = &query.topic
+            && !current.topology.topics.values().any(|topic| topic.name == name.text())
+        {
+            let similar = current.topology.topics_like(name.text());
+            return OperatorResponse::NotFound(NotFound::Topic { name: name.clone(), similar });
+        }
+        let lags = self.lags(now, log_end_age_max);
+        let failures = FreshFailures::of(&status.brokers, &self.readings);
+        let of_topic = |row: &PartitionRow<'_>| query.topic.as_ref().is_none_or(|name| row.topic_name() == name.text());
+        let mut view = match query.page {
+            PartitionPage::Worst { limit } => {
+                worst(lags.rows(current, &failures, None).filter(of_topic), query.problem, &lags, limit)
+            }
+            PartitionPage::After(last) => {
+                page(lags.rows(current, &failures, last).filter(of_topic), query, &lags, last)
+            }
+        };
+        (view.metadata_age, view.problem) = (now.since(current.confirmed_at), query.problem);
+        OperatorResponse::Partitions(view)
+    }
+
+    pub(super) fn lags(&self, now: Timestamp, log_end_age_max: Duration) -> LagReader<'_> {
+        LagReader { monitor: self, oldest: now.minus(log_end_age_max) }
+    }
+}
+
+/// Returns the worst partitions, and counts all.
+fn worst<'a>(
+    rows: impl Iterator<Item = PartitionRow<'a>>,
+    wanted: Option<PartitionProblem>,
+    lags: &LagReader<'_>,
+    limit: u32,
+) -> PartitionsView {
+    let mut counts = PartitionCounts::default();
+    let mut found = Vec::new();
+    for row in rows {
+        counts.add(&row.problems, row.partition.reassigning);
+        if row.has(wanted) {
+            found.push(row);
+        }
+    }
+    found.sort_by_cached_key(|row| {
+        (PartitionProblem::rank(&row.problems), Reverse(row.lag), row.topic_name(), row.id.number)
+    });
+    let limit = usize::try_from(limit).unwrap_or(usize::MAX).min(PARTITIONS_PER_PAGE);
+    let partitions = found.iter().take(limit).map(|row| lags.view(row)).collect();
+    PartitionsView { counts, partitions, ..PartitionsView::default() }
+}
+
+/// Returns the partitions after `last`. The first page also counts all.
+fn page<'a>(
+    rows: impl Iterator<Item = PartitionRow<'a>>,
+    query: &PartitionQuery,
+    lags: &LagReader<'_>,
+    last: Option<PartitionId>,
+) -> PartitionsView {
+    let (mut counts, mut partitions, mut more_after) = (PartitionCounts::default(), Vec::new(), None);
+    for row in rows {
+        if last.is_none() {
+            counts.add(&row.problems, row.partition.reassigning);
+        }
+        if !row.has(query.problem) {
+            continue;
+        }
+        if partitions.len() < PARTITIONS_PER_PAGE {
+            partitions.push((*row.id, lags.view(&row)));
+        } else {
+            more_after = partitions.last().map(|(id, _)| *id);
+            if last.is_some() {
+                break;
+            }
+        }
+    }
+    let partitions = partitions.into_iter().map(|(_, view)| view).collect();
+    PartitionsView { counts, partitions, more_after, ..PartitionsView::default() }
+}
+
+impl<'a> PartitionRow<'a> {
+    fn topic_name(&self) -> &'a str {
+        self.topic.map_or("", |topic| &topic.name)
+    }
+
+    fn has(&self, wanted: Option<PartitionProblem>) -> bool {
+        wanted.is_none_or(|wanted| self.problems.contains(&wanted))
+    }
+}
+
+impl LagReader<'_> {
+    /// Returns the lag of a follower. `None` for a leader, and if the broker has not reported its log end recently.
+    pub(super) fn of(&self, id: &PartitionId, partition: &Partition, replica: BrokerId) -> Option<Lag> {
+        if partition.leader == Some(replica) {
+            return None;
+        }
+        let (end, at) = self.monitor.readings.log_ends.get(&replica)?.get(id).filter(|(_, at)| self.oldest <= *at)?;
+        Some(self.monitor.leader_logs.lag(id, end.offset, at))
+    }
+
+    /// Returns whether the broker has reported log ends recently.
+    fn is_known(&self, broker: BrokerId) -> bool {
+        self.monitor.readings.log_ends.get(&broker).is_some_and(|own| !own.since(self.oldest).is_empty())
+    }
+
+    /// Returns the partitions after this one, in the order of their IDs.
+    fn rows<'b>(
+        &self,
+        current: &'b CurrentTopology,
+        failures: &FreshFailures,
+        after: Option<PartitionId>,
+    ) -> impl Iterator<Item = PartitionRow<'b>> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        current.topology.partitions.range((from, Bound::Unbounded)).map(|(id, partition)| {
+            let topic = current.topology.topics.get(&id.topic);
+            let lags = partition.replicas.iter().filter_map(|replica| self.of(id, partition, *replica));
+            let lag = lags.max().unwrap_or_default();
+            PartitionRow {
+                id,
+                partition,
+                topic,
+                lag,
+                problems: problems(&current.topology, (id, partition, topic), failures, lag),
+            }
+        })
+    }
+
+    fn view(&self, row: &PartitionRow<'_>) -> PartitionView {
+        let partition = row.partition;
+        let replica = |broker: &BrokerId| ReplicaView {
+            broker: *broker,
+            in_sync: partition.isr.contains(broker),
+            lag: self.of(row.id, partition, *broker),
+        };
+        PartitionView {
+            topic: row.topic_name().to_owned(),
+            partition: row.id.number,
+            leader: partition.leader,
+            replicas: partition.replicas.iter().map(replica).collect(),
+            min_isr: partition.min_isr(row.topic),
+            reassigning: partition.reassigning,
+            problems: row.problems.clone(),
+        }
+    }
+}
+
+pub(super) fn problems(
+    topology: &Topology,
+    row @ (_, partition, topic): PartitionWithTopic<'_>,
+    failures: &FreshFailures,
+    lag: Lag,
+) -> Vec<PartitionProblem> {
+    let state = failures.outlook(topology, row).now;
+    let knows_min_isr = partition.min_isr(topic).is_some();
+    let applies = [
+        (PartitionProblem::Offline, state <= Availability::LeaderUnreachable),
+        (PartitionProblem::UnderMinIsr, state == Availability::RefusesWrites),
+        (PartitionProblem::AtMinIsr, state == Availability::AtMinIsr && knows_min_isr),
+        (PartitionProblem::UnderReplicated, partition.isr.len() < partition.replicas.len() && !partition.reassigning),
+        (PartitionProblem::Lagging, LAGGING_AFTER <= lag.time),
+    ];
+    applies.into_iter().filter(|(_, applies)| *applies).map(|(problem, _)| problem).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::decide::fixture::parse;
+    use tanist_model::ids::Offset;
+    use tanist_model::observation::{Fact, LogEnd, Observation, OffsetsReading, TopologyReading};
+
+    const AGE_MAX: Duration = Duration::from_secs(12);
+
+    const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c fenced\n";
+
+    fn at(seconds: u64) -> Timestamp {
+        Timestamp(1_000_000 * seconds)
+    }
+
+    fn monitor(topology: Arc<Topology>) -> Monitor {
+        let mut monitor = Monitor::default();
+        let reading = TopologyReading { topology, sources: [].into(), sent_at: at(100) };
+        monitor.note(&Observation { at: at(100), fact: Fact::Topology(reading) });
+        monitor
+    }
+
+    /// Reads the log ends of all replicas of a broker.
+    fn read_log_ends(monitor: &mut Monitor, broker: i32, seconds: u64, end: impl Fn(&PartitionId) -> u64) {
+        let topology = Arc::clone(&monitor.readings.topology.as_ref().unwrap().topology);
+        let broker = BrokerId(broker);
+        let hosted = topology.partitions.iter().filter(|(_, partition)| partition.replicas.contains(&broker));
+        let log_ends = hosted.map(|(id, _)| (*id, LogEnd { offset: Offset(end(id)), leader_epoch: None })).collect();
+        let reading = OffsetsReading { broker, sent_at: at(seconds), log_ends, high_watermarks: BTreeMap::new() };
+        monitor.note(&Observation { at: at(seconds), fact: Fact::Offsets(reading) });
+    }
+
+    fn partitions(monitor: &Monitor, problem: Option<PartitionProblem>, page: PartitionPage) -> PartitionsView {
+        let query = PartitionQuery { topic: None, problem, page };
+        match monitor.partitions(&query, &StatusView::empty(), at(131), AGE_MAX) {
+            OperatorResponse::Partitions(view) => view,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// b2 has stopped to copy p0 at record 1,000.
+    fn lagging() -> Monitor {
+        let text = format!(
+            "{BROKERS}p0..p1 led b1 of 1,2 isr 1,2 min 1\np2 led none of 3 isr 3\np3 led b2 of 1,2,3 isr 2\n\
+             p4 led b1 of 1,2,3 isr 1,2 reassigning\np5 led b1 of 1 isr 1\n"
+        );
+        let mut monitor = monitor(parse(&text).0.topology);
+        for seconds in (100..=130).step_by(5) {
+            read_log_ends(&mut monitor, 1, seconds, |_| 10 * seconds);
+            read_log_ends(&mut monitor, 2, seconds, |id| if id.number == 0 { 1000 } else { 10 * seconds });
+        }
+        monitor
+    }
+
+    #[test]
+    fn worst_partitions_come_first() {
+        let monitor = lagging();
+        let view = partitions(&monitor, None, PartitionPage::Worst { limit: 5 });
+        let order: Vec<(i32, &[PartitionProblem])> =
+            view.partitions.iter().map(|partition| (partition.partition, partition.problems.as_slice())).collect();
+        let expected: [(i32, &[PartitionProblem]); 5] = [
+            (2, &[PartitionProblem::Offline]),
+            (3, &[PartitionProblem::AtMinIsr, PartitionProblem::UnderReplicated]),
+            (0, &[PartitionProblem::Lagging]),
+            (5, &[PartitionProblem::AtMinIsr]),
+            (1, &[]),
+        ];
+        assert_eq!(order, expected);
+        let counts = PartitionCounts {
+            partitions: 6,
+            offline: 1,
+            under_min_isr: 0,
+            at_min_isr: 2,
+            under_replicated: 1,
+            lagging: 1,
+            reassigning: 1,
+        };
+        assert_eq!(view.counts, counts);
+        assert_eq!(counts.matching(Some(PartitionProblem::AtMinIsr)), 2);
+    }
+
+    #[test]
+    fn lag_is_shown_in_records_and_time() {
+        let monitor = lagging();
+        let view = partitions(&monitor, Some(PartitionProblem::Lagging), PartitionPage::After(None));
+        let lag = Lag { records: 300, time: Duration::from_secs(30) };
+        let replicas: Vec<_> = view.partitions.iter().flat_map(|partition| &partition.replicas).collect();
+        let replica = |id, lag| ReplicaView { broker: BrokerId(id), in_sync: true, lag };
+        assert_eq!(replicas, [&replica(1, None), &replica(2, Some(lag))]);
+    }
+
+    #[test]
+    fn broker_shows_its_slowest_replica() {
+        let monitor = lagging();
+        let OperatorResponse::Brokers(view) = monitor.brokers(&BTreeSet::new(), at(131), AGE_MAX) else {
+            panic!("no brokers")
+        };
+        let told: Vec<_> = view
+            .brokers
+            .iter()
+            .map(|broker| {
+                (broker.replicas, broker.replicas_out_of_sync, broker.lag, broker.slowest_partition.as_deref())
+            })
+            .collect();
+        let lag = Lag { records: 300, time: Duration::from_secs(30) };
+        assert_eq!(told, [(5, 1, Some(Lag::default()), None), (4, 0, Some(lag), Some("t1-0")), (3, 2, None, None)]);
+        let OperatorResponse::Brokers(later) = monitor.brokers(&BTreeSet::new(), at(143), AGE_MAX) else {
+            panic!("no brokers")
+        };
+        assert!(later.brokers.iter().all(|broker| broker.lag.is_none()), "the log ends are too old");
+    }
+
+    #[test]
+    fn all_pages_together_contain_each_partition_once() {
+        let monitor = monitor(parse(&format!("{BROKERS}p0..p4999 led b1 of 1,2,3 isr 1,2\n")).0.topology);
+        let (mut seen, mut last, mut pages) = (Vec::new(), None, 0);
+        loop {
+            let view = partitions(&monitor, Some(PartitionProblem::UnderReplicated), PartitionPage::After(last));
+            assert_eq!(view.counts.partitions, if last.is_none() { 5000 } else { 0 });
+            seen.extend(view.partitions.iter().map(|partition| partition.partition));
+            pages += 1;
+            last = view.more_after;
+            if last.is_none() {
+                break;
+            }
+        }
+        assert_eq!((pages, seen), (3, (0..5000).collect()));
+    }
+
+    #[test]
+    fn unknown_topic_and_missing_metadata_are_refused() {
+        let topic = Some("t2".parse().unwrap());
+        let query = PartitionQuery { topic, problem: None, page: PartitionPage::Worst { limit: 9 } };
+        let ask = |monitor: &Monitor| monitor.partitions(&query, &StatusView::empty(), at(131), AGE_MAX);
+        let OperatorResponse::NotFound(NotFound::Topic { similar, .. }) = ask(&lagging()) else { panic!("t2 exists") };
+        assert_eq!(similar, ["t1"]);
+        assert_eq!(ask(&Monitor::default()), OperatorResponse::Refused(RequestRefusal::NoMetadata));
+    }
+}

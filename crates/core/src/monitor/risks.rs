@@ -1,0 +1,351 @@
+//! `tanist risks`: what would hurt next, and what stops if a broker or a rack fails.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{AnswerSettings, Monitor};
+use crate::decide::disk_growth::disk_outlooks;
+use crate::decide::forecast::{Forecast, racks, single_brokers};
+use crate::decide::partition_health::FreshFailures;
+use crate::decide::readings::{CurrentTopology, Readings};
+use tanist_model::ids::{BrokerId, PartitionId, Rack, TopicId};
+use tanist_model::login::CertificateExpiry;
+use tanist_model::operator::capacity::Traffic;
+use tanist_model::operator::impact::{Availability, Impact};
+use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
+use tanist_model::operator::view::StatusView;
+use tanist_model::similar::meant_rack;
+use tanist_model::throttle::THROTTLED_REPLICAS;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Topic, Topology};
+
+/// A copy that waits for a throttle or for a restarting broker continues within minutes.
+const STALLED_AFTER: Duration = Duration::from_secs(600);
+
+/// A certificate that expires within this time, and within this part of its lifetime, should have been renewed.
+const RENEW_WITHIN: Duration = Duration::from_secs(14 * 86_400);
+const RENEW_WITHIN_PART: u32 = 6;
+
+/// From this share of used space on, a volume counts as full.
+const FULL_VOLUME_PERCENT: u64 = 85;
+
+/// People need some days to enlarge a disk.
+const FILLS_WITHIN: Duration = Duration::from_hours(7 * 24);
+
+/// Leaders are uneven if a broker leads 1.3 times the average, and at least this many partitions more than it.
+const UNEVEN_LEADERS_MIN: u32 = 10;
+
+/// An answer lists at most this many failures. Otherwise it would be too long for clusters with many brokers and topics.
+const FAILURES_MAX: usize = 10;
+
+/// A broker or rack in a question that does not exist.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnknownTarget {
+    pub target: FailureTarget,
+    pub known: Vec<FailureTarget>,
+}
+
+impl Monitor {
+    /// Returns all risks, or `None` if the metadata is not known yet.
+    pub fn risks(&self, status: &StatusView, now: Timestamp, settings: AnswerSettings) -> Option<RisksView> {
+        let current = self.readings.topology.as_ref()?;
+        let topology = current.topology.as_ref();
+        let fresh = self.fresh_failures(status, now, settings.log_end_age_max);
+        let by_rack = rack_forecasts(topology, &fresh);
+        let mut risks = partition_risks(topology, &fresh, settings.replicas_min);
+        risks.extend(uneven_racks(topology, &fresh, &by_rack));
+        risks.extend(controller_majority(&self.readings));
+        risks.extend(disks(&self.readings, topology));
+        let (stalled, stalled_for) = self.reassignments.stalled(now, STALLED_AFTER);
+        if !stalled.is_empty() {
+            risks.push(Risk::StalledReassignment { stalled_for, topics: counts(topology, &stalled) });
+        }
+        risks.extend(throttle_left_behind(&self.readings, topology));
+        risks.extend(uneven_leaders(current));
+        risks.sort();
+        let (failures, more_failures) = failures_that_stop_writes(topology, &fresh, by_rack);
+        Some(RisksView {
+            now_wall_ms: status.now_wall_ms,
+            impacts: self.impacts(status, now),
+            risks,
+            failures,
+            more_failures,
+            metadata_age: now.since(current.confirmed_at),
+            unavailable_probes: self.readings.unavailable_probes().collect(),
+        })
+    }
+
+    /// Forecasts what stops if all these brokers and racks fail now. Returns `None` if the metadata is not known yet.
+    pub fn forecast(
+        &self,
+        failed: &BTreeSet<FailureTarget>,
+        status: &StatusView,
+        now: Timestamp,
+        log_end_age_max: Duration,
+    ) -> Option<Result<FailureForecast, UnknownTarget>> {
+        let topology = self.readings.topology.as_ref()?.topology.as_ref();
+        let racks = || topology.brokers.values().filter_map(|broker| broker.rack.as_ref());
+        let meant = |target: &FailureTarget| match target {
+            FailureTarget::Rack(rack) => FailureTarget::Rack(meant_rack(&rack.0, racks()).unwrap_or(rack).clone()),
+            FailureTarget::Broker(_) => target.clone(),
+        };
+        let failed: &BTreeSet<FailureTarget> = &failed.iter().map(meant).collect();
+        let mut members: BTreeMap<FailureTarget, Vec<BrokerId>> = BTreeMap::new();
+        for (broker, registration) in &topology.brokers {
+            members.insert(FailureTarget::Broker(*broker), vec![*broker]);
+            if let Some(rack) = &registration.rack {
+                members.entry(FailureTarget::Rack(rack.clone())).or_default().push(*broker);
+            }
+        }
+        if let Some(unknown) = failed.iter().find(|target| !members.contains_key(*target)) {
+            return Some(Err(UnknownTarget { target: unknown.clone(), known: members.into_keys().collect() }));
+        }
+        let brokers: BTreeSet<BrokerId> =
+            failed.iter().filter_map(|target| members.get(target)).flatten().copied().collect();
+        let fresh = self.fresh_failures(status, now, log_end_age_max);
+        let is_down = |broker: &&BrokerId| {
+            let state = topology.brokers.get(*broker).map(|known| known.state);
+            fresh.is_down(**broker) || state.is_some_and(BrokerState::is_out_of_service)
+        };
+        let concerns =
+            |impact: &Impact| [&impact.down, &impact.leaders].iter().any(|these| !these.is_disjoint(&brokers));
+        Some(Ok(FailureForecast {
+            now_wall_ms: status.now_wall_ms,
+            impacts: self.impacts(status, now).into_iter().filter(concerns).collect(),
+            down: brokers.iter().filter(is_down).copied().collect(),
+            remaining: brokers.iter().filter(|broker| !is_down(broker)).count(),
+            ..failure_forecast(topology, failed.clone(), &fresh.forecast(topology, &brokers))
+        }))
+    }
+}
+
+/// Returns the certificates that have expired or expire soon.
+pub fn expiring_certificates(
+    certificates: impl IntoIterator<Item = CertificateExpiry>,
+    now_wall_ms: u64,
+) -> impl Iterator<Item = Risk> {
+    let expires_soon = move |expiry: &CertificateExpiry| {
+        let left = Duration::from_millis(expiry.wall_ms.saturating_sub(now_wall_ms));
+        left < RENEW_WITHIN.min(expiry.lifetime / RENEW_WITHIN_PART)
+    };
+    let soon = certificates.into_iter().filter(expires_soon);
+    soon.map(|expiry| Risk::CertificateExpires { certificate: expiry.certificate, expires_wall_ms: expiry.wall_ms })
+}
+
+/// Forecasts the failure of each rack. If all brokers are in one rack, there is no other one to move replicas to.
+fn rack_forecasts(topology: &Topology, fresh: &FreshFailures) -> BTreeMap<Rack, Forecast> {
+    let racks = racks(topology);
+    let has_several = racks.values().any(|rack| Some(rack) != racks.values().next());
+    if has_several { fresh.forecast_each(topology, &racks) } else { BTreeMap::new() }
+}
+
+/// Finds the risks that the leader, the ISR and the replicas of each partition show.
+fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32) -> Vec<Risk> {
+    let mut at_min_isr = Topics::default();
+    let mut out_of_sync = BTreeSet::new();
+    let mut internal_one_replica = Topics::default();
+    let mut one_replica = Topics::default();
+    let mut no_spare_replica = Topics::default();
+    let mut few_replicas = Topics::default();
+    for row in topology.partitions_with_topics() {
+        let (id, partition, Some(topic)) = row else { continue };
+        let replicas = partition.replicas.len();
+        let has_spare = partition.has_spare_replica(Some(topic));
+        if has_spare && fresh.outlook(topology, row).settled == Availability::AtMinIsr {
+            at_min_isr.add(topic);
+            let missing = partition.replicas.iter().filter(|broker| !fresh.is_in_sync(id, partition, **broker));
+            out_of_sync.extend(missing);
+        }
+        match replicas {
+            1 if topic.internal => internal_one_replica.add(topic),
+            1 => one_replica.add(topic),
+            _ if !has_spare => no_spare_replica.add(topic),
+            _ if u32::try_from(replicas).is_ok_and(|replicas| replicas < replicas_min) => few_replicas.add(topic),
+            _ => {}
+        }
+    }
+    let risks = [
+        at_min_isr.risk(|topics| Risk::AtMinIsr { topics, out_of_sync }),
+        internal_one_replica.risk(|topics| Risk::InternalTopicOneReplica { topics }),
+        one_replica.risk(|topics| Risk::OneReplica { topics }),
+        no_spare_replica.risk(|topics| Risk::NoSpareReplica { topics }),
+        few_replicas.risk(|topics| Risk::FewReplicas { replicas_min, topics }),
+    ];
+    risks.into_iter().flatten().collect()
+}
+
+/// The number of affected partitions of each topic.
+#[derive(Default)]
+struct Topics<'a>(BTreeMap<&'a str, u32>);
+
+impl<'a> Topics<'a> {
+    fn add(&mut self, topic: &'a Topic) {
+        *self.0.entry(&topic.name).or_default() += 1;
+    }
+
+    fn risk(self, risk: impl FnOnce(TopicCounts) -> Risk) -> Option<Risk> {
+        let counts: TopicCounts = self.0.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
+        (!counts.is_empty()).then(|| risk(counts))
+    }
+}
+
+/// Finds partitions that survive the failure of any broker, but not that of one rack.
+fn uneven_racks(topology: &Topology, fresh: &FreshFailures, by_rack: &BTreeMap<Rack, Forecast>) -> Vec<Risk> {
+    let mut risks = Vec::new();
+    for (rack, forecast) in by_rack {
+        let mut one_rack = Topics::default();
+        let mut uneven = Topics::default();
+        for id in forecast.offline.iter().chain(&forecast.under_min_isr) {
+            let topic = topology.topics.get(&id.topic);
+            let (Some(partition), Some(topic)) = (topology.partitions.get(id), topic) else { continue };
+            let is_in_rack =
+                |broker| topology.brokers.get(broker).is_some_and(|known| known.rack.as_ref() == Some(rack));
+            if 1 < partition.replicas.len() && partition.replicas.iter().all(is_in_rack) {
+                one_rack.add(topic);
+            } else if fresh.outlook(topology, (id, partition, Some(topic))).settled == Availability::Full {
+                uneven.add(topic);
+            }
+        }
+        risks.extend(one_rack.risk(|topics| Risk::OneRack { rack: rack.clone(), topics }));
+        risks.extend(uneven.risk(|topics| Risk::UnevenRacks { rack: rack.clone(), topics }));
+    }
+    risks
+}
+
+fn controller_majority(readings: &Readings) -> Option<Risk> {
+    let (voters, silent) = (&readings.voters, readings.silent_controllers());
+    let working = voters.len().saturating_sub(silent.len());
+    let majority = voters.len() / 2 + 1;
+    let is_at_risk = !voters.is_empty() && working <= majority;
+    is_at_risk.then(|| Risk::ControllerMajority { voters: u32::try_from(voters.len()).unwrap_or(u32::MAX), silent })
+}
+
+fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
+    let mut risks = Vec::new();
+    for (broker, dirs) in readings.log_dirs.iter().filter(|(broker, _)| topology.brokers.contains_key(broker)) {
+        for dir in dirs.dirs() {
+            let (broker, path) = (*broker, dir.path.clone());
+            if dir.offline {
+                risks.push(Risk::LogDirOffline { broker, path });
+            } else if let Some((total, free_bytes)) = dir.volume_bytes.filter(|(total, _)| *total != 0) {
+                let used_percent = total.saturating_sub(free_bytes).saturating_mul(100) / total;
+                if FULL_VOLUME_PERCENT <= used_percent {
+                    let used_percent = u8::try_from(used_percent).unwrap_or(100);
+                    risks.push(Risk::VolumeFull { broker, path, used_percent, free_bytes });
+                }
+            }
+        }
+    }
+    let is_listed = |broker: BrokerId, risks: &[Risk]| {
+        risks.iter().any(|risk| matches!(risk, Risk::VolumeFull { broker: full, .. } if *full == broker))
+    };
+    // A broker that copies what it has missed grows fast, but only for a while.
+    let out_of_sync = topology
+        .partitions
+        .values()
+        .flat_map(|partition| partition.replicas.iter().copied().filter(|broker| !partition.isr.contains(broker)));
+    let catching_up: BTreeSet<BrokerId> = out_of_sync.collect();
+    for outlook in disk_outlooks(readings, Traffic::PRESENT, |_, own| own) {
+        let (broker, volume) = (outlook.broker, outlook.volume);
+        if let Some(within) = outlook.full_after.filter(|after| *after < FILLS_WITHIN)
+            && !is_listed(broker, &risks)
+            && !catching_up.contains(&broker)
+            && !readings.topic_settings.is_empty()
+        {
+            let free_bytes = volume.total.saturating_sub(volume.used);
+            let mut growths: BTreeMap<_, u64> = BTreeMap::new();
+            for (id, bytes_per_s) in readings.log_dirs.get(&broker).map(|dirs| dirs.rates()).unwrap_or_default().iter()
+            {
+                let growth = growths.entry(id.topic).or_default();
+                *growth = growth.saturating_add(*bytes_per_s);
+            }
+            let fastest = growths.into_iter().max_by_key(|(_, growth)| *growth);
+            let fastest = fastest.and_then(|(id, growth)| Some((topology.topics.get(&id)?.name.clone(), growth)));
+            risks.push(Risk::VolumeFills { broker, within, free_bytes, fastest });
+        }
+    }
+    risks
+}
+
+/// Returns the topics whose replication is slowed down.
+pub(super) fn throttled_topics(readings: &Readings) -> impl Iterator<Item = &TopicId> {
+    let has_throttle = |settings: &BTreeMap<String, String>| {
+        THROTTLED_REPLICAS.iter().any(|name| settings.get(*name).is_some_and(|replicas| !replicas.is_empty()))
+    };
+    readings.topic_settings.iter().filter(move |(_, settings)| has_throttle(settings)).map(|(id, _)| id)
+}
+
+fn throttle_left_behind(readings: &Readings, topology: &Topology) -> Option<Risk> {
+    let (_, reassigning) = readings.reassigning.as_ref()?;
+    let topics: BTreeSet<String> =
+        throttled_topics(readings).filter_map(|id| Some(topology.topics.get(id)?.name.clone())).collect();
+    (reassigning.is_empty() && !topics.is_empty()).then_some(Risk::ThrottleLeftBehind { topics })
+}
+
+/// Compares the leaders of the brokers. While a broker is down, the others have to lead more than usual.
+fn uneven_leaders(current: &CurrentTopology) -> Option<Risk> {
+    let topology = current.topology.as_ref();
+    if topology.brokers.values().any(|broker| broker.state != BrokerState::Active) {
+        return None;
+    }
+    let brokers = u32::try_from(topology.brokers.len()).unwrap_or(u32::MAX);
+    let leaders = current.loads.iter().map(|(broker, load)| (load.partitions_led, *broker));
+    let average = leaders.clone().map(|(led, _)| led).sum::<u32>().checked_div(brokers)?;
+    let is_uneven = |led: u32| {
+        average.saturating_add(UNEVEN_LEADERS_MIN) <= led && average.saturating_mul(13) < led.saturating_mul(10)
+    };
+    let (leaders, broker) = leaders.max().filter(|(led, _)| is_uneven(*led))?;
+    let mut preferred: BTreeMap<BrokerId, u32> = BTreeMap::new();
+    for first in topology.partitions.values().filter_map(|partition| partition.replicas.first()) {
+        *preferred.entry(*first).or_default() += 1;
+    }
+    let remedy = if preferred.values().any(|led| is_uneven(*led)) {
+        LeaderRemedy::ReassignReplicas
+    } else {
+        LeaderRemedy::ElectPreferredLeaders
+    };
+    Some(Risk::UnevenLeaders { broker, leaders, average, remedy })
+}
+
+/// Returns the worst failures of single brokers and racks, and how many more stop writes.
+fn failures_that_stop_writes(
+    topology: &Topology,
+    fresh: &FreshFailures,
+    by_rack: BTreeMap<Rack, Forecast>,
+) -> (Vec<FailureForecast>, u32) {
+    let by_broker = fresh.forecast_each(topology, &single_brokers(topology)).into_iter();
+    let by_broker = by_broker.map(|(broker, forecast)| (FailureTarget::Broker(broker), forecast));
+    // The failure of a rack with one broker is the same as that of the broker.
+    let brokers_in =
+        |rack: &Rack| topology.brokers.values().filter(|broker| broker.rack.as_ref() == Some(rack)).count();
+    let by_rack = by_rack.into_iter().filter(|(rack, _)| 1 < brokers_in(rack));
+    let by_rack = by_rack.map(|(rack, forecast)| (FailureTarget::Rack(rack), forecast));
+    let mut failures: Vec<_> = by_broker.chain(by_rack).filter(|(_, forecast)| forecast.stops_writes()).collect();
+    failures.sort_by_cached_key(|(target, forecast)| {
+        (Reverse((forecast.offline.len(), forecast.under_min_isr.len())), target.clone())
+    });
+    let more = u32::try_from(failures.len().saturating_sub(FAILURES_MAX)).unwrap_or(u32::MAX);
+    let listed = failures.into_iter().take(FAILURES_MAX);
+    (listed.map(|(target, forecast)| failure_forecast(topology, [target].into(), &forecast)).collect(), more)
+}
+
+fn failure_forecast(topology: &Topology, failed: BTreeSet<FailureTarget>, forecast: &Forecast) -> FailureForecast {
+    FailureForecast {
+        failed,
+        offline: counts(topology, &forecast.offline),
+        under_min_isr: counts(topology, &forecast.under_min_isr),
+        at_min_isr: counts(topology, &forecast.at_min_isr),
+        relieved: counts(topology, &forecast.relieved),
+        ..FailureForecast::default()
+    }
+}
+
+fn counts(topology: &Topology, partitions: &[PartitionId]) -> TopicCounts {
+    let of_topics = partitions.chunk_by(|one, next| one.topic == next.topic);
+    let count = |of_topic: &[PartitionId]| {
+        let topic = topology.topics.get(&of_topic.first()?.topic)?;
+        Some((topic.name.clone(), u32::try_from(of_topic.len()).unwrap_or(u32::MAX)))
+    };
+    of_topics.filter_map(count).collect()
+}

@@ -1,0 +1,272 @@
+//! Shows what `tanist risks` prints for typical clusters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use expect_test::{Expect, expect};
+
+use super::{AnswerSettings, Monitor};
+use crate::decide::fixture::{parse, partition, topic};
+use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset};
+use tanist_model::login::CertificateExpiry;
+use tanist_model::observation::{
+    Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
+    TopologyReading,
+};
+use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::risk::{FailureTarget, Risk, RisksView};
+use tanist_model::operator::view::StatusView;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::OngoingReassignment;
+use tanist_text::render::{Style, answer};
+
+const THREE_RACKS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
+const MINUTE: Duration = Duration::from_secs(60);
+const START: Timestamp = Timestamp(1_000_000_000);
+
+fn note(monitor: &mut Monitor, at: Timestamp, fact: Fact) {
+    monitor.note(&Observation { at, fact });
+}
+
+fn note_topology(monitor: &mut Monitor, at: Timestamp, text: &str) {
+    let topology = Arc::clone(&parse(text).0.topology);
+    note(monitor, at, Fact::Topology(TopologyReading { topology, sources: [].into(), sent_at: at }));
+}
+
+fn monitor(text: &str) -> Monitor {
+    let mut monitor = Monitor::default();
+    note_topology(&mut monitor, START, text);
+    monitor
+}
+
+fn risks(monitor: &Monitor, now: Timestamp, replicas_min: u32) -> RisksView {
+    monitor.risks(&StatusView::empty(), now, AnswerSettings { log_end_age_max: MINUTE, replicas_min }).unwrap()
+}
+
+fn show_risks(monitor: &Monitor, now: Timestamp, expected: &Expect) {
+    let view = risks(monitor, now, 3);
+    expected.assert_eq(&answer(&OperatorResponse::Risks(Box::new(view)), Style::plain(110)));
+}
+
+fn show_forecast(monitor: &Monitor, failed: &str, expected: &Expect) {
+    let failed = failed.split(' ').map(|target| target.parse().unwrap()).collect();
+    let forecast = monitor.forecast(&failed, &StatusView::empty(), START, MINUTE).unwrap().unwrap();
+    expected.assert_eq(&answer(&OperatorResponse::Forecast(Box::new(forecast)), Style::plain(110)));
+}
+
+#[test]
+fn healthy_cluster_has_no_risks() {
+    let monitor = monitor(&format!("{THREE_RACKS}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
+    show_risks(
+        &monitor,
+        START,
+        &expect![[r#"
+            No risks found: any one broker can fail, and all topics still accept writes.
+        "#]],
+    );
+    show_forecast(
+        &monitor,
+        "b1",
+        &expect![[r#"
+        If b1 fails now, no topic stops: other replicas take over.
+        One more failure would then stop writes to 6 partitions of t1.
+    "#]],
+    );
+    show_forecast(
+        &monitor,
+        "b1 rack:b",
+        &expect![[r#"
+        If b1 and rack b fail now, 6 partitions of t1 refuse writes with acks=all.
+    "#]],
+    );
+}
+
+#[test]
+fn too_few_or_lagging_replicas_are_risks() {
+    let partitions = "p0..p5 led b1 of 1,2,3 isr 1,2 min 2\np6 led none of 3 isr 3\np7 led b1 of 1 isr 1\n\
+                      p0..p49 led b2 of 2 isr 2 internal\np8..p9 led b2 of 2,3 isr 2,3\n";
+    let monitor = monitor(&format!("{THREE_RACKS}{partitions}"));
+    show_risks(
+        &monitor,
+        START,
+        &expect![[r#"
+            NOW: 1 partition of t1 has no leader, so clients can neither write nor read.
+            5 risks, the worst first
+
+            1.  b3 is out of sync. If one more broker fails, 6 partitions of t1 refuse writes with acks=all.
+                Do not restart any other broker. Details: tanist partitions --at-min-isr
+
+            2.  50 partitions of t9 have only one replica. If its broker fails, consumer groups and transactions stop.
+                Add replicas: tanist change replicas TOPIC 3 (for Kafka's own topics, add --internal).
+
+            3.  2 partitions of t1 have only one replica. If its broker fails, clients can neither write nor read. If its
+                  disk fails, the records are lost.
+                Add replicas: tanist change replicas TOPIC 3 (for Kafka's own topics, add --internal).
+
+            4.  2 partitions of t1 refuse writes with acks=all whenever one of their brokers fails or restarts, because
+                  min.insync.replicas equals the number of replicas.
+                Add a replica: tanist change replicas TOPIC COUNT. Or lower min.insync.replicas, which makes it more
+                  likely that records are lost.
+
+            5.  b2 leads 52 partitions, while the average is 19.
+                Spread the leaders: tanist change balance
+
+            What stops if one broker or rack fails now
+            FAILS  WITHOUT LEADER  REFUSE ACKS=ALL  TOPICS
+            b2     50              8                t1 and t9
+            b1     1               6                t1
+            b3     0               2                t1
+            Details: tanist risks --if-fails b1 (or rack:NAME)
+        "#]],
+    );
+    show_forecast(
+        &monitor,
+        "b2",
+        &expect![[r#"
+        If b2 fails now, 50 partitions of t9 have no leader until a failed broker returns, and 8 partitions of t1
+          refuse writes with acks=all.
+
+        TOPIC  WITHOUT LEADER  REFUSE ACKS=ALL
+        t9     50              0
+        t1     0               8
+    "#]],
+    );
+    let unknown = monitor
+        .forecast(&[FailureTarget::Broker(BrokerId(7))].into(), &StatusView::empty(), START, MINUTE)
+        .unwrap()
+        .unwrap_err();
+    assert_eq!(unknown.known.len(), 6);
+}
+
+#[test]
+fn replicas_that_share_a_rack_are_a_risk() {
+    let brokers = "broker b1 rack a\nbroker b2 rack a\nbroker b3 rack a\nbroker b4 rack b\n";
+    let monitor = monitor(&format!("{brokers}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\np6 led b1 of 1,2,4 isr 1,2,4\n"));
+    show_risks(
+        &monitor,
+        START,
+        &expect![[r#"
+            2 risks, the worst first
+
+            1.  6 partitions of t1 have all replicas in rack a. If it fails, they have no leader.
+                Tanist can move one replica of each to another rack: tanist advise
+
+            2.  1 partition of t1 refuses writes with acks=all if rack a fails, because most of their replicas are there.
+                Tanist can spread the replicas over three racks: tanist advise
+
+            What stops if one broker or rack fails now
+            FAILS   WITHOUT LEADER  REFUSE ACKS=ALL  TOPICS
+            rack a  6               1                t1
+            Details: tanist risks --if-fails b1 (or rack:NAME)
+        "#]],
+    );
+}
+
+#[test]
+fn disks_controllers_throttles_and_leaders_are_checked() {
+    let mut monitor = monitor(&format!("{THREE_RACKS}p0..p39 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
+    let dir = |path: &str, offline, free| LogDirState {
+        path: path.to_owned(),
+        offline,
+        volume_bytes: Some((500_000_000_000, free)),
+        cordoned: Some(false),
+    };
+    let dirs =
+        vec![dir("/data1", false, 45_000_000_000), dir("/data2", true, 0), dir("/data3", false, 250_000_000_000)];
+    let broker = BrokerId(2);
+    let reading =
+        LogDirsReading { broker, sent_at: START, dirs, replica_dirs: BTreeMap::new(), replica_bytes: BTreeMap::new() };
+    note(&mut monitor, START, Fact::LogDirs(reading));
+    let ago = [Some(Duration::ZERO), Some(MINUTE), Some(Duration::from_millis(400))];
+    let voters = [101, 102, 103].map(ControllerId).into_iter().zip(ago).collect();
+    let quorum = QuorumReading { voters, ..QuorumReading::sample(101, START, Offset(9), BTreeMap::new()) };
+    note(&mut monitor, START, Fact::Quorum(quorum));
+    let throttle = ("follower.replication.throttled.replicas".to_owned(), "*".to_owned());
+    let effective = Arc::new([(topic(1), [throttle].into())].into());
+    note(&mut monitor, START, Fact::TopicSettings { effective, own: Arc::default() });
+    note(&mut monitor, START, Fact::Reassignments { sent_at: START, partitions: [].into() });
+    let denied = Fact::Unavailable { broker: Some(BrokerId(3)), probe: ProbeKind::LogDirs, error: ProbeError::Denied };
+    note(&mut monitor, START, denied);
+    show_risks(
+        &monitor,
+        START.plus(MINUTE * 5),
+        &expect![[r#"
+            This answer is 5 min old, because this node cannot read Kafka's metadata: see `tanist status`.
+            5 risks, the worst first
+
+            1.  k102, one of 3 controllers, is down. If one more fails, Kafka can neither elect leaders nor change topics.
+                Start k102 again.
+
+            2.  The log directory /data2 of b2 is offline after an I/O error.
+                Repair the disk, then restart b2.
+
+            3.  The disk of b2 is 91 % full: /data1 has 45 GB left. Kafka stops using a disk that is full.
+                Shorten the retention of large topics, move replicas to other brokers, or enlarge the disk.
+
+            4.  Replication is still throttled for t1, but no reassignment is in progress. A broker that restarts may take
+                  very long to catch up.
+                For each topic:
+                  kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics --entity-name TOPIC --delete-config leader.replication.throttled.replicas,follower.replication.throttled.replicas
+
+            5.  b1 leads 40 partitions, while the average is 13.
+                Spread the leaders: tanist change balance
+
+            This node cannot check
+              the log directories of b3 (access denied): run `tanist doctor --acls --config FILE` to see how to give this
+                node's user the missing rights
+        "#]],
+    );
+}
+
+#[test]
+fn certificates_are_a_risk_near_the_end_of_their_lifetime() {
+    const DAY_MS: u64 = 86_400_000;
+    let certificates = [
+        ("kafka-1:9093", 20, 365),
+        ("/etc/tanist/kafka.crt", 13, 365),
+        ("kafka-2:9093", 1, 90),
+        ("kafka-3:9093", 4, 3),
+    ];
+    let certificates = certificates.map(|(name, day, lifetime_days)| CertificateExpiry {
+        certificate: name.to_owned(),
+        wall_ms: day * DAY_MS,
+        lifetime: Duration::from_millis(lifetime_days * DAY_MS),
+    });
+    let found: Vec<_> = super::risks::expiring_certificates(certificates, 2 * DAY_MS).collect();
+    let expected = [("/etc/tanist/kafka.crt", 13), ("kafka-2:9093", 1)]
+        .map(|(name, day)| Risk::CertificateExpires { certificate: name.to_owned(), expires_wall_ms: day * DAY_MS });
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn reassignment_is_stalled_after_ten_minutes_without_progress() {
+    let mut monitor = monitor(&format!("{THREE_RACKS}p0..p1 led b1 of 1,2,3 isr 1,2 min 1\n"));
+    let is_stalled = |monitor: &Monitor, now| {
+        let view = risks(monitor, now, 2);
+        format!("{:?}", view.risks).contains("StalledReassignment")
+    };
+    let moves =
+        |numbers: &[i32]| numbers.iter().map(|number| (partition(*number), OngoingReassignment::default())).collect();
+    // The copy of partition 0 advances each minute, and that of partition 1 stops after five minutes.
+    for minute in 0..=20 {
+        let at = START.plus(MINUTE * minute);
+        let end = |offset: u32| LogEnd { offset: Offset(offset.into()), leader_epoch: Some(LeaderEpoch(7)) };
+        let log_ends = [(partition(0), end(100 * minute)), (partition(1), end(100 * minute.min(5)))].into();
+        note(
+            &mut monitor,
+            at,
+            Fact::Offsets(OffsetsReading {
+                broker: BrokerId(3),
+                sent_at: at,
+                log_ends,
+                high_watermarks: BTreeMap::new(),
+            }),
+        );
+        note(&mut monitor, at, Fact::Reassignments { sent_at: at, partitions: moves(&[0, 1]) });
+        assert_eq!(is_stalled(&monitor, at), 15 <= minute, "minute {minute}");
+    }
+    let at = START.plus(MINUTE * 21);
+    note(&mut monitor, at, Fact::Reassignments { sent_at: at, partitions: moves(&[0]) });
+    assert!(!is_stalled(&monitor, at));
+}

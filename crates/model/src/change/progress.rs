@@ -1,0 +1,357 @@
+//! A recorded change: who requested it, who approved it, and how far it is.
+
+use crate::review::Review;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::effect::{ChangeEffect, Measurement};
+use super::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, SettingChange};
+use crate::ids::{Person, RequestId, TopicId};
+use crate::operator::Reason;
+use crate::record::{Inaction, StepRefusal};
+use crate::time::LogTime;
+use crate::topology::Topic;
+
+/// A change as every Tanist node knows it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Change {
+    /// Shared, because the plan for a large cluster has megabytes.
+    pub plan: Arc<ChangePlan>,
+    pub by: Person,
+    /// Only for display.
+    pub requested_wall_ms: u64,
+    pub status: ChangeStatus,
+    /// Who has approved it, and how many different people have to.
+    pub approvals: BTreeSet<Person>,
+    pub approvals_needed: u8,
+    /// How many steps Kafka has accepted.
+    pub steps_done: u16,
+    /// Whether something remains to be removed at the end, such as a throttle.
+    pub needs_cleanup: bool,
+    /// Why the next step is held back, if that is the last decision.
+    pub held: Option<Inaction>,
+    /// How many attempts have failed since the last success.
+    pub failed_attempts: u16,
+    /// When the first step was planned, and the cluster at that time.
+    pub began: Option<(LogTime, Measurement)>,
+    /// When the change was done, or ended otherwise.
+    pub ended_at: Option<LogTime>,
+    /// Measured some minutes later.
+    pub effect: Option<ChangeEffect>,
+    pub measured_at: Option<LogTime>,
+    /// The limit for copies, if Tanist has lowered it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttle_bytes_per_s: Option<u64>,
+    /// The throttles of somebody else that this change has replaced, as changes that restore them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub foreign_throttles: Vec<SettingChange>,
+    /// When Tanist last removed its own throttle.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unthrottled_at: Option<LogTime>,
+    /// The change whose plan was out of date. This one replaces it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaces: Option<ChangeId>,
+    /// Whether an AI assistant has suggested it in the name of this person.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_assistant: bool,
+    /// What the language model says about its first step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub review: Option<Box<Review>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeStatus {
+    AwaitingApproval {
+        expires_at: LogTime,
+    },
+    Running,
+    /// Copying has stopped. It begins again when somebody resumes the change.
+    Paused {
+        by: Person,
+        reason: String,
+    },
+    Done,
+    Rejected {
+        by: Person,
+        reason: String,
+    },
+    /// Too few people approved it in time.
+    Expired,
+    /// The cluster has changed since the plan was made, so that it cannot start any more.
+    OutOfDate {
+        why: ChangeRefusal,
+    },
+    /// Kafka refused a step several times.
+    Failed {
+        step: u16,
+        refusal: Option<StepRefusal>,
+        /// Kafka's own words.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        kafka_message: Option<String>,
+    },
+}
+
+/// What a record says about a change. The record belongs to the change by its incident ID.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeRecord {
+    Requested {
+        plan: Arc<ChangePlan>,
+        approvals_needed: u8,
+        expires_at: LogTime,
+        by: Person,
+        request: RequestId,
+        /// See [`Change::replaces`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        replaces: Option<ChangeId>,
+        /// See [`Change::by_assistant`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        by_assistant: bool,
+    },
+    Approved {
+        by: Person,
+        request: RequestId,
+    },
+    /// `by` and `request` are missing if Tanist changed the status itself.
+    StatusChanged {
+        status: ChangeStatus,
+        by: Option<Person>,
+        request: Option<RequestId>,
+    },
+    /// The first step follows.
+    Began {
+        cluster: Measurement,
+        /// See [`Change::foreign_throttles`].
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        throttles: Vec<SettingChange>,
+    },
+    /// What the change has done.
+    Measured {
+        effect: Box<ChangeEffect>,
+    },
+}
+
+/// Which part of a change a plan carries out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeStage {
+    /// The step with this index.
+    Step(u16),
+    /// Changes the limit for copies, because other replicas have fallen behind or caught up.
+    Throttle {
+        bytes_per_s: u64,
+    },
+    /// Stops copying, because the change is paused or a broker has failed. Then restores the order of the replicas.
+    StopCopying,
+    Cleanup,
+}
+
+/// What people can do with changes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeCommand {
+    /// Shows the plan of a request, and records nothing.
+    Preview {
+        request: ChangeRequest,
+    },
+    /// Records the plan of a request. It runs once enough people have approved it.
+    Propose {
+        request: ChangeRequest,
+    },
+    /// The same for programs with a language model: a person has to approve the change, whatever its risk.
+    Suggest {
+        request: ChangeRequest,
+    },
+    /// Ends a suggestion that the same person's assistant has made, while it still waits.
+    Withdraw {
+        change: ChangeId,
+    },
+    /// Returns the few changes that would help most.
+    Advise,
+    /// Returns all changes that are not forgotten yet, the newest first.
+    List,
+    Show {
+        change: ChangeId,
+    },
+    Approve {
+        change: ChangeId,
+    },
+    /// Also stops a change that is running.
+    Reject {
+        change: ChangeId,
+        reason: Reason,
+    },
+    Pause {
+        change: ChangeId,
+        reason: Reason,
+    },
+    Resume {
+        change: ChangeId,
+    },
+}
+
+impl ChangeCommand {
+    /// Returns whether Tanist has to make a plan before it can answer. In a large cluster, this takes seconds.
+    pub fn needs_plan(&self) -> bool {
+        match self {
+            Self::Preview { request } | Self::Propose { request } | Self::Suggest { request } => {
+                !matches!(request, ChangeRequest::TanistSetting { .. })
+            }
+            Self::Advise | Self::Approve { .. } | Self::Resume { .. } => true,
+            Self::List | Self::Show { .. } | Self::Withdraw { .. } | Self::Reject { .. } | Self::Pause { .. } => false,
+        }
+    }
+}
+
+/// How far a change is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangeSummary {
+    /// `None` for a preview.
+    pub id: Option<ChangeId>,
+    pub request: ChangeRequest,
+    pub by: Person,
+    pub requested_wall_ms: u64,
+    pub status: ChangeStatus,
+    pub approvals: BTreeSet<Person>,
+    pub approvals_needed: u8,
+    /// An estimate from the sizes of the partitions and the limit for copies, if there is one.
+    pub seconds_left: Option<u64>,
+    /// How many partitions still have to be copied, and how many there are in all steps.
+    pub copying: Option<(u32, u32)>,
+    /// Why Tanist cannot do now what the status says, such as stop the copies of a paused change.
+    pub waits: Option<ChangeWait>,
+    /// The limit for copies, if Tanist has lowered it because other replicas had fallen behind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttle_bytes_per_s: Option<u64>,
+    /// See [`Change::by_assistant`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_assistant: bool,
+    /// The newer change for the same request, if the plan of this one was out of date.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_by: Option<ChangeId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeWait {
+    /// The mode is `observe`.
+    ObserveOnly,
+    /// Somebody has paused Tanist.
+    TanistPaused,
+    /// Only one change moves partitions at a time.
+    OtherChange(ChangeId),
+    /// The guard holds the next step back.
+    Held(Inaction),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangeView {
+    pub summary: ChangeSummary,
+    pub plan: Arc<ChangePlan>,
+    /// The change whose plan was out of date, with this plan. This one replaces it.
+    pub replaces: Option<(ChangeId, Arc<ChangePlan>)>,
+    /// The topics that the plans mention.
+    pub topics: BTreeMap<TopicId, Topic>,
+    /// What the change has done. Tanist measures it some minutes after the end.
+    pub effect: Option<ChangeEffect>,
+    /// What the language model says about its first step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub review: Option<Box<Review>>,
+}
+
+impl Change {
+    /// Returns a new change. It runs at once if it needs no approval.
+    pub fn new(
+        plan: Arc<ChangePlan>,
+        by: Person,
+        requested_wall_ms: u64,
+        approvals_needed: u8,
+        expires_at: LogTime,
+    ) -> Self {
+        let mut change = Self {
+            plan,
+            by,
+            requested_wall_ms,
+            status: ChangeStatus::AwaitingApproval { expires_at },
+            approvals: BTreeSet::new(),
+            approvals_needed,
+            steps_done: 0,
+            needs_cleanup: false,
+            held: None,
+            failed_attempts: 0,
+            began: None,
+            ended_at: None,
+            effect: None,
+            measured_at: None,
+            throttle_bytes_per_s: None,
+            foreign_throttles: Vec::new(),
+            unthrottled_at: None,
+            replaces: None,
+            by_assistant: false,
+            review: None,
+        };
+        if approvals_needed == 0 {
+            change.start();
+        }
+        change
+    }
+
+    /// Starts the change. It is done at once if Kafka has nothing to do.
+    pub fn start(&mut self) {
+        self.status = ChangeStatus::Running;
+        if self.plan.steps.iter().all(|step| matches!(step, ChangeStep::ChangeTanist { .. })) {
+            (self.status, self.steps_done) = (ChangeStatus::Done, 1);
+        }
+    }
+
+    /// Returns the last step of the plan: it removes the throttle, and restores the one from before.
+    pub fn cleanup(&self) -> Option<ChangeStep> {
+        let mut step = self.plan.finally.clone()?;
+        if let ChangeStep::ChangeSettings { settings } = &mut step {
+            let key = |change: &SettingChange| (change.owner, change.name.clone());
+            let before: BTreeMap<_, _> =
+                self.foreign_throttles.iter().map(|setting| (key(setting), &setting.to)).collect();
+            for setting in settings {
+                if let Some(value) = before.get(&key(setting)) {
+                    setting.to.clone_from(value);
+                }
+            }
+        }
+        Some(step)
+    }
+
+    /// Estimates how long Kafka still copies data, if `left` of `all` partitions are not copied yet.
+    pub fn seconds_left(&self, left: u32, all: u32) -> Option<u64> {
+        let preview = &self.plan.preview;
+        let (seconds, planned) = (preview.seconds?, preview.throttle_bytes_per_s?);
+        let seconds = seconds.checked_mul(u64::from(left))?.checked_div(u64::from(all))?;
+        // Tanist may have lowered the limit.
+        let slower = planned.checked_div(self.throttle_bytes_per_s.unwrap_or(planned))?;
+        seconds.checked_mul(slower).filter(|seconds| 0 < *seconds)
+    }
+
+    /// Returns whether Kafka has accepted a step, or may have.
+    pub fn has_begun(&self) -> bool {
+        0 < self.steps_done || self.needs_cleanup
+    }
+
+    /// Returns whether Tanist still has to do something for the change without being asked.
+    pub fn is_active(&self) -> bool {
+        self.status == ChangeStatus::Running || self.needs_cleanup
+    }
+
+    pub fn has_ended(&self) -> bool {
+        match self.status {
+            ChangeStatus::AwaitingApproval { .. } | ChangeStatus::Running | ChangeStatus::Paused { .. } => false,
+            ChangeStatus::Done
+            | ChangeStatus::Rejected { .. }
+            | ChangeStatus::Expired
+            | ChangeStatus::OutOfDate { .. }
+            | ChangeStatus::Failed { .. } => true,
+        }
+    }
+}

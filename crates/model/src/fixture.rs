@@ -1,0 +1,402 @@
+//! Sample values for the tests of all crates.
+//!
+//! The records show a failover with its failback, then a pause during which the guard stops a second plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
+use crate::ids::{
+    BrokerId, ClusterId, Digest, IncidentId, LeaderEpoch, NodeId, PartitionId, Person, Rack, RecordIndex, RequestId,
+    Term, TopicId,
+};
+use crate::ids::{ControllerEpoch, ControllerId, Offset};
+use crate::maintenance::Maintenances;
+use crate::notification::{AlertLevel, Notification};
+use crate::observation::QuorumReading;
+use crate::observation::{ClientTraffic, MetadataLagState, Reachability};
+use crate::operator::impact::{BrokerTrouble, PartitionsAtRisk};
+use crate::operator::view::{AuditHead, BrokerView, Mode, ObservationView, Quorum, StatusView};
+use crate::plan::{
+    Action, Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Move, Origin, OriginalAssignment, Plan,
+    Precondition, Promotion, RecordsAtRisk, Risk, Score, Step, StepCondition,
+};
+use crate::record::{
+    Body, Decision, DecisionVerdict, FailoverStage, Inaction, Outcome, OutcomeStatus, Record, Resolution, StepOutcome,
+    StepRefusal, StepStatus, TimelineEntry,
+};
+use crate::review::{ProceedReason, ReviewOutcome};
+use crate::ruling::{Objection, Ruling};
+use crate::snapshot::{ActiveConstraints, Snapshot};
+use crate::tanist_setting::ChangedSettings;
+use crate::time::LogTime;
+use crate::time::Timestamp;
+use crate::topology::{BrokerState, Partition};
+use crate::topology::{PartitionSet, Topic, Topology};
+
+pub const ORDERS: TopicId = TopicId([0xaa; 16]);
+pub const PAYMENTS: TopicId = TopicId([0xbb; 16]);
+pub const PLAN: Digest = Digest([0x5e; 32]);
+
+/// 2026-11-22 03:10:00 UTC.
+const START_MS: u64 = 1_795_317_000_000;
+
+pub fn b(id: i32) -> BrokerId {
+    BrokerId(id)
+}
+
+pub fn orders(numbers: impl IntoIterator<Item = i32>) -> PartitionSet {
+    numbers.into_iter().map(|number| PartitionId { topic: ORDERS, number }).collect()
+}
+
+/// Returns all records.
+pub fn history() -> Vec<(RecordIndex, Record)> {
+    let c4 = Some(IncidentId(4));
+    let c9 = Some(IncidentId(9));
+    let olga = Person("olga".to_owned());
+    let settings = BTreeMap::from([("mode".to_owned(), "\"auto\"".to_owned())]);
+    let held = Inaction::Held(vec![
+        Objection::Paused,
+        Objection::BlastRadius {
+            unreachable: 2,
+            limit: 1,
+            racks: BTreeSet::from([Rack("r1\u{1b}[2J".to_owned()), Rack("r2".to_owned())]),
+        },
+    ]);
+    let bodies = [
+        (0, None, Body::Initialized { cluster: ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned()) }),
+        (1, None, Body::LeaderElected),
+        (2, None, Body::PolicyChanged { settings }),
+        (127_040, c4, Body::IncidentOpened(finding(FindingKind::LeaderUnreachable, b(1)))),
+        (127_041, c4, Body::Decided(Box::new(acted()))),
+        (127_300, c4, Body::IncidentReclassified { from: FindingKind::LeaderUnreachable, to: crashed() }),
+        (127_460, c4, Body::Outcome(outcome())),
+        (600_000, c4, Body::IncidentClosed { resolution: Resolution::FailedBack }),
+        (1_260_000, c9, Body::IncidentOpened(unresponsive())),
+        (1_260_002, c9, Body::Decided(Box::new(nothing(held.clone())))),
+        (1_320_000, c9, Body::InactionRepeated { why: held.clone(), rounds: 240, duration: Duration::from_secs(60) }),
+        (1_320_001, c9, Body::Alert { alert: alert() }),
+        (1_800_000, None, Body::Resumed { by: olga.clone(), request: RequestId(2) }),
+    ];
+    let mut records: Vec<(u64, Option<IncidentId>, Body)> = bodies.into();
+    let paused = Body::Paused { by: olga, reason: "moving racks".to_owned(), request: RequestId(1) };
+    records.insert(8, (1_200_000, None, paused));
+    let records = records.into_iter().zip(1..);
+    records.map(|((ms, incident, body), index)| (RecordIndex(index), record(ms, renumbered(incident), body))).collect()
+}
+
+/// An alert about the second incident.
+pub fn alert() -> Notification {
+    Notification {
+        key: "inc-10".to_owned(),
+        level: AlertLevel::Page,
+        title: "clients cannot reach the leader of 4 partitions: b3 does not respond".to_owned(),
+        details: vec!["Tanist does not act: Tanist is paused.".to_owned(), "Start b3 again, or replace it.".to_owned()],
+        incident: Some(IncidentId(10)),
+        since_wall_ms: START_MS + 1_260_000,
+    }
+}
+
+/// An incident has the number of the record that opens it. The pause moves this record to 10.
+fn renumbered(incident: Option<IncidentId>) -> Option<IncidentId> {
+    incident.map(|incident_id| if incident_id == IncidentId(9) { IncidentId(10) } else { incident_id })
+}
+
+fn record(ms: u64, incident: Option<IncidentId>, body: Body) -> Record {
+    Record {
+        version: 1,
+        at: LogTime(ms),
+        wall_ms: START_MS + ms,
+        written_by: NodeId(1),
+        term: Term(7),
+        policy: Digest([0x0c; 32]),
+        incident,
+        body,
+    }
+}
+
+fn finding(kind: FindingKind, broker: BrokerId) -> Finding {
+    let vote = |says, reachability, ms| Vote {
+        ballot: says,
+        age: Duration::from_millis(12),
+        reachability,
+        unchanged_for: Duration::from_millis(ms),
+    };
+    Finding {
+        kind,
+        broker,
+        listener: None,
+        votes: BTreeMap::from([
+            (NodeId(1), vote(Ballot::Unreachable, Some(Reachability::Refused), 38)),
+            (NodeId(2), vote(Ballot::Unreachable, Some(Reachability::Refused), 31)),
+            (NodeId(3), vote(Ballot::Undecided, Some(Reachability::Late), 20)),
+        ]),
+        catch_up: CatchUpResult {
+            state: MetadataLagState::Unknown,
+            records_since_unreachable: 0,
+            lagged_since_unreachable: false,
+            caught_up_records: 0,
+        },
+        client_traffic: ClientTraffic::Unknown,
+        partitions_led: 4,
+        unreachable_brokers: 1,
+        unreachable_for: Duration::from_millis(31),
+    }
+}
+
+fn crashed() -> Finding {
+    let catch_up = CatchUpResult {
+        state: MetadataLagState::Missing,
+        records_since_unreachable: 1,
+        lagged_since_unreachable: true,
+        caught_up_records: 0,
+    };
+    Finding { catch_up, ..finding(FindingKind::BrokerCrashed, b(1)) }
+}
+
+fn unresponsive() -> Finding {
+    let mut silent = finding(FindingKind::BrokerUnresponsive, b(3));
+    for vote in silent.votes.values_mut() {
+        vote.reachability = vote.reachability.map(|_| Reachability::TimedOut);
+        vote.ballot = Ballot::Unreachable;
+        vote.unchanged_for = Duration::from_millis(1_240);
+    }
+    silent.catch_up = CatchUpResult {
+        state: MetadataLagState::Lagging(3),
+        records_since_unreachable: 2,
+        lagged_since_unreachable: true,
+        caught_up_records: 0,
+    };
+    silent.client_traffic = ClientTraffic::None;
+    Finding { unreachable_brokers: 2, ..silent }
+}
+
+fn snapshot() -> Snapshot {
+    let topic = |name: &str| Topic { name: name.to_owned(), internal: false, min_isr: Some(2) };
+    let topology = Topology {
+        topics: BTreeMap::from([(ORDERS, topic("orders")), (PAYMENTS, topic("payments"))]),
+        ..Topology::default()
+    };
+    Snapshot {
+        taken_at: LogTime(127_041),
+        taken_by: NodeId(1),
+        controller: None,
+        reports: BTreeMap::new(),
+        voters: BTreeSet::from([NodeId(1), NodeId(2), NodeId(3)]),
+        topology: Arc::new(topology),
+        topology_age: Duration::from_millis(40),
+        topology_sources: [].into(),
+        loads: BTreeMap::new(),
+        log_ends: crate::per_replica::PerReplica::default(),
+        records_in_per_sec: crate::per_replica::PerReplica::default(),
+        bytes_in_per_sec: crate::per_replica::PerReplica::default(),
+        reassigning: BTreeSet::new(),
+        cordoned: BTreeSet::new(),
+        known_directories: BTreeMap::new(),
+        constraints: ActiveConstraints::default(),
+        missing: BTreeSet::new(),
+    }
+}
+
+fn score(lag: u32, load: u32, position: u16) -> CandidateResult {
+    CandidateResult::Score(Score {
+        promotion: Promotion::Neutral,
+        shares_failed_rack: FailedRack::No,
+        lag_permille: lag,
+        lag_bytes_permille: 0,
+        lag_time_permille: 0,
+        rack_permille: 0,
+        load_permille: load,
+        bytes_in_permille: 0,
+        internal_partitions_permille: 0,
+        health_permille: 0,
+        weighted_permille: (4 * lag + 3 * load) / 11,
+        position,
+    })
+}
+
+fn candidate(id: i32, verdict: CandidateResult) -> Candidate {
+    Candidate { broker: b(id), result: verdict }
+}
+
+/// Returns the plan of the first incident.
+pub fn plan() -> Plan {
+    let one = |partitions: PartitionSet, to: [i32; 3]| Move {
+        partitions,
+        leader: Some(b(1)),
+        leader_epoch: LeaderEpoch(5),
+        old_replicas: vec![b(1), b(2), b(3)],
+        new_replicas: to.map(b).to_vec(),
+        new_leader: b(to[0]),
+    };
+    let moves = vec![one(orders([0, 1, 2]), [3, 2, 1]), one(orders([7]), [2, 3, 1])];
+    let preconditions =
+        vec![Precondition::MovesStillValid, Precondition::NotReassigning, Precondition::StillUnreachable(b(1))];
+    let action = Action::RemoveFromIsr { broker: b(1), moves };
+    let unfit = |id, why| candidate(id, CandidateResult::Ineligible(why));
+    Plan {
+        parent: None,
+        origin: Origin::Finding { kind: FindingKind::LeaderUnreachable, broker: b(1) },
+        risk: Risk::Reversible,
+        steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions }],
+        undo: vec![OriginalAssignment {
+            partitions: orders([0, 1, 2, 7]),
+            replicas: vec![b(1), b(2), b(3)],
+            leader: Some(b(1)),
+        }],
+        records_at_risk: vec![RecordsAtRisk { partitions: orders([1]), records: Some(1) }],
+        choices: vec![
+            LeaderChoice {
+                partitions: orders([0, 1, 2]),
+                chosen: Some(b(3)),
+                kafka_choice: Some(b(2)),
+                candidates: vec![
+                    candidate(3, score(0, 100, 2)),
+                    candidate(2, score(200, 300, 1)),
+                    unfit(1, Ineligible::FailedBroker),
+                ],
+            },
+            LeaderChoice {
+                partitions: orders([7]),
+                chosen: Some(b(2)),
+                kafka_choice: Some(b(2)),
+                candidates: vec![
+                    candidate(2, score(200, 300, 1)),
+                    unfit(1, Ineligible::FailedBroker),
+                    unfit(3, Ineligible::NotInIsr),
+                ],
+            },
+        ],
+    }
+}
+
+fn acted() -> Decision {
+    Decision {
+        finding: Some(finding(FindingKind::LeaderUnreachable, b(1))),
+        snapshot: Box::new(snapshot()),
+        plan: Some(plan()),
+        plan_digest: Some(PLAN),
+        ruling: Some(Ruling::Allowed),
+        review: Some(ReviewOutcome::Proceed(ProceedReason::NoReviewer)),
+        verdict: DecisionVerdict::Act {
+            valid_for: Duration::from_millis(800),
+            cool_down_until: LogTime(427_041),
+            deprioritized_until: LogTime(427_041),
+        },
+    }
+}
+
+fn nothing(why: Inaction) -> Decision {
+    Decision {
+        finding: Some(unresponsive()),
+        snapshot: Box::new(snapshot()),
+        plan: None,
+        plan_digest: None,
+        ruling: None,
+        review: None,
+        verdict: DecisionVerdict::DoNothing(why),
+    }
+}
+
+fn outcome() -> Outcome {
+    let mark = |stage, after_us| TimelineEntry { stage, after_us };
+    let done = |step, done, not| StepOutcome {
+        step,
+        status: StepStatus::Done { applied: done, refused: not },
+        kafka_message: None,
+    };
+    Outcome {
+        plan: PLAN,
+        steps: vec![done(1, orders([0, 1, 7]), vec![(StepRefusal::Stale, orders([2]))])],
+        status: OutcomeStatus::Done,
+        timeline: vec![
+            mark(FailoverStage::Suspected, 0),
+            mark(FailoverStage::Confirmed, 31_400),
+            mark(FailoverStage::Committed, 34_900),
+            mark(FailoverStage::Sent(1), 35_100),
+            mark(FailoverStage::Answered(1), 61_000),
+            mark(FailoverStage::Verified, 210_750),
+        ],
+    }
+}
+
+impl BrokerView {
+    /// Returns a broker that has not answered any node for this long.
+    pub fn silent(id: BrokerId, unchanged_for: Duration) -> Self {
+        let seen = ObservationView {
+            reachability: Reachability::Refused,
+            unchanged_for,
+            metadata_lag: MetadataLagState::Unknown,
+        };
+        Self {
+            id,
+            rack: None,
+            state: BrokerState::Active,
+            partitions_led: 0,
+            replicas: 1,
+            trouble: Some(BrokerTrouble::Down),
+            observations: (1..=3).map(|node| (NodeId(node), seen)).collect(),
+            failed_log_dirs: None,
+            detection: None,
+        }
+    }
+}
+
+impl StatusView {
+    /// Returns the status of a new trio that knows no broker.
+    pub fn empty() -> Self {
+        Self {
+            node: NodeId(1),
+            now_wall_ms: 0,
+            impacts: Vec::new(),
+            at_risk: PartitionsAtRisk::default(),
+            works_again_for: None,
+            cluster: None,
+            leader: Some(NodeId(1)),
+            term: Term(1),
+            quorum: Quorum::Present,
+            mode: Mode::Auto,
+            settings: ChangedSettings::new(),
+            paused: None,
+            maintenance: Maintenances::new(),
+            policy: Digest::default(),
+            nodes: Vec::new(),
+            controller: None,
+            brokers: Vec::new(),
+            incidents: Vec::new(),
+            plans: Vec::new(),
+            changes: Vec::new(),
+            alerts: Vec::new(),
+            audit: AuditHead { index: RecordIndex(0), hash: None, at: LogTime(0) },
+            missing: BTreeSet::new(),
+            unavailable_probes: BTreeSet::new(),
+            problems: Vec::new(),
+        }
+    }
+}
+
+impl Partition {
+    /// Raises the leader epoch if the leader differs from the one in `before`.
+    pub fn with_epoch_after(mut self, before: Option<&Self>) -> Self {
+        if let Some(before) = before.filter(|before| before.leader != self.leader) {
+            self.leader_epoch = self.leader_epoch.max(LeaderEpoch(before.leader_epoch.0 + 1));
+        }
+        self
+    }
+}
+
+impl QuorumReading {
+    /// Creates a reading in which `brokers` gives each broker's position in the metadata log, and `end` is its end.
+    pub fn sample(controller: i32, sent_at: Timestamp, end: Offset, brokers: BTreeMap<BrokerId, Offset>) -> Self {
+        Self {
+            sent_at,
+            controller: ControllerId(controller),
+            controller_epoch: ControllerEpoch(controller),
+            high_watermark: end,
+            controller_log_end: end,
+            log_ends: brokers,
+            voters: BTreeMap::new(),
+        }
+    }
+}

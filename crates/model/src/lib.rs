@@ -1,0 +1,48 @@
+//! Plain data types that all other crates share.
+//!
+//! The main words, which have the same meaning in code, logs, tests and documentation:
+//!
+//! - **finding**: a failure kind, with its evidence and each node's vote.
+//! - **incident**: everything recorded about one failure, from detection to recovery (`inc-17`).
+//! - **plan**: ordered steps with preconditions, an undo, a risk and a digest.
+//! - **guard**, **objection**: the independent check of a plan; one reason why it stops the plan.
+//! - **approval**: a named person lets a plan run.
+//! - **review**: what the language model said about a plan.
+//! - **alert**: something that a person should look at.
+//! - **change**: what a person has requested, such as more replicas (`chg-31`).
+//! - **record**: one entry of the audit log, which is replicated and hash-chained.
+
+pub mod acl;
+pub mod broker_setting;
+pub mod canonical_json;
+pub mod chain;
+pub mod change;
+pub mod checkup;
+pub mod finding;
+pub mod fixture;
+pub mod ids;
+pub mod login;
+pub mod lost_records;
+pub mod maintenance;
+pub mod notification;
+pub mod observation;
+pub mod operator;
+pub mod people;
+pub mod per_partition;
+pub mod per_replica;
+pub mod places;
+pub mod plan;
+pub mod record;
+pub mod review;
+pub mod ruling;
+mod schema;
+pub mod sent_alert;
+pub mod setting;
+pub mod similar;
+pub mod snapshot;
+pub mod tanist_setting;
+pub mod throttle;
+pub mod time;
+pub mod topic_setting;
+pub mod topology;
+pub mod trio;

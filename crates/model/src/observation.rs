@@ -1,0 +1,374 @@
+//! Observations that one node makes, and the report about them that it sends to the other nodes.
+
+mod probe_request;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize, Serializer};
+
+pub use self::probe_request::ProbeRequest;
+use super::ids::{BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, Offset, PartitionId, TopicId};
+use super::login::LoginFailure;
+use super::time::{Millis, OptionalMillis, Timestamp};
+use super::topology::{OngoingReassignment, Topology};
+use crate::schema::schema_as;
+
+/// Time between two pings of a broker.
+pub const PING_INTERVAL: Duration = Duration::from_millis(250);
+
+/// One observation of this node. It never leaves the node.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Observation {
+    pub at: Timestamp,
+    pub fact: Fact,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Fact {
+    /// The result of a ping (`ApiVersions`) on the persistent connection.
+    Ping {
+        broker: BrokerId,
+        listener: Listener,
+        /// Only the answer to a request that was sent after a failure shows that the broker works again.
+        sent_at: Timestamp,
+        outcome: PingOutcome,
+    },
+    /// A change of the persistent connection, or the result of a new connection after it closed.
+    Connection {
+        broker: BrokerId,
+        listener: Listener,
+        event: ConnectionEvent,
+    },
+    /// Whether the broker accepts another connection while the ones that are open work. With the reason if it does not.
+    NewConnection {
+        broker: BrokerId,
+        error: Option<ProbeError>,
+    },
+    Topology(TopologyReading),
+    Quorum(QuorumReading),
+    Offsets(OffsetsReading),
+    LogDirs(LogDirsReading),
+    /// Partitions that are being reassigned
+    Reassignments {
+        sent_at: Timestamp,
+        partitions: BTreeMap<PartitionId, OngoingReassignment>,
+    },
+    /// The settings of all or some topics
+    TopicSettings {
+        /// The settings that Tanist monitors.
+        effective: TopicSettings,
+        /// The settings that people can change through Tanist, without defaults.
+        own: TopicSettings,
+    },
+    /// The throttles of a broker, and its settings that people can change through Tanist
+    BrokerSettings {
+        broker: BrokerId,
+        settings: Arc<BrokerSettings>,
+    },
+    /// How well this node itself runs.
+    LocalHealth(LocalHealthSample),
+    /// A probe without a result. This says nothing about the broker's health.
+    Unavailable {
+        /// `None` if the probe was about the whole cluster.
+        broker: Option<BrokerId>,
+        probe: ProbeKind,
+        error: ProbeError,
+    },
+}
+
+impl Fact {
+    /// Returns the broker whose connection the observation is about, if any.
+    pub fn broker(&self) -> Option<BrokerId> {
+        match self {
+            Self::Ping { broker, .. } | Self::Connection { broker, .. } | Self::NewConnection { broker, .. } => {
+                Some(*broker)
+            }
+            Self::Unavailable { broker, .. } => *broker,
+            Self::Topology(_)
+            | Self::Quorum(_)
+            | Self::Offsets(_)
+            | Self::LogDirs(_)
+            | Self::Reassignments { .. }
+            | Self::TopicSettings { .. }
+            | Self::BrokerSettings { .. }
+            | Self::LocalHealth(_) => None,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ProbeKind {
+    Connection,
+    /// `ApiVersions`
+    Ping,
+    /// `Metadata`
+    Metadata,
+    /// `DescribeQuorum`
+    Quorum,
+    /// `ListOffsets` with replica ID -2
+    Offsets,
+    /// `DescribeLogDirs`
+    LogDirs,
+    /// `ListPartitionReassignments`
+    Reassignments,
+}
+
+/// Why a probe has no result. None of these reasons means that the broker has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ProbeError {
+    NotTried,
+    /// Kafka refused the request. The broker itself works.
+    Denied,
+    /// This node could not log in. The broker itself may work.
+    LoginFailed(LoginFailure),
+    Throttled,
+    /// The broker accepted the connection and closed it before the first answer: it probably has too many connections.
+    ConnectionLimit,
+    /// This node has no address for the listener, or no network route to it.
+    NoRoute,
+    Malformed,
+    /// The broker belongs to another cluster than the configured one.
+    WrongCluster,
+    /// No broker or controller answered in time.
+    NoAnswer,
+    /// The answer is older than the event that it should explain.
+    Stale,
+    /// Kafka supports no version of the request that Tanist supports.
+    Unsupported,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PingOutcome {
+    Answered {
+        rtt: Duration,
+    },
+    /// The ping got no answer within `after`. The connection is closed.
+    TimedOut {
+        after: Duration,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConnectionEvent {
+    /// A new connection was opened and got its first answer.
+    Opened,
+    /// The broker closed the persistent connection (FIN or RST).
+    Closed,
+    Refused,
+    /// A new connection was not accepted in time.
+    TimedOut,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct TopologyReading {
+    pub topology: Arc<Topology>,
+    /// The brokers that have answered. For each partition, the higher leader epoch counts.
+    pub sources: BTreeSet<BrokerId>,
+    pub sent_at: Timestamp,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuorumReading {
+    pub sent_at: Timestamp,
+    pub controller: ControllerId,
+    /// After a change of the epoch, the metadata lag is unknown until two more records have been written.
+    pub controller_epoch: ControllerEpoch,
+    pub high_watermark: Offset,
+    pub controller_log_end: Offset,
+    /// Each broker's position in the metadata log. A broker that is missing here lags.
+    pub log_ends: BTreeMap<BrokerId, Offset>,
+    /// All controllers that vote, and how long ago each of them last fetched from the active one. `None` if it has not
+    /// fetched since the last election.
+    pub voters: BTreeMap<ControllerId, Option<Duration>>,
+}
+
+/// The offsets that one broker reports for its own replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OffsetsReading {
+    pub broker: BrokerId,
+    pub sent_at: Timestamp,
+    pub log_ends: BTreeMap<PartitionId, LogEnd>,
+    /// Of partitions that the broker leads. All in-sync replicas have the records before this offset. Empty if only log
+    /// ends were read.
+    pub high_watermarks: BTreeMap<PartitionId, Offset>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+pub struct LogEnd {
+    pub offset: Offset,
+    /// The leader epoch that the broker has applied. Compare offsets only if these epochs are equal and current.
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+schema_as!((Offset, Option<LeaderEpoch>): LogEnd);
+
+/// Written as `[offset, leader epoch]`, because a record can contain thousands of these.
+impl Serialize for LogEnd {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (self.offset, self.leader_epoch).serialize(serializer)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogDirsReading {
+    pub broker: BrokerId,
+    pub sent_at: Timestamp,
+    pub dirs: Vec<LogDirState>,
+    pub replica_bytes: BTreeMap<PartitionId, u64>,
+    /// The position in `dirs` of the directory with each replica. Empty if the broker has only one directory.
+    pub replica_dirs: BTreeMap<PartitionId, usize>,
+}
+
+/// A log directory and the volume that it is on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogDirState {
+    pub path: String,
+    /// Whether Kafka has given up the directory after an I/O error.
+    pub offline: bool,
+    /// The total and the free space of the volume, if the broker reports them.
+    pub volume_bytes: Option<(u64, u64)>,
+    /// Whether the directory takes no new replicas (KIP-1066). `None` before Kafka 4.3.
+    pub cordoned: Option<bool>,
+}
+
+/// The values of settings for each topic. An effective value can be a default of the brokers.
+pub type TopicSettings = Arc<BTreeMap<TopicId, BTreeMap<String, String>>>;
+
+/// The values of a broker's settings.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct BrokerSettings {
+    /// With defaults.
+    pub effective: BTreeMap<String, String>,
+    /// What somebody has set for this broker while it was running.
+    pub own: BTreeMap<String, String>,
+    /// What somebody has set for all brokers while they were running.
+    pub shared: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LocalHealthSample {
+    pub timer_lag: Duration,
+    /// The longest fsync since the last sample.
+    pub slowest_fsync: Duration,
+}
+
+/// One node's report on all brokers. It contains ages instead of timestamps, because the nodes' clocks differ.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Report {
+    /// The node's health score about itself, from 0 (good) to 8. From `detect.abstain_at_health_score` on it does not
+    /// vote.
+    pub local_health: u8,
+    /// Whether this node's requests reach the active controller.
+    pub reaches_controller: bool,
+    pub brokers: BTreeMap<BrokerId, BrokerObservation>,
+    /// Brokers on which this node has no vote (`node.shares_host_with`).
+    pub no_vote_on: BTreeSet<BrokerId>,
+}
+
+/// One node's view of one broker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BrokerObservation {
+    pub listener: Listener,
+    pub reachability: Reachability,
+    /// For an unreachable broker: the time since it first became unreachable.
+    #[serde(with = "Millis", rename = "unchanged_for_ms")]
+    pub unchanged_for: Duration,
+    /// How long ago the last request that got an answer was sent.
+    #[serde(with = "OptionalMillis", rename = "last_success_sent_ago_ms")]
+    pub last_success_sent_ago: Option<Duration>,
+    /// Time since the last answer arrived.
+    #[serde(with = "OptionalMillis", rename = "silent_for_ms")]
+    pub silent_for: Option<Duration>,
+    /// Silence after which this node reports the broker as unreachable, before it is adjusted for the node's local
+    /// health.
+    #[serde(with = "Millis", rename = "timeout_ms")]
+    pub timeout: Duration,
+    pub metadata_lag: MetadataLag,
+    pub client_traffic: ClientTraffic,
+    /// Why new connections fail, although the ones that are open work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_connection_error: Option<ProbeError>,
+    /// How often the broker has recently paused for seconds.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub long_pauses: u32,
+    /// How long answers usually take at the moment, if clients notice it.
+    #[serde(with = "OptionalMillis", rename = "slow_answers_ms", default, skip_serializing_if = "Option::is_none")]
+    pub slow_answers: Option<Duration>,
+    /// Whether the broker has been in no ISR since it returned.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_catching_up: bool,
+}
+
+/// Skips fields that older records do not have, so that those records still serialize to the same bytes.
+fn is_zero(count: &u32) -> bool {
+    *count == 0
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Reachability {
+    Reachable,
+    /// No answer for 1.5 times the usual gap. The node is probing again.
+    Late,
+    /// Two new connections were refused.
+    Refused,
+    /// No answer within the timeout.
+    TimedOut,
+    /// The broker answers again, but not yet for long enough to count as healthy.
+    Recovering,
+    Unknown(ProbeError),
+}
+
+impl Reachability {
+    pub fn is_unreachable(self) -> bool {
+        matches!(self, Self::Refused | Self::TimedOut)
+    }
+}
+
+/// Whether a broker follows the metadata log, according to this node's `DescribeQuorum` requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct MetadataLag {
+    pub state: MetadataLagState,
+    /// Metadata records since the broker became unreachable, or all records while it is reachable. 0 means that no
+    /// record has been written yet.
+    pub records_since_unreachable: u32,
+    /// Whether the broker lagged behind any of these records.
+    pub lagged_since_unreachable: bool,
+    /// Consecutive metadata records that the broker has fetched in time.
+    pub caught_up_records: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MetadataLagState {
+    /// There is no result yet, or the active controller has changed less than two records ago.
+    #[default]
+    Unknown,
+    CaughtUp,
+    /// The broker lacks this many records that another broker had earlier.
+    Lagging(u64),
+    /// The broker is not in the answer. This counts as lagging.
+    Missing,
+}
+
+impl MetadataLagState {
+    pub fn is_lagging(self) -> bool {
+        matches!(self, Self::Lagging(_) | Self::Missing)
+    }
+}
+
+/// Whether clients can write to the broker's partitions. Its followers' log ends show it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ClientTraffic {
+    /// There are fewer than two readings since the broker became unreachable.
+    #[default]
+    Unknown,
+    None,
+    Active(u32),
+}

@@ -1,0 +1,502 @@
+//! Requests from operators and their responses. The controller, the servers and the command line share these types.
+//!
+//! All input from people is validated while it is parsed, so the controller gets only valid values.
+
+pub mod capacity;
+pub mod chat;
+pub mod event;
+pub mod impact;
+pub mod incident;
+mod input;
+pub mod leadership;
+pub mod question;
+pub mod replication;
+pub mod restart_check;
+pub mod risk;
+mod verification;
+pub mod view;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jiff::civil::DateTime;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::change::advice::AdviceView;
+use super::change::{ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeSummary, ChangeView};
+use super::checkup::CheckupView;
+use super::ids::{BrokerId, Digest, IncidentId, NodeId, Person, RecordIndex, RequestId, Term};
+use super::maintenance::Maintenances;
+use super::notification::AlertLevel;
+use super::people::PeopleView;
+use super::plan::PlanDigest;
+use super::record::Record;
+use super::time::Millis;
+use capacity::{CapacityView, Traffic};
+use chat::{ChatMessage, Focus, Interpretation, ModelTurn, Sentence};
+use event::{EventFilter, EventsView, PastPartition, PastPartitionView};
+use impact::Impact;
+use incident::{ConsumerGroupsView, IncidentsView};
+pub use input::{DigestPrefix, REASON_CHARS_MAX, Reason, TopicName};
+use question::{NamedPartition, WhyQuestion};
+use replication::{BrokersView, PartitionQuery, PartitionsView};
+use restart_check::{RestartCheck, RestartCheckView};
+use risk::{FailureForecast, FailureTarget, RisksView};
+pub use verification::{AuditVerification, ChainFault, HeadCopy, HeadSource};
+use view::{PlanDifference, PlanView, StatusView};
+
+/// The version of requests and responses. A server refuses newer ones.
+pub const OPERATOR_VERSION: u32 = 1;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OperatorRequest {
+    /// Repeated requests have the same ID.
+    pub id: RequestId,
+    /// The operator's name from the socket or the client certificate. The request itself cannot set it.
+    pub by: Person,
+    pub body: RequestBody,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RequestBody {
+    Status,
+    /// What clients feel now. A part of the status that only the leader knows exactly.
+    Impacts,
+    Brokers,
+    Partitions(PartitionQuery),
+    RestartCheck(RestartCheck),
+    PlanList,
+    PlanShow {
+        digest: DigestPrefix,
+    },
+    Approve {
+        digest: DigestPrefix,
+    },
+    Reject {
+        digest: DigestPrefix,
+        reason: Reason,
+    },
+    /// Returns the newest records, oldest first.
+    AuditList {
+        limit: u32,
+        incident: Option<IncidentId>,
+        since: Option<RecordIndex>,
+    },
+    AuditShow {
+        index: RecordIndex,
+    },
+    /// Verifies this node's hash chain, and compares its head with redb and the other nodes.
+    AuditVerify,
+    AuditExport {
+        from: RecordIndex,
+    },
+    /// Returns the incidents that began in this period, newest first.
+    Incidents {
+        #[serde(with = "Millis", rename = "since_ms")]
+        since: Duration,
+        limit: u32,
+    },
+    Why {
+        question: WhyQuestion,
+    },
+    /// Returns the consumer groups that read the topics of an incident.
+    ConsumerGroups {
+        incident: IncidentId,
+    },
+    Risks,
+    /// Forecasts what stops if these brokers and racks fail together.
+    Forecast {
+        failed: BTreeSet<FailureTarget>,
+    },
+    /// Returns sizes and free space, with a forecast for this traffic.
+    Capacity(Traffic),
+    Events(EventFilter),
+    PastPartition(PastPartition),
+    /// Restores the replica order that was recorded for an incident. This creates a new plan.
+    Undo {
+        incident: IncidentId,
+    },
+    Pause {
+        reason: Reason,
+    },
+    Resume,
+    /// Ignores brokers while somebody works on them. If one is in maintenance already, this replaces the end.
+    BeginMaintenance {
+        brokers: BTreeSet<BrokerId>,
+        #[serde(with = "Millis", rename = "lasts_ms")]
+        lasts: Duration,
+        reason: Reason,
+    },
+    EndMaintenance {
+        brokers: BTreeSet<BrokerId>,
+    },
+    Maintenance,
+    /// Returns who has a role or a token.
+    People,
+    /// Finds out what Tanist can do on this Kafka cluster. This asks Kafka.
+    Checkup,
+    /// Sends a sample to each receiver of alerts.
+    TestAlerts {
+        level: AlertLevel,
+    },
+    /// Finds out what a sentence means. This changes nothing.
+    Interpret {
+        sentence: Sentence,
+        /// What the previous sentence was about.
+        focus: Focus,
+    },
+    /// Asks the language model for the next message of a conversation. The sender carries out its tool calls. While the
+    /// model is writing, the answer is the text so far, and the sender repeats the request.
+    Converse {
+        messages: Vec<ChatMessage>,
+    },
+    Change(ChangeCommand),
+}
+
+/// What an operator may do. Each role includes the ones before it.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::Display,
+    strum::EnumString,
+    strum::VariantNames,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum UserRole {
+    /// May do nothing, not even sign in.
+    #[serde(rename = "none")]
+    #[strum(serialize = "none")]
+    Excluded,
+    /// May read everything. Every operator who can connect has this role.
+    Reader,
+    /// May also suggest changes, which wait until a person approves them. This is for programs with a language model.
+    Assistant,
+    /// May also pause, resume and undo.
+    Operator,
+    /// May also approve and reject plans.
+    Approver,
+    /// May also change the settings of Tanist itself, and what other people may do.
+    Admin,
+}
+
+/// Whether a sample has reached a receiver of alerts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SampleResult {
+    pub receiver: String,
+    /// Why it has not arrived.
+    pub problem: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum OperatorResponse {
+    Status(Box<StatusView>),
+    Impacts(Vec<Impact>),
+    Brokers(BrokersView),
+    Partitions(PartitionsView),
+    RestartCheck(RestartCheckView),
+    Plans(Vec<PlanView>),
+    Plan(Box<PlanView>),
+    Records(Vec<AuditEntry>),
+    Record(Box<AuditEntry>),
+    Verified(AuditVerification),
+    ExportPage {
+        /// NDJSON lines in the format of [`crate::chain::export`].
+        lines: Vec<String>,
+        /// The first record of the next page, if there is one.
+        next: Option<RecordIndex>,
+    },
+    Incidents(Box<IncidentsView>),
+    ConsumerGroups(ConsumerGroupsView),
+    People(PeopleView),
+    Checkup(Box<CheckupView>),
+    AlertsTested(Vec<SampleResult>),
+    Explained(Explanation),
+    /// The brokers in maintenance.
+    Maintenance(Maintenances),
+    Risks(Box<RisksView>),
+    Forecast(Box<FailureForecast>),
+    Capacity(Box<CapacityView>),
+    Events(Box<EventsView>),
+    PastPartition(Box<PastPartitionView>),
+    Interpreted(Box<Interpretation>),
+    Said(ModelTurn),
+    /// The change that the request was about.
+    Change(Box<ChangeView>),
+    /// The newest first.
+    Changes(Vec<ChangeSummary>),
+    Advice(Box<AdviceView>),
+    Done {
+        /// The record that was committed for the request, if any.
+        record: Option<RecordIndex>,
+        /// The plan that the request affected or created, if any.
+        plan: Option<PlanDigest>,
+        /// The change for which Kafka continues to copy data although Tanist is now paused.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        copying: Option<ChangeId>,
+    },
+    /// The approval counts, but `missing` more people must approve the plan.
+    MoreApprovalsNeeded {
+        plan: PlanDigest,
+        missing: u8,
+    },
+    /// The plan now waits for approval.
+    PendingApproval {
+        plan: PlanDigest,
+        approvals_needed: u8,
+    },
+    Superseded {
+        plan: PlanDigest,
+        by: Option<PlanDigest>,
+        difference: Vec<PlanDifference>,
+    },
+    NotFound(NotFound),
+    Refused(RequestRefusal),
+    /// Tanist's leader changed while the request was on its way. Nothing was recorded.
+    NotLeader {
+        leader: NodeId,
+    },
+    /// There is no leader, or it cannot reach another node. Nothing was recorded.
+    NoQuorum {
+        term: Term,
+        /// Nodes that this node has heard from recently, including itself.
+        reachable_nodes: Vec<NodeId>,
+    },
+    /// The request may have been recorded. Send it again with the same ID.
+    OutcomeUnknown,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditEntry {
+    pub index: RecordIndex,
+    /// The chain's hash after this record, if the answering node has it.
+    pub hash: Option<Digest>,
+    pub record: Record,
+}
+
+/// The answer to a `why` question. It comes from records, and from the changes of the cluster that the node has seen.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Explanation {
+    /// How the question was understood.
+    pub question: String,
+    pub found: AnswerFound,
+    pub lines: Vec<String>,
+    /// The records that support the answer.
+    pub cites: Vec<RecordIndex>,
+    /// Whether the same question with `details` has a longer answer.
+    #[serde(default)]
+    pub has_details: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AnswerFound {
+    Yes,
+    #[default]
+    No,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NotFound {
+    /// No plan's digest begins with this prefix.
+    Plan(DigestPrefix),
+    /// Several plans' digests begin with this prefix.
+    Ambiguous(Vec<PlanDigest>),
+    Record {
+        index: RecordIndex,
+        last: RecordIndex,
+    },
+    /// The incident does not exist, or it has no recorded replica order to restore.
+    Incident(IncidentId),
+    /// This broker is not in maintenance.
+    Maintenance(BrokerId),
+    Topic {
+        name: TopicName,
+        /// The most similar one comes first.
+        similar: Vec<String>,
+    },
+    Change(ChangeId),
+    /// The topic has fewer partitions.
+    Partition {
+        partition: NamedPartition,
+        partitions: u32,
+    },
+    /// The cluster has no such broker or rack.
+    FailureTarget {
+        target: FailureTarget,
+        known: Vec<FailureTarget>,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RequestRefusal {
+    MissingRole {
+        by: Person,
+        needed: UserRole,
+    },
+    /// The same person has already approved the plan. Another person must do it.
+    AlreadyApproved {
+        by: Person,
+    },
+    /// This person has requested the change, and the settings ask for the approval of another one.
+    OwnRequest {
+        by: Person,
+    },
+    Expired {
+        plan: PlanDigest,
+    },
+    /// An assistant can only withdraw its own suggestions, and only while they wait.
+    NotSuggested {
+        change: ChangeId,
+    },
+    Held(Vec<super::ruling::Objection>),
+    /// The requested change is not possible or not allowed.
+    Change(ChangeRefusal),
+    /// It is not possible to make the requested plan.
+    NoPlan(super::record::NoPlan),
+    /// The mode is `observe`, so Tanist sends no changes.
+    ObserveOnly,
+    /// A pause file on this node pauses automation. Remove the file.
+    PausedByFile {
+        node: NodeId,
+    },
+    Busy,
+    UnsupportedVersion {
+        newest_supported: u32,
+    },
+    AuditRebuilding,
+    /// This node has not read Kafka's metadata since its start.
+    NoMetadata,
+    /// This node cannot read the files with the recorded changes of the cluster.
+    EventsUnreadable,
+}
+
+/// Tanist needs up to 10 s to plan the replicas of a large cluster, and other plans may come first.
+const PLANNING_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Enough for an election in the trio, which takes seconds. A commit takes milliseconds.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// Which part of Tanist answers a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AnsweredBy {
+    /// The controller of the node that a person asks. This changes nothing.
+    AnyController,
+    /// The leader's controller, which can change something.
+    LeadersController,
+    /// The leader's monitor. Only that has recent log ends.
+    LeadersMonitor,
+    /// This node's copy of the audit log.
+    AuditLog,
+    /// This node's record of the changes in the Kafka cluster.
+    RecordedEvents,
+    /// The known sentences of the chat, or the language model.
+    Chat,
+}
+
+impl AnsweredBy {
+    /// Returns whether other nodes pass the request on to the leader.
+    pub fn needs_leader(self) -> bool {
+        matches!(self, Self::LeadersController | Self::LeadersMonitor)
+    }
+}
+
+/// How Tanist treats a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RequestRule {
+    pub answered_by: AnsweredBy,
+    /// The lowest role that may send it.
+    pub role: UserRole,
+    /// How long a node waits for the answer of the trio. Servers and clients wait a little longer, so that its answer
+    /// arrives first.
+    pub within: Duration,
+}
+
+impl RequestBody {
+    /// Returns whether Tanist has to plan a change before it can answer.
+    pub fn needs_plan(&self) -> bool {
+        matches!(self, Self::Change(command) if command.needs_plan())
+    }
+
+    /// Replaces times such as "5 min ago" by what they mean now, in UTC.
+    pub fn fix_times(&mut self, now: DateTime) {
+        let moment = match self {
+            Self::Why { question } => question.moment.as_mut(),
+            Self::PastPartition(past) => Some(&mut past.at),
+            _ => None,
+        };
+        if let Some(moment) = moment {
+            *moment = moment.at(now);
+        }
+    }
+
+    /// Returns who answers this request, who may send it and how long the answer may take. This is the only list of all
+    /// requests.
+    pub fn rule(&self) -> RequestRule {
+        let (answered_by, role) = match self {
+            Self::Status
+            | Self::PlanList
+            | Self::PlanShow { .. }
+            | Self::Maintenance
+            | Self::People
+            | Self::Checkup => (AnsweredBy::AnyController, UserRole::Reader),
+            Self::Impacts
+            | Self::Brokers
+            | Self::Partitions(_)
+            | Self::RestartCheck(_)
+            | Self::Risks
+            | Self::Forecast { .. }
+            | Self::Capacity(_) => (AnsweredBy::LeadersMonitor, UserRole::Reader),
+            Self::AuditList { .. }
+            | Self::AuditShow { .. }
+            | Self::AuditVerify
+            | Self::AuditExport { .. }
+            | Self::Incidents { .. }
+            | Self::ConsumerGroups { .. }
+            | Self::Why { .. } => (AnsweredBy::AuditLog, UserRole::Reader),
+            Self::Events(_) | Self::PastPartition(_) => (AnsweredBy::RecordedEvents, UserRole::Reader),
+            Self::Interpret { .. } | Self::Converse { .. } => (AnsweredBy::Chat, UserRole::Reader),
+            Self::TestAlerts { .. } => (AnsweredBy::AnyController, UserRole::Operator),
+            Self::Undo { .. }
+            | Self::Pause { .. }
+            | Self::Resume
+            | Self::BeginMaintenance { .. }
+            | Self::EndMaintenance { .. } => (AnsweredBy::LeadersController, UserRole::Operator),
+            Self::Approve { .. } | Self::Reject { .. } => (AnsweredBy::LeadersController, UserRole::Approver),
+            Self::Change(command) => match command {
+                ChangeCommand::Advise
+                | ChangeCommand::List
+                | ChangeCommand::Show { .. }
+                | ChangeCommand::Preview { .. } => (AnsweredBy::AnyController, UserRole::Reader),
+                ChangeCommand::Propose { request: ChangeRequest::TanistSetting { .. } }
+                | ChangeCommand::Suggest { request: ChangeRequest::TanistSetting { .. }, .. } => {
+                    (AnsweredBy::LeadersController, UserRole::Admin)
+                }
+                ChangeCommand::Suggest { .. } | ChangeCommand::Withdraw { .. } => {
+                    (AnsweredBy::LeadersController, UserRole::Assistant)
+                }
+                ChangeCommand::Propose { .. } | ChangeCommand::Pause { .. } | ChangeCommand::Resume { .. } => {
+                    (AnsweredBy::LeadersController, UserRole::Operator)
+                }
+                ChangeCommand::Approve { .. } | ChangeCommand::Reject { .. } => {
+                    (AnsweredBy::LeadersController, UserRole::Approver)
+                }
+            },
+        };
+        let within = if self.needs_plan() { PLANNING_TIMEOUT } else { ANSWER_TIMEOUT };
+        RequestRule { answered_by, role, within }
+    }
+}

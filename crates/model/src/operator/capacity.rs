@@ -1,0 +1,69 @@
+//! The answer to `tanist capacity`: how large topics are, how much arrives, and when disks are full.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::BrokerId;
+use crate::time::OptionalMillis;
+
+/// The traffic of a forecast.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct Traffic {
+    /// So many times the present traffic.
+    pub times: u32,
+    /// What a new topic with three replicas receives in addition, if Kafka keeps its records for 7 days.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub new_topic_bytes_per_s: u64,
+}
+
+impl Traffic {
+    pub const PRESENT: Self = Self { times: 1, new_topic_bytes_per_s: 0 };
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
+fn is_zero(bytes: &u64) -> bool {
+    *bytes == 0
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CapacityView {
+    #[serde(flatten)]
+    pub traffic: Traffic,
+    /// The traffic is known only after the sizes of all replicas have been read twice.
+    pub is_traffic_known: bool,
+    /// The disk that fills up first comes first.
+    pub disks: Vec<DiskView>,
+    /// The largest topic comes first.
+    pub topics: Vec<TopicSize>,
+    pub more_topics: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DiskView {
+    pub broker: BrokerId,
+    pub total_bytes: u64,
+    pub free_bytes: u64,
+    /// The used share when Kafka deletes as much as arrives. `None` if something grows forever.
+    pub percent_then: Option<u16>,
+    /// `None` if the disk does not fill up.
+    #[serde(with = "OptionalMillis", rename = "full_after_ms")]
+    pub full_after: Option<Duration>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TopicSize {
+    pub name: String,
+    pub partitions: u32,
+    /// Of all replicas.
+    pub bytes: u64,
+    /// From producers, at present.
+    pub bytes_in_per_s: u64,
+    /// How long Kafka keeps records. `None` means without limit.
+    #[serde(with = "OptionalMillis", rename = "retention_ms")]
+    pub retention: Option<Duration>,
+    /// The settings that differ from the defaults of the brokers.
+    pub settings: BTreeMap<String, String>,
+}

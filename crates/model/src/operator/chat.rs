@@ -1,0 +1,132 @@
+//! Sentences of operators, for `tanist ask` and `tanist chat`, and what they mean.
+
+use std::str::FromStr;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::change::ChangeId;
+use crate::ids::{BrokerId, IdError};
+use crate::review::NoReview;
+
+/// The longest sentence, in characters. Two names of topics fit into it.
+const SENTENCE_CHARS_MAX: usize = 600;
+
+/// What an operator types, in one line.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(try_from = "String")]
+pub struct Sentence(String);
+
+/// What the previous sentence was about. The words "it" and "its" mean this.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Focus {
+    pub topic: Option<String>,
+    pub broker: Option<BrokerId>,
+    /// The last change that was requested, for "undo that".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub change: Option<ChangeId>,
+}
+
+/// What a sentence means, and what the next one can refer to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Interpretation {
+    pub meaning: Meaning,
+    pub focus: Focus,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Meaning {
+    /// This command answers the question, or requests the change.
+    Command(String),
+    Unclear(Clarification),
+    NotUnderstood,
+}
+
+/// An explanation, or a question back to the operator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Clarification {
+    pub text: String,
+    /// Commands to choose from.
+    pub choices: Vec<String>,
+}
+
+/// A message of a conversation with the language model.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChatMessage {
+    Person(String),
+    Model(String),
+    /// The model wants to use tools.
+    Calls(Vec<ToolCall>),
+    /// What a tool has answered.
+    Result {
+        call: String,
+        text: String,
+    },
+}
+
+/// A tool that the language model wants to use.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ToolCall {
+    pub id: String,
+    pub tool: String,
+    /// As JSON.
+    pub arguments: String,
+}
+
+/// What the language model says next.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ModelTurn {
+    /// [`ChatMessage::Model`] or [`ChatMessage::Calls`].
+    Message(ChatMessage),
+    /// The beginning of its text.
+    Writing(String),
+    Failed(NoReview),
+    /// `llm.chat` is off.
+    Off,
+}
+
+impl ModelTurn {
+    /// Returns what the model has written for people so far.
+    pub fn text(&self) -> &str {
+        match self {
+            Self::Writing(text) | Self::Message(ChatMessage::Model(text)) => text,
+            Self::Message(_) | Self::Failed(_) | Self::Off => "",
+        }
+    }
+}
+
+impl Sentence {
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for Sentence {
+    type Err = IdError;
+
+    fn from_str(text: &str) -> Result<Self, IdError> {
+        let text = text.trim();
+        let bad = |wanted| Err(IdError { text: text.chars().take(40).collect(), wanted });
+        if text.is_empty() {
+            return bad("a question or a request: write what you want to know or to change");
+        }
+        if SENTENCE_CHARS_MAX < text.chars().count() {
+            return bad("a sentence of at most 600 characters");
+        }
+        if text.chars().any(char::is_control) {
+            return bad("a single line without control characters");
+        }
+        Ok(Self(text.to_owned()))
+    }
+}
+
+impl TryFrom<String> for Sentence {
+    type Error = IdError;
+
+    fn try_from(text: String) -> Result<Self, IdError> {
+        text.parse()
+    }
+}

@@ -1,0 +1,71 @@
+//! What clients feel now: partitions that do not serve them, since when, and why.
+
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::risk::TopicCounts;
+use crate::ids::BrokerId;
+
+/// Partitions that do not serve their clients now, for the same reason.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct Impact {
+    pub effect: Availability,
+    /// The brokers that have to come back.
+    pub down: BTreeSet<BrokerId>,
+    /// What is wrong with these brokers.
+    pub trouble: BrokerTrouble,
+    /// Followers that run but are not in sync. Empty if the leaders are the reason.
+    pub followers: BTreeSet<BrokerId>,
+    /// The leaders of the partitions. Empty if the followers do not copy from any leader.
+    pub leaders: BTreeSet<BrokerId>,
+    pub topics: TopicCounts,
+    /// When clients first noticed it, in milliseconds since 1970 UTC. `None` if it was so before the node started.
+    pub since_wall_ms: Option<u64>,
+}
+
+/// How well a partition serves its clients. The worst state comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Availability {
+    /// Clients can neither write nor read.
+    NoLeader,
+    /// Kafka still names a leader, but it does not answer.
+    LeaderUnreachable,
+    /// Writes with `acks=all` fail or time out.
+    RefusesWrites,
+    /// After the loss of one more replica, it has no leader or refuses writes.
+    AtMinIsr,
+    Full,
+}
+
+impl Availability {
+    /// Returns whether clients can write with `acks=all`.
+    pub fn accepts_writes(self) -> bool {
+        Self::AtMinIsr <= self
+    }
+}
+
+/// How many partitions serve clients, but would not after one more failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct PartitionsAtRisk {
+    /// Partitions with several replicas that need all of those that are in sync.
+    pub no_copy_to_spare: u32,
+    /// Partitions whose records are lost if one disk fails.
+    pub one_replica: u32,
+}
+
+/// Why brokers do not serve clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BrokerTrouble {
+    #[default]
+    Down,
+    /// They leave connections open without an answer, and Kafka still counts on them.
+    Unresponsive,
+    /// They run, but clients cannot reach them.
+    CutOff,
+    /// They run, but their disks hang.
+    DiskHangs,
+}

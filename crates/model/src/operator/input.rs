@@ -1,0 +1,114 @@
+//! Input that operators type: the prefix of a digest, a reason, and the name of a topic.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::ids::{Digest, IdError};
+use crate::schema::schema_as;
+
+/// The longest reason that an operator can give, in characters. The audit log keeps it forever.
+pub const REASON_CHARS_MAX: usize = 500;
+
+/// The first 6 to 64 hex digits of a plan's digest.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DigestPrefix(String);
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reason(String);
+
+/// A name that a Kafka topic can have.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TopicName(String);
+
+impl DigestPrefix {
+    pub fn matches(&self, digest: &Digest) -> bool {
+        digest.to_string().starts_with(&self.0)
+    }
+}
+
+impl Reason {
+    /// Returns a text that a form replaces with what a person types.
+    pub fn to_fill_in() -> Self {
+        Self("no reason given".to_owned())
+    }
+
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+}
+
+impl TopicName {
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for DigestPrefix {
+    type Err = IdError;
+
+    fn from_str(text: &str) -> Result<Self, IdError> {
+        let hex = text.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));
+        if hex && (6..=64).contains(&text.len()) {
+            return Ok(Self(text.to_owned()));
+        }
+        Err(IdError { text: text.to_owned(), wanted: "a plan digest: type its first 6 to 64 hex digits in lower case" })
+    }
+}
+
+impl FromStr for Reason {
+    type Err = IdError;
+
+    fn from_str(text: &str) -> Result<Self, IdError> {
+        let text = text.trim();
+        let bad = |wanted| Err(IdError { text: text.chars().take(40).collect(), wanted });
+        if text.is_empty() {
+            return bad("a reason: give one in a few words");
+        }
+        if REASON_CHARS_MAX < text.chars().count() {
+            return bad("a reason of at most 500 characters");
+        }
+        if text.chars().any(char::is_control) {
+            return bad("a reason without control characters");
+        }
+        Ok(Self(text.to_owned()))
+    }
+}
+
+impl FromStr for TopicName {
+    type Err = IdError;
+
+    fn from_str(text: &str) -> Result<Self, IdError> {
+        let legal = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '.' | '_' | '-');
+        // Kafka's own rule.
+        if (1..=249).contains(&text.len()) && text.chars().all(legal) {
+            return Ok(Self(text.to_owned()));
+        }
+        Err(IdError { text: text.chars().take(40).collect(), wanted: "the name of a topic" })
+    }
+}
+
+macro_rules! text_both_ways {
+    ($($name:ident),*) => { $(
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str(&self.0)
+            }
+        }
+
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str(&self.0)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+            }
+        }
+    )* };
+}
+text_both_ways!(DigestPrefix, Reason, TopicName);
+schema_as!(String: DigestPrefix, Reason, TopicName);

@@ -1,0 +1,359 @@
+//! Parses the questions of `tanist why`.
+//!
+//! The parser ignores filler words. All other words must name a partition, a broker, an incident or a time.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use jiff::civil::{Date, DateTime, Time};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::TopicName;
+use crate::ids::{BrokerId, IncidentId};
+use crate::schema::schema_as;
+
+/// The longest question, in bytes. A topic name can have 249.
+const QUESTION_BYTES_MAX: usize = 512;
+
+/// Words that the parser ignores, so that people can type whole sentences.
+const FILLER: &str = "why who did does do was is were has have been the a an of for on over by at take took taken lead leads \
+                      led leader leading get got chosen become became become nothing happen happened act acted moved \
+                      move partition topic case incident about from to in";
+
+/// The parsed question. At least one of the optional fields is set.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct WhyQuestion {
+    /// Whether the question asks why something did *not* happen.
+    pub negated: Negated,
+    pub broker: Option<BrokerId>,
+    pub partition: Option<NamedPartition>,
+    pub incident: Option<IncidentId>,
+    /// A time in UTC.
+    pub moment: Option<Moment>,
+    pub detail: Detail,
+}
+
+/// Whether the answer also shows votes, steps, scores and records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Detail {
+    #[default]
+    Short,
+    Full,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Negated {
+    #[default]
+    No,
+    Yes,
+}
+
+/// A partition as operators write it, for example `orders-7`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct NamedPartition {
+    pub topic: String,
+    pub number: i32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Moment {
+    DateTime(DateTime),
+    /// The most recent time of this kind that the records cover.
+    TimeOfDay(Time),
+    /// So long before the question.
+    Ago(Duration),
+}
+
+impl Moment {
+    /// Replaces "5 min ago" by the time that it means.
+    pub fn at(self, now: DateTime) -> Self {
+        match self {
+            Self::Ago(span) => Self::DateTime(now.saturating_sub(span)),
+            other => other,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum QuestionError {
+    /// The question contains only filler words.
+    #[error(
+        "{0:?} names nothing to look up: ask about a partition (orders-7), a broker (b2), an incident (inc-17) or a time (03:12)"
+    )]
+    NothingToLookUp(String),
+    #[error(
+        "{0:?} is neither a partition (orders-7), a broker (b2), an incident (inc-17) nor a time (03:12, 2026-11-22T03:12)"
+    )]
+    UnknownWord(String),
+    /// The question names two things of the same kind.
+    #[error("{0:?} is one too many: ask about one partition, one broker, one incident and one time at most")]
+    Duplicate(String),
+    #[error("{0:?} is not a time such as 03:12, 2026-11-22T03:12 (UTC) or 5 min ago")]
+    NoTime(String),
+    #[error("a question has at most {QUESTION_BYTES_MAX} bytes")]
+    TooLong,
+}
+
+impl FromStr for WhyQuestion {
+    type Err = QuestionError;
+
+    fn from_str(text: &str) -> Result<Self, QuestionError> {
+        if QUESTION_BYTES_MAX < text.len() {
+            return Err(QuestionError::TooLong);
+        }
+        let mut question = Self::default();
+        let mut date: Option<Date> = None;
+        let text = question.read_past(text)?;
+        let mut words = text.split_whitespace().map(|word| word.trim_matches(['?', ',', '"', '\'']));
+        while let Some(word) = words.next() {
+            let small = word.to_lowercase();
+            match small.as_str() {
+                "" => {}
+                "not" => question.negated = Negated::Yes,
+                "details" => question.detail = Detail::Full,
+                "broker" => {
+                    let id = words.next().unwrap_or_default();
+                    set_once(&mut question.broker, id.to_lowercase().parse().ok(), id)?;
+                }
+                // With `partition` in front, `inc-17` is a partition of a topic that is called `inc`.
+                "partition" => {
+                    let name = words.next().unwrap_or_default();
+                    set_once(&mut question.partition, name.parse().ok(), name)?;
+                }
+                filler if FILLER.split_whitespace().any(|word| word == filler) => {}
+                _ => question.read_word(word, &mut date)?,
+            }
+        }
+        question.add_date(date)?;
+        let asks = question.broker.is_some()
+            || question.partition.is_some()
+            || question.incident.is_some()
+            || question.moment.is_some();
+        if asks { Ok(question) } else { Err(QuestionError::NothingToLookUp(text.to_owned())) }
+    }
+}
+
+impl WhyQuestion {
+    /// Returns the broker if the question is about nothing else.
+    pub fn only_broker(&self) -> Option<BrokerId> {
+        self.broker.filter(|_| self.partition.is_none() && self.moment.is_none() && self.incident.is_none())
+    }
+
+    /// Reads and removes a time such as "5 min ago".
+    fn read_past(&mut self, text: &str) -> Result<String, QuestionError> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let Some(ago) = words.iter().position(|word| word.trim_matches(['?', ',']).eq_ignore_ascii_case("ago")) else {
+            return Ok(text.to_owned());
+        };
+        let parsed = (1..=2).rev().find_map(|length| {
+            let begin = ago.checked_sub(length)?;
+            let span = words.get(begin..ago)?.join(" ");
+            Some((begin, humantime::parse_duration(&span).ok()?))
+        });
+        let (begin, span) = parsed.ok_or_else(|| QuestionError::NoTime(text.to_owned()))?;
+        self.moment = Some(Moment::Ago(span));
+        Ok(words.iter().take(begin).chain(words.iter().skip(ago + 1)).copied().collect::<Vec<_>>().join(" "))
+    }
+
+    /// Parses one word that is not a filler word.
+    fn read_word(&mut self, word: &str, date: &mut Option<Date>) -> Result<(), QuestionError> {
+        let small = word.to_lowercase();
+        if let Some(digits) = small.strip_prefix('b')
+            && let Ok(id) = digits.parse()
+        {
+            return set_once(&mut self.broker, Some(BrokerId(id)), word);
+        }
+        if let Some(digits) = small.strip_prefix("inc-")
+            && let Ok(id) = digits.parse()
+        {
+            return set_once(&mut self.incident, Some(IncidentId(id)), word);
+        }
+        let bare = word.trim_end_matches(['Z', 'z']);
+        if let Some(moment) = time(bare).map(Moment::TimeOfDay).or_else(|| date_time(bare).map(Moment::DateTime)) {
+            return set_once(&mut self.moment, Some(moment), word);
+        }
+        if let Ok(found) = bare.parse::<Date>() {
+            return set_once(date, Some(found), word);
+        }
+        set_once(&mut self.partition, word.parse().ok(), word)
+    }
+
+    /// Combines a separate date with the time. A date alone means midnight.
+    fn add_date(&mut self, date: Option<Date>) -> Result<(), QuestionError> {
+        let Some(date) = date else { return Ok(()) };
+        self.moment = match self.moment {
+            Some(Moment::DateTime(_) | Moment::Ago(_)) => return Err(QuestionError::Duplicate(date.to_string())),
+            Some(Moment::TimeOfDay(time)) => Some(Moment::DateTime(date.to_datetime(time))),
+            None => Some(Moment::DateTime(date.to_datetime(Time::midnight()))),
+        };
+        Ok(())
+    }
+}
+
+/// Stores a value, unless the question already contains one of this kind.
+fn set_once<T>(slot: &mut Option<T>, value: Option<T>, word: &str) -> Result<(), QuestionError> {
+    let value = value.ok_or_else(|| QuestionError::UnknownWord(word.to_owned()))?;
+    match slot.replace(value) {
+        None => Ok(()),
+        Some(_) => Err(QuestionError::Duplicate(word.to_owned())),
+    }
+}
+
+/// Parses `03:12` or `03:12:07`.
+fn time(word: &str) -> Option<Time> {
+    (word.contains(':') && !word.contains(['-', 'T', 't'])).then(|| word.parse().ok()).flatten()
+}
+
+/// Parses `2026-11-22T03:12`, also with seconds.
+fn date_time(word: &str) -> Option<DateTime> {
+    word.contains(':').then(|| word.parse().ok()).flatten()
+}
+
+impl FromStr for NamedPartition {
+    type Err = QuestionError;
+
+    fn from_str(text: &str) -> Result<Self, QuestionError> {
+        let bad = || QuestionError::UnknownWord(text.to_owned());
+        let (topic, number) = text.rsplit_once('-').ok_or_else(bad)?;
+        if topic.parse::<TopicName>().is_err() || !number.bytes().all(|byte| byte.is_ascii_digit()) {
+            return Err(bad());
+        }
+        Ok(Self { topic: topic.to_owned(), number: number.parse().map_err(|_| bad())? })
+    }
+}
+
+impl fmt::Display for NamedPartition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.number)
+    }
+}
+
+impl FromStr for Moment {
+    type Err = QuestionError;
+
+    fn from_str(text: &str) -> Result<Self, QuestionError> {
+        let span = text.trim().strip_suffix("ago").unwrap_or(text).trim();
+        if let Ok(span) = humantime::parse_duration(span) {
+            return Ok(Self::Ago(span));
+        }
+        let bare = text.trim_end_matches(['Z', 'z']).replace(' ', "T");
+        let moment = time(&bare).map(Self::TimeOfDay).or_else(|| date_time(&bare).map(Self::DateTime));
+        moment.ok_or_else(|| QuestionError::NoTime(text.to_owned()))
+    }
+}
+
+impl fmt::Display for Moment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::DateTime(at) => write!(f, "{at}"),
+            Self::TimeOfDay(at) => write!(f, "{at}"),
+            Self::Ago(span) => write!(f, "{} ago", humantime::format_duration(*span)),
+        }
+    }
+}
+
+impl fmt::Display for WhyQuestion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("why")?;
+        if self.negated == Negated::Yes {
+            f.write_str(" not")?;
+        }
+        if let Some(broker) = self.broker {
+            write!(f, " {broker}")?;
+        }
+        if let Some(partition) = &self.partition {
+            write!(f, " partition {partition}")?;
+        }
+        if let Some(incident) = self.incident {
+            write!(f, " {incident}")?;
+        }
+        if let Some(moment) = self.moment {
+            write!(f, " {moment}")?;
+        }
+        if self.detail == Detail::Full {
+            f.write_str(" details")?;
+        }
+        Ok(())
+    }
+}
+
+macro_rules! serde_as_text {
+    ($($name:ident),*) => { $(
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(self)
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+            }
+        }
+    )* };
+}
+serde_as_text!(WhyQuestion, NamedPartition, Moment);
+schema_as!(String: WhyQuestion, NamedPartition, Moment);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sentences_and_short_questions_give_the_same_result() {
+        check("orders-7", "why partition orders-7");
+        check("why did broker 2 take orders-7?", "why b2 partition orders-7");
+        check("not b3", "why not b3");
+        check("why not Broker 3 orders.eu-west-12", "why not b3 partition orders.eu-west-12");
+        check("why did nothing happen at 03:12", "why 03:12:00");
+        check("2026-11-22T03:12", "why 2026-11-22T03:12:00");
+        check("2026-11-22T03:12:09Z", "why 2026-11-22T03:12:09");
+        check("2026-11-22 03:12", "why 2026-11-22T03:12:00");
+        check("INC-17", "why inc-17");
+        check("partition inc-17", "why partition inc-17");
+        check("b2-0", "why partition b2-0");
+        check("b2 details", "why b2 details");
+        check("who led orders-7 5 min ago?", "why partition orders-7 5m ago");
+    }
+
+    #[test]
+    fn times_are_parsed_with_and_without_a_date() {
+        for (text, display) in [
+            ("03:12", "03:12:00"),
+            ("2026-11-22 03:12", "2026-11-22T03:12:00"),
+            ("2026-11-22T03:12:09Z", "2026-11-22T03:12:09"),
+            ("5m", "5m ago"),
+            ("5 min ago", "5m ago"),
+        ] {
+            assert_eq!(text.parse::<Moment>().unwrap().to_string(), display);
+        }
+        for text in ["", "yesterday", "2026-11-22", "25:00"] {
+            assert!(text.parse::<Moment>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn invalid_question_error_explains_what_to_ask() {
+        check_error("", "\"\" names nothing to look up");
+        check_error("why not", "\"why not\" names nothing to look up");
+        check_error("orders", "\"orders\" is neither a partition");
+        check_error("b1 b2", "\"b2\" is one too many");
+        check_error("25:99", "\"25:99\" is neither");
+        check_error("or\u{1b}ders-7", "\"or\\u{1b}ders-7\" is neither");
+        check_error("orders-99999999999", "\"orders-99999999999\" is neither");
+        check_error(&"x".repeat(513), "a question has at most 512 bytes");
+    }
+
+    /// Parses `text`, and then its display form.
+    fn check(text: &str, display: &str) {
+        let question: WhyQuestion = text.parse().unwrap();
+        assert_eq!(question.to_string(), display);
+        assert_eq!(display.parse(), Ok(question));
+    }
+
+    fn check_error(text: &str, start: &str) {
+        let error = text.parse::<WhyQuestion>().unwrap_err().to_string();
+        assert!(error.starts_with(start), "{error}");
+    }
+}

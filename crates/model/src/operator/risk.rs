@@ -1,0 +1,215 @@
+//! The answers to `tanist risks`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::impact::Impact;
+use super::view::UnavailableProbe;
+use crate::ids::{BrokerId, ControllerId, IdError, Rack};
+use crate::time::Millis;
+
+/// Number of partitions by topic name.
+pub type TopicCounts = BTreeMap<String, u32>;
+
+/// What would hurt next.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RisksView {
+    /// When the node answered, in milliseconds since 1970 UTC.
+    pub now_wall_ms: u64,
+    /// What clients feel now, the worst first.
+    pub impacts: Vec<Impact>,
+    /// The worst comes first.
+    pub risks: Vec<Risk>,
+    /// The brokers and racks whose failure stops writes to a topic. The worst ones come first, and at most ten are
+    /// listed.
+    pub failures: Vec<FailureForecast>,
+    /// How many more there are.
+    pub more_failures: u32,
+    /// How long ago the metadata was last known to be right.
+    #[serde(with = "Millis", rename = "metadata_age_ms")]
+    pub metadata_age: Duration,
+    /// Data that this node cannot read. It may hide risks.
+    pub unavailable_probes: BTreeSet<UnavailableProbe>,
+}
+
+/// Something that makes the next failure worse, or that needs a person soon. The worst variants come first.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Risk {
+    /// If one more controller fails, Kafka can neither elect leaders nor change topics.
+    ControllerMajority {
+        voters: u32,
+        silent: Vec<ControllerId>,
+    },
+    LogDirOffline {
+        broker: BrokerId,
+        path: String,
+    },
+    /// A certificate of this node, or of the broker or controller with this address.
+    CertificateExpires {
+        certificate: String,
+        expires_wall_ms: u64,
+    },
+    /// Replicas are out of sync, so the next failure stops writes with `acks=all`.
+    AtMinIsr {
+        topics: TopicCounts,
+        out_of_sync: BTreeSet<BrokerId>,
+    },
+    VolumeFull {
+        broker: BrokerId,
+        path: String,
+        used_percent: u8,
+        free_bytes: u64,
+    },
+    /// At the present traffic, the disk is full after this time.
+    VolumeFills {
+        broker: BrokerId,
+        #[serde(with = "Millis", rename = "within_ms")]
+        within: Duration,
+        free_bytes: u64,
+        /// The topic that grows fastest on this broker, with its growth there in bytes per second.
+        fastest: Option<(String, u64)>,
+    },
+    /// Kafka's own topics with a single replica.
+    InternalTopicOneReplica {
+        topics: TopicCounts,
+    },
+    OneReplica {
+        topics: TopicCounts,
+    },
+    /// `min.insync.replicas` equals the number of replicas, so any failure stops writes with `acks=all`.
+    NoSpareReplica {
+        topics: TopicCounts,
+    },
+    /// All replicas are in this rack.
+    OneRack {
+        rack: Rack,
+        topics: TopicCounts,
+    },
+    /// So many replicas are in this rack that its failure stops writes with `acks=all`.
+    UnevenRacks {
+        rack: Rack,
+        topics: TopicCounts,
+    },
+    StalledReassignment {
+        #[serde(with = "Millis", rename = "stalled_for_ms")]
+        stalled_for: Duration,
+        topics: TopicCounts,
+    },
+    /// These topics limit their replication, but no reassignment is in progress.
+    ThrottleLeftBehind {
+        topics: BTreeSet<String>,
+    },
+    FewReplicas {
+        replicas_min: u32,
+        topics: TopicCounts,
+    },
+    UnevenLeaders {
+        broker: BrokerId,
+        leaders: u32,
+        average: u32,
+        remedy: LeaderRemedy,
+    },
+}
+
+/// How the leaders can be spread evenly.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LeaderRemedy {
+    ElectPreferredLeaders,
+    /// The preferred leaders are spread unevenly, too.
+    ReassignReplicas,
+}
+
+/// What happens if these brokers and racks fail together now.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct FailureForecast {
+    pub failed: BTreeSet<FailureTarget>,
+    /// When the node answered, in milliseconds since 1970 UTC.
+    pub now_wall_ms: u64,
+    /// What clients already feel because of these brokers.
+    pub impacts: Vec<Impact>,
+    /// These of the brokers are down already, and so many still run.
+    pub down: BTreeSet<BrokerId>,
+    pub remaining: usize,
+    /// These partitions have no leader until a failed broker returns.
+    pub offline: TopicCounts,
+    /// These partitions refuse writes with `acks=all`.
+    pub under_min_isr: TopicCounts,
+    /// These partitions refuse writes with `acks=all` after one more failure.
+    pub at_min_isr: TopicCounts,
+    /// These partitions refuse writes because of the brokers, and accept them again when others lead.
+    pub relieved: TopicCounts,
+}
+
+/// A broker or a rack, written as `b3` or `rack:a`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FailureTarget {
+    Broker(BrokerId),
+    Rack(Rack),
+}
+
+impl Risk {
+    /// Returns whether a person has to look at it soon. The others are about settings, and `tanist advise` has a change for
+    /// them.
+    pub fn is_urgent(&self) -> bool {
+        match self {
+            Self::ControllerMajority { .. }
+            | Self::LogDirOffline { .. }
+            | Self::CertificateExpires { .. }
+            | Self::AtMinIsr { .. }
+            | Self::VolumeFull { .. }
+            | Self::VolumeFills { .. }
+            | Self::StalledReassignment { .. }
+            | Self::ThrottleLeftBehind { .. } => true,
+            Self::InternalTopicOneReplica { .. }
+            | Self::OneReplica { .. }
+            | Self::NoSpareReplica { .. }
+            | Self::OneRack { .. }
+            | Self::UnevenRacks { .. }
+            | Self::FewReplicas { .. }
+            | Self::UnevenLeaders { .. } => false,
+        }
+    }
+}
+
+impl FailureForecast {
+    /// Returns `true` if clients notice the failure.
+    pub fn stops_writes(&self) -> bool {
+        !self.offline.is_empty() || !self.under_min_isr.is_empty()
+    }
+}
+
+impl fmt::Display for FailureTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Broker(broker) => broker.fmt(f),
+            Self::Rack(rack) => write!(f, "rack:{rack}"),
+        }
+    }
+}
+
+impl FromStr for FailureTarget {
+    type Err = IdError;
+
+    /// Reads `b1` or `1` as a broker, and `rack:a`, `zone a` or `a` as a rack.
+    fn from_str(text: &str) -> Result<Self, IdError> {
+        let small = text.to_lowercase();
+        let prefix = ["rack", "zone", "az"]
+            .into_iter()
+            .find(|word| small.strip_prefix(word).is_some_and(|rest| rest.starts_with([':', ' ', '-'])));
+        let rack = |name: &str| Ok(Self::Rack(Rack(name.trim().to_owned())));
+        match prefix.and_then(|word| text.get(word.len() + 1..)) {
+            Some(name) if !name.trim().is_empty() => rack(name),
+            None if text.parse::<BrokerId>().is_ok() => text.parse().map(Self::Broker),
+            None if !text.is_empty() && !text.contains(char::is_whitespace) => rack(text),
+            _ => Err(IdError { text: text.to_owned(), wanted: "a broker such as b1, or a rack such as rack:a" }),
+        }
+    }
+}

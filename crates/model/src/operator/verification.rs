@@ -1,0 +1,63 @@
+//! The result of verifying a node's audit log.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::{Digest, NodeId, RecordIndex};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditVerification {
+    pub node: NodeId,
+    pub last: RecordIndex,
+    /// The hash of the chain, computed from the records.
+    pub head: Digest,
+    /// Empty if the chain is intact and all heads agree.
+    pub faults: Vec<ChainFault>,
+    pub other_heads: Vec<HeadCopy>,
+}
+
+/// A head of the chain that is stored in another place.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct HeadCopy {
+    pub source: HeadSource,
+    /// `None` if the head could not be read.
+    pub head: Option<(RecordIndex, Digest)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum HeadSource {
+    /// This node's redb: the last record that was synced to disk.
+    Checkpoint,
+    /// This node's state: the newest record that it knows to be committed.
+    Committed,
+    Peer(NodeId),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ChainFault {
+    /// The record was changed, inserted or reordered.
+    Broken {
+        index: RecordIndex,
+    },
+    /// The record is missing, although later ones exist.
+    Missing {
+        index: RecordIndex,
+    },
+    Unreadable {
+        index: RecordIndex,
+    },
+    /// The chain ends before a head that is stored elsewhere, and the missing records did not arrive within some
+    /// seconds.
+    Truncated {
+        last: RecordIndex,
+        source: HeadSource,
+        source_last: RecordIndex,
+    },
+    /// `source` has another hash for this record.
+    Differs {
+        index: RecordIndex,
+        source: HeadSource,
+    },
+}

@@ -1,0 +1,374 @@
+//! The data that `tanist status` and `tanist plan` show. No decision depends on it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::change::ChangeSummary;
+use crate::finding::FindingKind;
+use crate::ids::{
+    BrokerId, ClusterId, ControllerId, Digest, IdError, IncidentId, NodeId, Person, Rack, RecordIndex, Term, TopicId,
+};
+use crate::maintenance::Maintenances;
+use crate::notification::Notification;
+use crate::observation::{MetadataLagState, ProbeError, ProbeKind, Reachability};
+use crate::operator::impact::{BrokerTrouble, Impact, PartitionsAtRisk};
+use crate::plan::{Origin, Plan, PlanDigest};
+use crate::record::{Inaction, OutcomeStatus};
+use crate::review::Review;
+use crate::ruling::Ruling;
+use crate::snapshot::MissingData;
+use crate::tanist_setting::ChangedSettings;
+use crate::time::{LogTime, Millis, OptionalMillis};
+use crate::topology::BrokerState;
+
+/// The status of the cluster and of Tanist, as one node sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StatusView {
+    pub node: NodeId,
+    /// When the node answered, in milliseconds since 1970 UTC.
+    pub now_wall_ms: u64,
+    /// What clients feel now, the worst first.
+    pub impacts: Vec<Impact>,
+    #[serde(default)]
+    pub at_risk: PartitionsAtRisk,
+    /// For how long clients have not noticed the last failure any more. `None` if this is no news.
+    #[serde(default, with = "OptionalMillis", rename = "works_again_for_ms", skip_serializing_if = "Option::is_none")]
+    pub works_again_for: Option<Duration>,
+    /// `None` before the first record.
+    pub cluster: Option<ClusterId>,
+    pub leader: Option<NodeId>,
+    pub term: Term,
+    pub quorum: Quorum,
+    /// The mode in the leader's settings.
+    pub mode: Mode,
+    /// The settings of Tanist that people have changed while it was running.
+    pub settings: ChangedSettings,
+    pub paused: Option<PauseView>,
+    /// The brokers in maintenance.
+    pub maintenance: Maintenances,
+    pub policy: Digest,
+    pub nodes: Vec<NodeView>,
+    pub controller: Option<ControllerId>,
+    pub brokers: Vec<BrokerView>,
+    pub incidents: Vec<IncidentView>,
+    pub plans: Vec<PlanSummary>,
+    /// Changes that wait for approval, run or are paused.
+    pub changes: Vec<ChangeSummary>,
+    /// The active alerts.
+    pub alerts: Vec<Notification>,
+    pub audit: AuditHead,
+    /// What the newest snapshot lacks. On a follower: what its own view lacks.
+    pub missing: BTreeSet<MissingData>,
+    /// Probes that have no result on this node.
+    pub unavailable_probes: BTreeSet<UnavailableProbe>,
+    /// Problems of this node and how to fix them, as complete sentences.
+    pub problems: Vec<String>,
+}
+
+/// Whether the nodes can commit records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Quorum {
+    /// At least two of the three nodes reach each other, as far as this node can tell.
+    Present,
+    /// This node has no leader, so it does not act.
+    Lost,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Mode {
+    /// Tanist sends no changes and records what it would have sent.
+    #[default]
+    Observe,
+    /// Every plan waits for approval.
+    Approve,
+    /// Reversible plans run at once, and costly ones if the settings allow it. All others wait for approval.
+    Auto,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PauseView {
+    /// An operator paused all nodes.
+    ByPerson {
+        by: Person,
+        reason: String,
+        /// In milliseconds since 1970 UTC.
+        since_wall_ms: u64,
+    },
+    ByFile {
+        node: NodeId,
+    },
+    /// The node cannot check whether its pause file exists. This also pauses automation.
+    FileUnreadable {
+        node: NodeId,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct UnavailableProbe {
+    pub error: ProbeError,
+    pub probe: ProbeKind,
+    /// `None` if the probe is about the whole cluster.
+    pub broker: Option<BrokerId>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeView {
+    pub id: NodeId,
+    /// Time since its last message. `None` if there was none, 0 for the answering node.
+    #[serde(with = "OptionalMillis", rename = "heard_ago_ms")]
+    pub heard_ago: Option<Duration>,
+    /// From 0 (good) to 8.
+    pub local_health: Option<u8>,
+    pub reaches_controller: Option<bool>,
+    /// The digest of the policy in its own settings.
+    pub policy: Option<Digest>,
+}
+
+impl NodeView {
+    /// Returns whether the node that answers has heard from this one lately. Nodes send messages many times a second.
+    pub fn is_heard(&self) -> bool {
+        self.heard_ago.is_some_and(|ago| ago < Duration::from_secs(2))
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BrokerView {
+    pub id: BrokerId,
+    pub rack: Option<Rack>,
+    pub state: BrokerState,
+    pub partitions_led: u32,
+    pub replicas: u32,
+    /// Why it does not serve clients, according to the nodes. Kafka may not have noticed it yet.
+    pub trouble: Option<BrokerTrouble>,
+    /// What each node sees. Nodes without a report are missing.
+    pub observations: BTreeMap<NodeId, ObservationView>,
+    /// `None` if the broker's log directories were not read.
+    pub failed_log_dirs: Option<u32>,
+    /// `None` if the answering node has never observed the broker.
+    pub detection: Option<DetectionView>,
+}
+
+/// How long one node tolerates the silence of a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DetectionView {
+    /// The usual time between two answers (moving average).
+    #[serde(with = "Millis", rename = "response_gap_ms")]
+    pub response_gap: Duration,
+    /// The longest pause of the last day after which the broker answered again. Zero if there was none.
+    #[serde(with = "Millis", rename = "longest_pause_ms")]
+    pub longest_pause: Duration,
+    /// Silence after which the broker counts as unreachable.
+    #[serde(with = "Millis", rename = "timeout_ms")]
+    pub timeout: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ObservationView {
+    pub reachability: Reachability,
+    #[serde(with = "Millis", rename = "unchanged_for_ms")]
+    pub unchanged_for: Duration,
+    pub metadata_lag: MetadataLagState,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IncidentView {
+    pub id: IncidentId,
+    pub kind: FindingKind,
+    pub broker: BrokerId,
+    #[serde(with = "Millis", rename = "open_for_ms")]
+    pub open_for: Duration,
+    /// The newest decision or action. `None` before the first decision.
+    pub state: Option<IncidentState>,
+    /// Whether a plan has given the broker's leadership to other brokers.
+    pub failed_over: bool,
+    /// When the broker leads its partitions again; none while it is unreachable or if it has none to get back.
+    pub failback: Option<FailbackView>,
+}
+
+/// When leadership returns to a broker that is reachable again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct FailbackView {
+    /// How long the broker must be reachable first.
+    #[serde(with = "Millis", rename = "stable_time_ms")]
+    pub stable_time: Duration,
+    /// How much of this time is left.
+    #[serde(with = "Millis", rename = "remaining_ms")]
+    pub remaining: Duration,
+    /// Why it takes longer than it first seemed.
+    pub delay: Option<FailbackDelay>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FailbackDelay {
+    /// The time began again, because the broker answered late.
+    AnsweredLate,
+    /// The broker has paused several times in the last minutes. The time does not count until that is over.
+    KeepsPausing,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum IncidentState {
+    InFlight(PlanDigest),
+    NoAction(Inaction),
+    PendingApproval(PlanDigest),
+    Executed {
+        plan: PlanDigest,
+        status: OutcomeStatus,
+    },
+    /// The mode is `observe`. This plan would have been sent.
+    WouldAct(PlanDigest),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlanSummary {
+    pub digest: PlanDigest,
+    pub incident: IncidentId,
+    pub state: PlanState,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PlanState {
+    PendingApproval {
+        approvals_needed: u8,
+        approved_by: BTreeSet<Person>,
+        #[serde(with = "Millis", rename = "expires_in_ms")]
+        expires_in: Duration,
+    },
+    InFlight,
+    /// The mode is `observe`. The plan would have been sent.
+    WouldAct,
+    Held,
+    /// The plan was carried out, rejected or replaced, or it has expired.
+    Finished,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlanView {
+    pub digest: PlanDigest,
+    pub incident: IncidentId,
+    pub decision_record: RecordIndex,
+    pub state: PlanState,
+    pub plan: Plan,
+    pub ruling: Option<Ruling>,
+    /// What the language model said about it, or its doubt about an earlier plan of the incident.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub review: Option<Box<Review>>,
+    pub topics: BTreeMap<TopicId, String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AuditHead {
+    pub index: RecordIndex,
+    /// `None` before the first record.
+    pub hash: Option<Digest>,
+    pub at: LogTime,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PlanDifference {
+    /// `steps`, `preconditions`, `undo`, `class` or `origin`.
+    pub part: String,
+    pub old: String,
+    pub new: String,
+}
+
+impl StatusView {
+    /// Returns the brokers that more nodes fail to reach than get an answer from.
+    pub fn silent_brokers(&self) -> BTreeSet<BrokerId> {
+        self.brokers.iter().filter(|broker| broker.is_unreachable()).map(|broker| broker.id).collect()
+    }
+
+    /// Lets this much time pass for the open incidents.
+    pub fn advance(&mut self, span: Duration) {
+        for incident in &mut self.incidents {
+            incident.open_for = incident.open_for.saturating_add(span);
+            if let Some(failback) = &mut incident.failback {
+                failback.remaining = failback.remaining.saturating_sub(span);
+            }
+        }
+    }
+}
+
+impl BrokerView {
+    /// Returns whether more nodes reach the broker than not.
+    pub fn is_reachable(&self) -> bool {
+        let reached = self.observed_by(|seen| matches!(seen, Reachability::Reachable | Reachability::Late));
+        self.observed_by(Reachability::is_unreachable) < reached
+    }
+
+    /// Returns whether more nodes fail to reach the broker than get an answer.
+    pub fn is_unreachable(&self) -> bool {
+        let answers = |seen| matches!(seen, Reachability::Reachable | Reachability::Late | Reachability::Recovering);
+        self.observed_by(answers) < self.observed_by(Reachability::is_unreachable)
+    }
+
+    /// Returns whether more nodes get answers from the broker than not. It may have answered again only just now.
+    pub fn answers(&self) -> bool {
+        let answers = |seen| matches!(seen, Reachability::Reachable | Reachability::Late | Reachability::Recovering);
+        self.observed_by(Reachability::is_unreachable) < self.observed_by(answers)
+    }
+
+    /// Returns whether more nodes see the broker lag in the metadata log than not.
+    pub fn is_lagging(&self) -> bool {
+        let lagging = self.observations.values().filter(|seen| seen.metadata_lag.is_lagging()).count();
+        self.observations.len() < 2 * lagging
+    }
+
+    /// Returns how long a node has not reached the broker. If several nodes cannot, the longest time counts.
+    pub fn unreachable_for(&self) -> Duration {
+        let silent = self.observations.values().filter(|seen| seen.reachability.is_unreachable());
+        silent.map(|seen| seen.unchanged_for).max().unwrap_or_default()
+    }
+
+    fn observed_by(&self, wanted: impl Fn(Reachability) -> bool) -> usize {
+        self.observations.values().filter(|seen| wanted(seen.reachability)).count()
+    }
+}
+
+impl Mode {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Observe => "observe",
+            Self::Approve => "approve",
+            Self::Auto => "auto",
+        }
+    }
+}
+
+impl fmt::Display for Mode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for Mode {
+    type Err = IdError;
+
+    fn from_str(text: &str) -> Result<Self, IdError> {
+        [Self::Observe, Self::Approve, Self::Auto]
+            .into_iter()
+            .find(|mode| mode.name() == text)
+            .ok_or_else(|| IdError { text: text.to_owned(), wanted: "one of \"observe\", \"approve\", \"auto\"" })
+    }
+}
+
+impl PlanView {
+    /// Returns the broker that the plan is about, if there is exactly one.
+    pub fn broker(&self) -> Option<BrokerId> {
+        match &self.plan.origin {
+            Origin::Finding { broker, .. } | Origin::Failback { broker, .. } => Some(*broker),
+            Origin::Undo { .. } | Origin::Change { .. } => None,
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The candidates for the leadership of a partition, with their scores or the reason why they are not eligible.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::ids::BrokerId;
+use crate::topology::PartitionSet;
+
+/// The candidates of partitions for which the result is the same, best first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct LeaderChoice {
+    pub partitions: PartitionSet,
+    /// `None` if no replica is eligible.
+    pub chosen: Option<BrokerId>,
+    /// The broker that Kafka would elect: the first in-sync replica in the list that is not on the failed broker.
+    pub kafka_choice: Option<BrokerId>,
+    pub candidates: Vec<Candidate>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct Candidate {
+    pub broker: BrokerId,
+    pub result: CandidateResult,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CandidateResult {
+    Score(Score),
+    Ineligible(Ineligible),
+}
+
+/// The parts of a candidate's score. Lower is better. 1000 permille is the worst value of a part.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct Score {
+    pub promotion: Promotion,
+    pub shares_failed_rack: FailedRack,
+    /// Lag in records.
+    pub lag_permille: u32,
+    /// Lag in bytes. 0 if the size of the records is unknown.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub lag_bytes_permille: u32,
+    /// Lag in time. 0 if the growth of the partition is unknown.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub lag_time_permille: u32,
+    /// Leaders in the candidate's rack above an even share.
+    pub rack_permille: u32,
+    /// Leaders on the broker above an even share.
+    pub load_permille: u32,
+    /// Incoming bytes of the broker's leaders above an even share. 0 if unknown.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub bytes_in_permille: u32,
+    /// Leaders of internal topics on the broker above an even share. 0 if the partition is not internal.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub internal_partitions_permille: u32,
+    /// How long the broker has been silent, relative to its timeout.
+    pub health_permille: u32,
+    /// The weighted sum of lag (the worst of three), load (the worst of three), rack and health.
+    pub weighted_permille: u32,
+    /// The position in the original replica list.
+    pub position: u16,
+}
+
+/// Skips parts that older records do not have, so that those records still serialize to the same bytes.
+fn is_zero(part: &u32) -> bool {
+    *part == 0
+}
+
+impl Score {
+    /// Returns the sort key: the best candidate comes first, and the broker ID resolves ties.
+    pub fn key(&self, broker: BrokerId) -> (Promotion, FailedRack, u32, u16, BrokerId) {
+        (self.promotion, self.shares_failed_rack, self.weighted_permille, self.position, broker)
+    }
+}
+
+/// How much a broker is wanted as a leader, according to the settings and recent failures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Promotion {
+    Prefer,
+    Neutral,
+    /// Set by the operator, or because the broker lost leadership recently.
+    PreferNot,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FailedRack {
+    No,
+    Yes,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Ineligible {
+    FailedBroker,
+    /// The replica is neither in the ISR nor, if the ISR is empty, in the ELR.
+    NotInIsr,
+    LogEndUnknown,
+    /// No majority of the nodes can reach the broker.
+    Unreachable,
+    /// The broker answers pings but lags in the metadata log: its disk has stalled, or it is cut off from the
+    /// controllers.
+    MetadataLagging,
+    NotActive,
+    /// The operator has excluded the broker (`never`).
+    ExcludedBySetting,
+    Maintenance,
+    Cordoned,
+    Reassigning,
+    StaleMetadata,
+}

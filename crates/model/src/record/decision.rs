@@ -1,0 +1,130 @@
+//! Decisions, with everything that is needed to compute them again.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::finding::{Finding, FindingKind};
+use crate::ids::BrokerId;
+use crate::plan::{Plan, PlanDigest};
+use crate::review::ReviewOutcome;
+use crate::ruling::{Objection, Ruling};
+use crate::snapshot::Snapshot;
+use crate::time::{LogTime, Millis};
+use crate::topology::PartitionSet;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Decision {
+    /// `None` for a failback or an undo.
+    pub finding: Option<Finding>,
+    /// Contains only the partitions that the decision depends on.
+    pub snapshot: Box<Snapshot>,
+    pub plan: Option<Plan>,
+    pub plan_digest: Option<PlanDigest>,
+    pub ruling: Option<Ruling>,
+    /// The result of the review, also if none was requested. `None` until the review arrives.
+    pub review: Option<ReviewOutcome>,
+    pub verdict: DecisionVerdict,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DecisionVerdict {
+    /// The plan runs after this record is committed.
+    Act {
+        /// How long after the commit the first step may be sent.
+        #[serde(with = "Millis", rename = "valid_for_ms")]
+        valid_for: Duration,
+        /// Until then, other incidents must not change the broker.
+        cool_down_until: LogTime,
+        /// Until then, the broker is the last choice as a new leader, because it lost its leadership.
+        deprioritized_until: LogTime,
+    },
+    /// The mode is `observe`. The plan would have been sent.
+    WouldAct,
+    AwaitApproval {
+        expires_at: LogTime,
+        approvals_needed: u8,
+    },
+    DoNothing(Inaction),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Inaction {
+    /// The finding needs no action, for example because the broker is restarting.
+    NothingToDo(FindingKind),
+    /// Tanist only alerts about findings of this kind.
+    WarningOnly(FindingKind),
+    Held(Vec<Objection>),
+    NoPlan(NoPlan),
+    /// The plan was carried out as often as one incident allows, and the failure remains.
+    RetriesExhausted,
+    /// Other replicas have fallen behind while a change copies data, which could be the reason.
+    ReplicasBehind,
+    /// A change copies data to this broker, which is down.
+    BrokerDown(BrokerId),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NeedsAlert {
+    No,
+    Yes,
+}
+
+impl Inaction {
+    /// Returns `true` if two reasons differ only in numbers that change all the time, such as ages.
+    pub fn same_kind(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Held(left), Self::Held(right)) => {
+                left.len() == right.len() && left.iter().zip(right).all(|(this, that)| this.name() == that.name())
+            }
+            (Self::NoPlan(this), Self::NoPlan(that)) => std::mem::discriminant(this) == std::mem::discriminant(that),
+            (
+                Self::NothingToDo(_)
+                | Self::WarningOnly(_)
+                | Self::Held(_)
+                | Self::NoPlan(_)
+                | Self::RetriesExhausted
+                | Self::ReplicasBehind
+                | Self::BrokerDown(_),
+                _,
+            ) => self == other,
+        }
+    }
+
+    pub fn needs_alert(&self) -> NeedsAlert {
+        match self {
+            // Tanist cannot protect brokers that it cannot judge, so an operator must know.
+            Self::NothingToDo(FindingKind::Unknown | FindingKind::ConflictingViews) => NeedsAlert::Yes,
+            Self::NothingToDo(_)
+            | Self::ReplicasBehind
+            | Self::BrokerDown(_)
+            | Self::NoPlan(NoPlan::NothingAffected | NoPlan::NothingToRestore | NoPlan::NotStableYet) => NeedsAlert::No,
+            Self::Held(objections) if objections.iter().all(Objection::is_temporary) => NeedsAlert::No,
+            Self::WarningOnly(_)
+            | Self::Held(_)
+            | Self::NoPlan(
+                NoPlan::NoEligibleReplica(_) | NoPlan::TopologyUnknown | NoPlan::BrokerNeeded(_) | NoPlan::NotCopied,
+            )
+            | Self::RetriesExhausted => NeedsAlert::Yes,
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NoPlan {
+    /// The broker leads nothing and shares no ISR with other brokers.
+    NothingAffected,
+    NoEligibleReplica(PartitionSet),
+    TopologyUnknown,
+    /// The broker leads nothing, but writes with `acks=all` to these partitions wait until it returns or Kafka fences it.
+    BrokerNeeded(PartitionSet),
+    /// The broker has not been healthy for long enough to lead again.
+    NotStableYet,
+    /// When the broker led one partition again, the followers did not copy from it.
+    NotCopied,
+    NothingToRestore,
+}

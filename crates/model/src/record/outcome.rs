@@ -1,0 +1,150 @@
+//! The result of a plan: what became of each step, and when each stage of the failover was reached.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::plan::PlanDigest;
+use crate::time::truncate_to_ms;
+use crate::topology::PartitionSet;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Outcome {
+    pub plan: PlanDigest,
+    pub steps: Vec<StepOutcome>,
+    pub status: OutcomeStatus,
+    pub timeline: Vec<TimelineEntry>,
+}
+
+impl Outcome {
+    /// Returns `true` if Kafka was certainly not changed, because nothing was sent or Kafka refused every step. Such a
+    /// plan does not count as an attempt.
+    pub fn changed_nothing(&self) -> bool {
+        let unchanged = |status: &StepStatus| match status {
+            StepStatus::NotSent(_) | StepStatus::Refused(_) => true,
+            StepStatus::Done { .. } | StepStatus::NotConfirmed | StepStatus::Unanswered | StepStatus::DryRun => false,
+        };
+        self.status == OutcomeStatus::NotDone && self.steps.iter().all(|step| unchanged(&step.status))
+    }
+
+    /// Returns `true` if Kafka was certainly changed.
+    pub fn changed_something(&self) -> bool {
+        let moved =
+            |step: &StepOutcome| matches!(&step.status, StepStatus::Done { applied, .. } if !applied.is_empty());
+        matches!(self.status, OutcomeStatus::Done | OutcomeStatus::Partial) && self.steps.iter().any(moved)
+    }
+
+    /// Returns how long after the failure a broker confirmed the new leaders.
+    pub fn verified_after(&self) -> Option<Duration> {
+        let is_verified =
+            |entry: &&TimelineEntry| matches!(entry.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne);
+        self.timeline.iter().find(is_verified).map(|entry| truncate_to_ms(Duration::from_micros(entry.after_us)))
+    }
+
+    pub fn has_worked(&self) -> bool {
+        matches!(self.status, OutcomeStatus::Done | OutcomeStatus::Partial)
+    }
+
+    /// Returns `true` if Kafka refused a step for a reason that remains, such as a missing right.
+    pub fn is_refused(&self) -> bool {
+        let refused =
+            |status: &StepStatus| matches!(status, StepStatus::Refused(reason) if *reason != StepRefusal::Stale);
+        self.steps.iter().any(|step| refused(&step.status))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum OutcomeStatus {
+    Done,
+    Partial,
+    NotDone,
+    /// It is unknown what was changed. Tanist alerts an operator.
+    Unknown,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct StepOutcome {
+    pub step: u16,
+    pub status: StepStatus,
+    /// Kafka's own words, if it refused the step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka_message: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StepStatus {
+    /// Kafka carried out the step. For a change of leadership, its metadata confirms this.
+    Done {
+        applied: PartitionSet,
+        /// Partitions that were left out or refused, by reason.
+        refused: Vec<(StepRefusal, PartitionSet)>,
+    },
+    NotSent(NotSentReason),
+    Refused(StepRefusal),
+    /// The request got no answer. Tanist reads the state back and never sends the request again.
+    Unanswered,
+    /// Kafka answered, but its metadata does not show the change.
+    NotConfirmed,
+    DryRun,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StepRefusal {
+    Stale,
+    /// The broker has restarted and has a new epoch.
+    BrokerRestarted,
+    /// The preferred leader was not available (Kafka error 80).
+    PreferredNotAvailable,
+    Denied,
+    /// Kafka's metadata does not show the change.
+    NotConfirmed,
+    /// The new leader works, but its followers do not copy from it.
+    NotCopied,
+    /// The user of this node lacks a right that only requested changes need.
+    ChangeDenied,
+    TopicExists,
+    /// Kafka's own policy for new topics or settings forbids it, or the request changes too many partitions.
+    PolicyViolation,
+    /// Kafka cannot assign these replicas, for example because a broker is not registered.
+    InvalidReplicas,
+    /// Kafka does not know the setting, or does not accept the value.
+    InvalidSetting,
+    KafkaError(i16),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NotSentReason {
+    Unreachable,
+    Expired,
+    TermChanged,
+    PreconditionFailed,
+    Paused,
+    EarlierStepFailed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TimelineEntry {
+    pub stage: FailoverStage,
+    /// Microseconds since this node first saw the broker as unreachable.
+    pub after_us: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum FailoverStage {
+    Suspected,
+    /// A majority sees it as unreachable. Tanist makes the plan at the same moment.
+    Confirmed,
+    Committed,
+    Sent(u16),
+    Answered(u16),
+    /// Two brokers confirm the new leader.
+    Verified,
+    /// One broker confirms the new leader, and no second one answered in time.
+    VerifiedByOne,
+}

@@ -1,0 +1,66 @@
+//! What exists in the cluster, and which names are close to one that does not.
+
+use std::collections::BTreeSet;
+
+use tanist_model::ids::Rack;
+use tanist_model::similar::meant_rack;
+use tanist_model::topology::Topology;
+
+/// The names that sentences can refer to.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Names {
+    pub topics: BTreeSet<String>,
+    pub racks: BTreeSet<Rack>,
+}
+
+impl Names {
+    pub fn of(topology: &Topology) -> Self {
+        Self {
+            topics: topology.topics.values().map(|topic| topic.name.clone()).collect(),
+            racks: topology.brokers.values().filter_map(|broker| broker.rack.clone()).collect(),
+        }
+    }
+
+    /// Returns the rack that somebody means by this name.
+    pub(super) fn rack(&self, name: &str) -> Option<Rack> {
+        meant_rack(name, &self.racks).cloned()
+    }
+
+    /// Returns the topic whose name is closest to one that does not exist.
+    pub(super) fn similar_topic(&self, name: &str) -> Option<&str> {
+        let wanted = name.to_lowercase();
+        let near = self.topics.iter().filter_map(|topic| Some((distance(&wanted, topic)?, topic.as_str())));
+        near.min().map(|(_, topic)| topic)
+    }
+}
+
+/// Returns how much a topic's name differs from the wanted one, or `None` if they have little in common.
+fn distance(wanted: &str, topic: &str) -> Option<usize> {
+    let topic = topic.to_lowercase();
+    if topic == wanted {
+        return Some(0);
+    }
+    let edits = strsim::osa_distance(wanted, &topic);
+    // A third of the letters may be wrong. Long names are often shortened to one of their parts.
+    let is_part = 3 <= wanted.len() && topic.split(['.', '-', '_']).any(|part| part == wanted);
+    let is_start = 3 <= wanted.len() && (topic.starts_with(wanted) || wanted.starts_with(topic.as_str()));
+    if is_part || is_start {
+        return Some(edits.min(2));
+    }
+    (edits.saturating_mul(3) <= wanted.chars().count().max(3)).then_some(edits)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn similar_topics_include_shortened_and_misspelled_names() {
+        let topics = ["orders", "orders.eu", "prod.clicks.v1", "payments"].map(ToOwned::to_owned).into();
+        let names = Names { topics, ..Names::default() };
+        assert_eq!(names.similar_topic("Orders"), Some("orders"));
+        assert_eq!(names.similar_topic("ordres"), Some("orders"));
+        assert_eq!(names.similar_topic("clicks"), Some("prod.clicks.v1"));
+        assert_eq!(names.similar_topic("invoices"), None);
+    }
+}

@@ -1,0 +1,316 @@
+//! `tanist advise`: the changes that help most, each with its effect, its cost and the command that proposes it.
+
+use super::Style;
+use super::changes::{copy_costs, labelled, refusal_text, request_command};
+use super::formatting::{count_text, duration_text, escape, join_and, join_commas, wrap};
+use super::impact::impact_line;
+use super::risks::risk_text;
+use tanist_model::change::ChangeRequest;
+use tanist_model::change::advice::{
+    Advice, AdviceView, Goal, HotPartition, KafkaTimeout, Problem, Remedy, UncheckedLoad,
+};
+use tanist_model::plan::Risk;
+use tanist_model::topic_setting::MIN_ISR;
+
+pub(super) fn advice(view: &AdviceView, style: Style) -> String {
+    let mut text: String =
+        view.impacts.iter().map(|impact| wrap(&impact_line(impact, view.now_wall_ms), style)).collect();
+    text.extend(view.urgent.iter().map(|risk| wrap(&format!("SOON: {}", risk_text(risk)), style)));
+    let is_first = view.impacts.is_empty() && view.urgent.is_empty();
+    text += match (view.advice.is_empty(), &view.unchecked) {
+        (false, _) if !is_first => "When this is solved, these changes would help most:\n",
+        (true, _) if !is_first => "",
+        (false, _) => "This would help most. Begin with the first, and ask again when it is done.\n",
+        (true, None) => {
+            "Nothing to advise: the load is spread evenly, and the topics have enough replicas and safe settings.\n"
+        }
+        (true, Some(_)) => "Nothing to advise for now: the topics have enough replicas and safe settings.\n",
+    };
+    for (number, one) in (1..).zip(&view.advice) {
+        text.push_str(&format!("\n{}", wrap(&format!("{number}. {}", problem(&one.problem)), style)));
+        text.push_str(&labelled(rows(one), style));
+    }
+    let more = (0 < view.more_topics)
+        .then(|| format!("Not shown: {} with such problems.", count_text(view.more_topics, "more topic")));
+    let unchecked = view.unchecked.as_ref().map(|why| match why {
+        UncheckedLoad::BrokersDown(brokers) => {
+            let verb = if brokers.len() == 1 { "is" } else { "are" };
+            format!("Tanist does not judge the load of the brokers while {} {verb} down.", join_and(brokers))
+        }
+    });
+    for line in [more, unchecked].into_iter().flatten() {
+        text.push_str(&format!("\n{}", wrap(&line, style)));
+    }
+    text
+}
+
+/// Says what is wrong, and what the change would achieve.
+pub fn advice_text(advice: &Advice) -> String {
+    let effect = effect(&advice.problem).map(|effect| format!(" After a change, {effect}.")).unwrap_or_default();
+    problem(&advice.problem) + &effect
+}
+
+fn problem(problem: &Problem) -> String {
+    match problem {
+        Problem::UnevenLoad { goal, before_percent, .. } => {
+            format!("One broker has {before_percent} % of the mean {}.", load(*goal))
+        }
+        Problem::SharedRack { partitions, one_rack } => {
+            let have = if *partitions == 1 { "has" } else { "have" };
+            let worst = if *one_rack == 0 {
+                String::new()
+            } else {
+                format!(" If a rack fails, {one_rack} of them can lose all replicas.")
+            };
+            format!(
+                "{} {have} several replicas in one rack, although another rack has none.{worst}",
+                count_text(*partitions, "partition")
+            )
+        }
+        Problem::FewReplicas { topic, partitions, replicas: 1, .. } => format!(
+            "{} of {} {} only one replica. If its broker fails, clients can neither write nor read.",
+            count_text(*partitions, "partition"),
+            topic.text(),
+            if *partitions == 1 { "has" } else { "have" }
+        ),
+        Problem::FewReplicas { topic, replicas, failures_before: 0, .. } => format!(
+            "{} refuses writes with acks=all whenever one of its brokers fails or restarts, because all of \
+             its {replicas} replicas must be in sync (min.insync.replicas).",
+            topic.text()
+        ),
+        Problem::FewReplicas { topic, partitions, replicas, .. } => format!(
+            "{} of {} {} only {replicas} replicas.",
+            count_text(*partitions, "partition"),
+            topic.text(),
+            if *partitions == 1 { "has" } else { "have" }
+        ),
+        Problem::UncleanElections { topic, .. } => format!(
+            "Kafka may elect a leader of {} that lacks records, and they are then lost \
+             (unclean.leader.election.enable=true).",
+            topic.text()
+        ),
+        Problem::OneConfirmation { topic, replicas } => format!(
+            "A write to {} counts as safe when one of {replicas} replicas has it. If its disk fails, the record is lost \
+             (min.insync.replicas=1).",
+            topic.text()
+        ),
+        Problem::ShortTimeout { timeout, brokers, times } => {
+            let what = match timeout {
+                KafkaTimeout::BrokerSession => "Kafka fenced",
+                KafkaTimeout::ReplicaLag => "Kafka removed replicas from the ISR on",
+            };
+            format!(
+                "{what} {} {times} times in the last 7 days, and each time the broker continued soon, without a restart.",
+                join_and(brokers)
+            )
+        }
+        Problem::HotPartitions { partitions } => {
+            let hot = |partition: &HotPartition| {
+                format!(
+                    "{}-{} ({} % of a broker's mean {})",
+                    escape(&partition.topic),
+                    partition.number,
+                    partition.percent,
+                    load(partition.goal)
+                )
+            };
+            format!(
+                "Single partitions have more load than a whole broker should: {}.",
+                join_commas(partitions.iter().map(hot))
+            )
+        }
+    }
+}
+
+fn load(goal: Goal) -> &'static str {
+    match goal {
+        Goal::BytesIn => "incoming traffic",
+        Goal::BytesOut => "outgoing traffic",
+        Goal::Disk => "amount of data",
+        Goal::Leaders => "number of leaders",
+    }
+}
+
+fn rows(advice: &Advice) -> Vec<(&'static str, String)> {
+    match &advice.remedy {
+        Remedy::Change { request, risk, preview } => {
+            let costs = if *risk == Risk::Costly { copy_costs(preview) } else { vec!["copies no data".to_owned()] };
+            let mut rows: Vec<_> = effect(&advice.problem).map(|effect| ("effect", effect)).into_iter().collect();
+            rows.extend(costs.into_iter().map(|line| ("costs", line)));
+            rows.push(("risk", change_risk(&advice.problem, request, *risk).to_owned()));
+            rows.push(("start", request_command(request)));
+            rows
+        }
+        Remedy::Refused { request, refusal } => {
+            vec![("helps", request_command(request)), ("blocked", refusal_text(refusal))]
+        }
+        Remedy::LongerTimeout { timeout, raise_by } => {
+            let (on, risk) = match timeout {
+                KafkaTimeout::BrokerSession => ("controllers", "Kafka notices dead brokers later."),
+                KafkaTimeout::ReplicaLag => ("brokers", "Writes with acks=all wait longer for a follower that hangs."),
+            };
+            let (name, raise_by) = (timeout.name(), duration_text(*raise_by));
+            vec![
+                (
+                    "helps",
+                    format!(
+                        "First look for the cause of the pauses, such as garbage collection or slow disks. If they are \
+                         normal, raise {name} by {raise_by} in the files of all {on}, and restart these one after the other."
+                    ),
+                ),
+                ("risk", risk.to_owned()),
+            ]
+        }
+        Remedy::Producers => vec![(
+            "helps",
+            "Only the producers can change this, with keys that spread the records better. Moving the partitions does \
+             not help."
+                .to_owned(),
+        )],
+    }
+}
+
+fn effect(problem: &Problem) -> Option<String> {
+    match problem {
+        Problem::UnevenLoad { before_percent, after_percent, .. } => {
+            Some(format!("the highest load of a broker is then {after_percent} % of the mean (now {before_percent} %)"))
+        }
+        Problem::SharedRack { partitions, .. } => {
+            Some(format!("{} in more racks than now", count_text(*partitions, "partition")))
+        }
+        Problem::FewReplicas { failures_before, failures_after, .. } => Some(format!(
+            "writes with acks=all survive {} (now {failures_before})",
+            count_text(*failures_after, "failed broker")
+        )),
+        Problem::UncleanElections { partitions, .. } => {
+            Some(format!("{} no longer lose records in this way", count_text(*partitions, "partition")))
+        }
+        Problem::OneConfirmation { .. } => Some("two replicas confirm each write with acks=all".to_owned()),
+        Problem::ShortTimeout { .. } | Problem::HotPartitions { .. } => None,
+    }
+}
+
+fn change_risk(problem: &Problem, request: &ChangeRequest, risk: Risk) -> &'static str {
+    match (request, risk) {
+        _ if matches!(problem, Problem::OneConfirmation { .. }) => {
+            "If only one replica is in sync, writes with acks=all are refused instead."
+        }
+        (ChangeRequest::Setting { name, .. }, Risk::None | Risk::Reversible) if name == MIN_ISR => {
+            "Fewer replicas confirm each write, so two failures at once are more likely to lose records."
+        }
+        (ChangeRequest::Setting { .. }, Risk::None | Risk::Reversible) => {
+            "If no replica in sync is left, clients wait until one of them is back."
+        }
+        (_, Risk::None | Risk::Reversible) => "low: clients reconnect to the new leaders, and an undo takes seconds",
+        (_, Risk::Costly) => "medium: copying uses the network and the disks, and an undo may copy data again",
+        (_, Risk::DataLoss) => "high: records can be lost",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use expect_test::expect;
+
+    use super::*;
+    use tanist_model::change::{BalanceGoal, ChangePreview, ChangeRefusal, ExcludedBrokers};
+    use tanist_model::ids::BrokerId;
+
+    fn few_replicas(replicas: u16, failures_before: u16) -> Problem {
+        let topic = "orders".parse().unwrap();
+        Problem::FewReplicas { topic, partitions: 12, replicas, failures_before, failures_after: 1 }
+    }
+
+    fn replicas(count: u16) -> ChangeRequest {
+        ChangeRequest::Replicas { topic: "orders".parse().unwrap(), count, internal: false }
+    }
+
+    #[test]
+    fn advice_shows_effect_cost_risk_and_command() {
+        let leaders = Advice {
+            problem: Problem::UnevenLoad { goal: Goal::Leaders, before_percent: 210, after_percent: 104 },
+            remedy: Remedy::Change {
+                request: ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None },
+                risk: Risk::Reversible,
+                preview: ChangePreview::default(),
+            },
+        };
+        let preview = ChangePreview {
+            bytes: Some(12_300_000_000),
+            throttle_bytes_per_s: Some(50_000_000),
+            seconds: Some(246),
+            ..ChangePreview::default()
+        };
+        let more = Advice {
+            problem: few_replicas(1, 0),
+            remedy: Remedy::Change { request: replicas(3), risk: Risk::Costly, preview },
+        };
+        let (topic, excluded) = ("orders".to_owned(), ExcludedBrokers::default());
+        let refusal = ChangeRefusal::TooFewBrokers { topic, needed: 3, available: 2, excluded, nearest: None };
+        let blocked = Advice { problem: few_replicas(2, 0), remedy: Remedy::Refused { request: replicas(3), refusal } };
+        let partitions =
+            vec![HotPartition { topic: "clicks".to_owned(), number: 3, goal: Goal::BytesIn, percent: 240 }];
+        let hot = Advice { problem: Problem::HotPartitions { partitions }, remedy: Remedy::Producers };
+        let timeout = KafkaTimeout::BrokerSession;
+        let pauses = Advice {
+            problem: Problem::ShortTimeout { timeout, brokers: [2, 3].map(BrokerId).into(), times: 5 },
+            remedy: Remedy::LongerTimeout { timeout, raise_by: Duration::from_secs(6) },
+        };
+        let view =
+            AdviceView { advice: vec![leaders, more, blocked, hot, pauses], more_topics: 7, ..AdviceView::default() };
+        expect![[r#"
+            This would help most. Begin with the first, and ask again when it is done.
+
+            1. One broker has 210 % of the mean number of leaders.
+              effect  the highest load of a broker is then 104 % of the mean (now 210 %)
+              costs   copies no data
+              risk    low: clients reconnect to the new leaders, and an undo takes seconds
+              start   tanist change balance --leaders
+
+            2. 12 partitions of orders have only one replica. If its broker fails, clients can neither write nor
+              read.
+              effect  writes with acks=all survive 1 failed broker (now 0)
+              costs   copies 12 GB in about 4 min 6 s, at most 50 MB/s per broker
+              risk    medium: copying uses the network and the disks, and an undo may copy data again
+              start   tanist change replicas orders 3
+
+            3. orders refuses writes with acks=all whenever one of its brokers fails or restarts, because all of
+              its 2 replicas must be in sync (min.insync.replicas).
+              helps   tanist change replicas orders 3
+              blocked orders needs 3 brokers for 3 replicas, but only 2 can take replicas. Add brokers, or lower
+                        the replication factor.
+
+            4. Single partitions have more load than a whole broker should: clicks-3 (240 % of a broker's mean
+              incoming traffic).
+              helps   Only the producers can change this, with keys that spread the records better. Moving the
+                        partitions does not help.
+
+            5. Kafka fenced b2 and b3 5 times in the last 7 days, and each time the broker continued soon,
+              without a restart.
+              helps   First look for the cause of the pauses, such as garbage collection or slow disks. If they
+                        are normal, raise broker.session.timeout.ms by 6 s in the files of all controllers, and
+                        restart these one after the other.
+              risk    Kafka notices dead brokers later.
+
+            Not shown: 7 more topics with such problems.
+        "#]]
+        .assert_eq(&advice(&view, Style::plain(100)));
+    }
+
+    #[test]
+    fn healthy_cluster_gets_no_advice() {
+        let view = AdviceView::default();
+        let down = UncheckedLoad::BrokersDown([BrokerId(3)].into());
+        let waiting = AdviceView { unchecked: Some(down), ..view.clone() };
+        let text = [view, waiting].map(|view| advice(&view, Style::plain(100))).join("\n");
+        expect![[r#"
+            Nothing to advise: the load is spread evenly, and the topics have enough replicas and safe settings.
+
+            Nothing to advise for now: the topics have enough replicas and safe settings.
+
+            Tanist does not judge the load of the brokers while b3 is down.
+        "#]]
+        .assert_eq(&text);
+    }
+}

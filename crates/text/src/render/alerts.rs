@@ -1,0 +1,715 @@
+//! The texts of alerts. The reader was perhaps just woken: the title says what happened and to which brokers or
+//! partitions. The details say what Tanist does and what the reader should do.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_model::change::effect::ChangeEffect;
+use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId};
+use tanist_model::login::LoginFailure;
+use tanist_model::lost_records::LostRecords;
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::observation::ProbeError;
+use tanist_model::plan::PlanDigest;
+use tanist_model::record::Inaction;
+use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
+use tanist_model::topology::{PartitionSet, Topology};
+
+use super::Style;
+use super::change_effect::worse_text;
+use super::change_status::why_stopped;
+use super::changes::request_command;
+use super::formatting::{TopicNames, bytes_text, count_text, duration_text, join_and, utc_text, wrap};
+use super::probe_errors::{probe_error_name, remedy};
+use super::sentences;
+
+/// The key of the alert about lost records.
+pub const LOST_RECORDS: &str = "lost-records";
+
+/// A title names at most this many partitions, and counts the rest.
+const NAMED_PARTITIONS_MAX: usize = 3;
+
+/// An alert contains commands for at most this many topics.
+const NAMED_TOPICS_MAX: usize = 3;
+
+/// Begins the title of an alert that is about to end.
+const OVER: &str = "over: ";
+
+const ENDS_SOON: &str = "This alert ends in a minute unless the problem returns.";
+
+const PAUSE_CAUSES: &str = "Frequent causes are garbage collection with too small a heap, and a disk that hangs. Check the \
+                            broker's GC log, then the disks and the CPU of its host.";
+
+/// Why followers do not copy from a leader that works.
+const NOT_COPYING_CAUSES: &str = "Check the network between these brokers. If the address of the leader has changed, \
+                                  restart the brokers that still use the old one.";
+
+/// The title and the details of an alert.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AlertText {
+    pub title: String,
+    pub details: Vec<String>,
+}
+
+/// Failures that began together, and what follows from them.
+#[derive(Debug)]
+pub struct Outage<'a> {
+    pub incident: IncidentId,
+    pub brokers: Vec<FailedBroker>,
+    pub partitions: AffectedPartitions,
+    pub response: Response<'a>,
+    /// Why nodes cannot judge a broker.
+    pub errors: BTreeSet<ProbeError>,
+    pub topology: &'a Topology,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FailedBroker {
+    pub broker: BrokerId,
+    pub kind: FindingKind,
+    /// How often it has failed since the incident began.
+    pub failures: u16,
+    pub recovery: Recovery,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Recovery {
+    Down,
+    /// The broker works at the moment, but keeps pausing for seconds.
+    Pausing,
+    /// The broker works again, but some of its replicas are not in sync.
+    CatchingUp,
+    InSync,
+}
+
+/// The partitions that suffer, by what they lack.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct AffectedPartitions {
+    pub offline: PartitionSet,
+    /// The brokers with a complete copy of the partitions without a leader.
+    pub last_copies: BTreeSet<BrokerId>,
+    pub under_min_isr: PartitionSet,
+    pub at_min_isr: PartitionSet,
+    /// Kafka moves them, but cannot end that while a broker is down.
+    pub reassigning: PartitionSet,
+    /// How many partitions have an unreachable leader.
+    pub leader_unreachable: usize,
+}
+
+/// Followers that work but do not copy from these leaders. If one of the two sets is empty, the other one is the reason.
+#[derive(Debug, Default)]
+pub struct StuckFollowers {
+    pub followers: BTreeSet<BrokerId>,
+    pub leaders: BTreeSet<BrokerId>,
+}
+
+/// What Tanist did or does about an outage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Response<'a> {
+    /// Nothing yet, or nothing was needed.
+    None,
+    /// Other brokers lead the partitions since this long after the failure.
+    FailedOver {
+        partitions: u32,
+        after: Duration,
+    },
+    AwaitsApproval(PlanDigest),
+    DoesNotAct(&'a Inaction),
+    PlanFailed,
+    /// The other brokers did not copy from the recovered broker, so others lead its partitions.
+    FailbackFailed(BrokerId),
+    /// Tanist returns the leadership when the broker has been healthy for this long.
+    WillFailBack {
+        stable_time: Duration,
+    },
+}
+
+impl AlertText {
+    fn new(title: String, details: Vec<String>) -> Self {
+        Self { title, details }
+    }
+}
+
+/// Describes a change after which something is worse. `undo` is the change with which Tanist undoes it.
+pub fn harmful_change(change: ChangeId, plan: &ChangePlan, effect: &ChangeEffect, undo: Option<ChangeId>) -> AlertText {
+    let next = match undo {
+        Some(undo) => format!("Tanist undoes it with {undo}, because that copies no data."),
+        None if plan.can_undo() => format!("To restore what it has replaced: tanist change undo {change}"),
+        None => "It cannot be undone. To see which partitions are in trouble: tanist partitions".to_owned(),
+    };
+    let details = vec![next, format!("Details: tanist change show {change}")];
+    AlertText::new(format!("{change} has made things worse: {}", worse_text(effect)), details)
+}
+
+/// Describes an approved change that has ended too early.
+pub fn stopped_change(change: ChangeId, status: &ChangeStatus, request: &ChangeRequest) -> AlertText {
+    let details = vec![
+        match status {
+            ChangeStatus::Failed { refusal: Some(_), .. } => {
+                format!("Correct this, then request it again: {}", request_command(request))
+            }
+            _ => format!("Request it again: {}", request_command(request)),
+        },
+        format!("Details: tanist change show {change}"),
+    ];
+    AlertText::new(format!("{change} has stopped: {}", why_stopped(status)), details)
+}
+
+/// Describes copies that a throttle delays too much.
+pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
+    const DAY: u64 = 86_400;
+    let partitions = few_or_count(&copies.partitions, topology);
+    let takes = match copies.takes.map(|takes| takes.as_secs() / DAY) {
+        None => "will never end".to_owned(),
+        Some(days) if days < 2 * 365 => format!("will take {days} days"),
+        Some(days) => format!("will take {} years", days / 365),
+    };
+    let limit = match copies.bytes_per_s {
+        bytes @ 0..1_000_000 => format!("{bytes} bytes/s"),
+        bytes => format!("{}/s", bytes_text(bytes)),
+    };
+    let rates = THROTTLE_RATES.map(|name| format!("{name}=50000000")).join(",");
+    AlertText::new(
+        format!("copying {partitions} {takes}, because replication is limited to {limit}"),
+        vec![
+            format!("Somebody has set this limit on {}.", join_and(&copies.brokers)),
+            format!(
+                "Set a higher one in bytes per second, such as 50 MB/s, on each of them: kafka-configs.sh \
+                 --bootstrap-server KAFKA:9092 --alter --entity-type brokers --entity-name BROKER --add-config {rates}"
+            ),
+        ],
+    )
+}
+
+/// Describes failed brokers: first what clients notice, then the cause.
+pub fn outage(outage: &Outage<'_>) -> AlertText {
+    let down: Vec<&FailedBroker> = outage.brokers.iter().filter(|broker| broker.recovery == Recovery::Down).collect();
+    let has_failed_over = matches!(outage.response, Response::FailedOver { .. });
+    let effect = effect(&outage.partitions, outage.topology);
+    let mut details = partition_details(&outage.partitions);
+    if !has_failed_over || effect.is_none() && !down.is_empty() {
+        details.extend(response(&outage.response, outage));
+    }
+    let pausing: Vec<&FailedBroker> =
+        outage.brokers.iter().filter(|broker| broker.recovery == Recovery::Pausing).collect();
+    let cause = match (down.as_slice(), pausing.as_slice()) {
+        ([], []) => match outage.response {
+            Response::FailbackFailed(broker) => {
+                format!("{broker} cannot lead its partitions again, because other brokers do not copy from it")
+            }
+            _ if effect.is_some() && outage.brokers.iter().all(|broker| broker.recovery == Recovery::InSync) => {
+                format!("{} had failed until a moment ago", join_and(outage.brokers.iter().map(|failed| failed.broker)))
+            }
+            _ => recovery_title(&outage.brokers),
+        },
+        ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker)).title,
+        (down, _) => cause(down, outage.topology.brokers.len()),
+    };
+    let stuck = &outage.partitions.reassigning;
+    let title = match effect {
+        Some(effect) => format!("{effect}: {cause}"),
+        None if !stuck.is_empty() => {
+            let them = if down.len() == 1 { "it" } else { "them" };
+            format!("{cause}, and the reassignment of {} waits for {them}", few_or_count(stuck, outage.topology))
+        }
+        None if has_failed_over && !down.is_empty() => format!("{cause}, and other brokers have taken over"),
+        None => cause,
+    };
+    details.extend(outage.errors.iter().map(|error| error_text(*error)));
+    details.extend(next_step(&down, outage));
+    details.push(format!("Details: tanist why {}", outage.incident));
+    AlertText::new(title, details)
+}
+
+/// Says what clients notice, if they notice anything.
+fn effect(partitions: &AffectedPartitions, topology: &Topology) -> Option<String> {
+    let verb = |set: &PartitionSet, one: &'static str, several| if set.len() == 1 { one } else { several };
+    if !partitions.offline.is_empty() {
+        let set = &partitions.offline;
+        return Some(format!("{} {} no leader", few_or_count(set, topology), verb(set, "has", "have")));
+    }
+    let (led, set) = (partitions.leader_unreachable, &partitions.under_min_isr);
+    let unreachable = (0 < led).then(|| format!("clients cannot reach the leader of {}", count_text(led, "partition")));
+    let refusing = (!set.is_empty())
+        .then(|| format!("{} {} acks=all writes", few_or_count(set, topology), verb(set, "refuses", "refuse")));
+    unreachable.into_iter().chain(refusing).reduce(|unreachable, refusing| format!("{unreachable}, and {refusing}"))
+}
+
+/// Names the partitions if there are only a few.
+fn few_or_count(partitions: &PartitionSet, topology: &Topology) -> String {
+    if NAMED_PARTITIONS_MAX < partitions.len() {
+        return count_text(partitions.len(), "partition");
+    }
+    let names = names_of(partitions, topology);
+    join_and(partitions.iter().map(|partition| names.partition(&partition)))
+}
+
+fn names_of(partitions: &PartitionSet, topology: &Topology) -> TopicNames {
+    let topics: BTreeSet<_> = partitions.iter().map(|partition| partition.topic).collect();
+    let named = topics.iter().filter_map(|id| Some((*id, topology.topics.get(id)?.name.clone())));
+    TopicNames::from_map(&named.collect::<BTreeMap<_, _>>())
+}
+
+/// Says what happened to the brokers. The worst problem counts.
+fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
+    if let [broker] = failed {
+        return match (broker.kind, broker.failures) {
+            (FindingKind::BrokerCrashed, 2..) => format!("{} has crashed {} times", broker.broker, broker.failures),
+            (FindingKind::BrokerUnresponsive | FindingKind::LeaderUnreachable, 2..) => {
+                format!("{} has stopped responding {} times", broker.broker, broker.failures)
+            }
+            _ => sentences::problem(broker.kind, broker.broker),
+        };
+    }
+    let names = |matches: &dyn Fn(FindingKind) -> bool| {
+        join_and(failed.iter().filter(|broker| matches(broker.kind)).map(|broker| broker.broker))
+    };
+    let down = failed.iter().filter(|broker| is_down(broker.kind)).count();
+    match failed.first() {
+        _ if down == brokers_total => format!("all {brokers_total} brokers are down"),
+        _ if 1 < down => format!("{} are down", names(&is_down)),
+        _ if 0 < down => format!("{} is down", names(&is_down)),
+        Some(first) if first.kind == FindingKind::Unknown => {
+            format!("the Tanist nodes cannot judge {}", names(&|kind| kind == FindingKind::Unknown))
+        }
+        Some(_) if failed.iter().all(|broker| broker.kind == FindingKind::MetadataLagging) => {
+            format!("{} lag in the metadata log", names(&|_| true))
+        }
+        Some(_) | None => format!("{} have problems", names(&|_| true)),
+    }
+}
+
+fn is_down(kind: FindingKind) -> bool {
+    kind.is_failure() || matches!(kind, FindingKind::BrokerShutDown | FindingKind::BrokerRecovering)
+}
+
+/// Describes brokers that work at the moment, but keep pausing.
+pub fn pauses(brokers: impl IntoIterator<Item = BrokerId>) -> AlertText {
+    let names: Vec<BrokerId> = brokers.into_iter().collect();
+    let keep = if names.len() == 1 { "keeps" } else { "keep" };
+    AlertText::new(format!("{} {keep} pausing for seconds", join_and(names)), vec![PAUSE_CAUSES.to_owned()])
+}
+
+/// Describes brokers that answer, but slowly. The slowest takes this long.
+pub fn slow_brokers<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>, response_time: Duration) -> AlertText {
+    let title = format!("requests to {} take about {}", join_and(brokers), duration_text(response_time));
+    let details = vec![
+        "Tanist does not replace them as leaders, because they still work.".to_owned(),
+        "Check the CPUs and disks of their hosts, and the network between them and their clients.".to_owned(),
+    ];
+    AlertText::new(title, details)
+}
+
+fn recovery_title(brokers: &[FailedBroker]) -> String {
+    let names: Vec<BrokerId> = brokers.iter().map(|broker| broker.broker).collect();
+    if brokers.iter().any(|broker| broker.recovery == Recovery::CatchingUp) {
+        let (is, its) = if brokers.len() == 1 { ("is", "its") } else { ("are", "their") };
+        format!("{} {is} back, but not all of {its} replicas are in sync yet", join_and(names))
+    } else {
+        in_sync_title(&names)
+    }
+}
+
+fn partition_details(partitions: &AffectedPartitions) -> Vec<String> {
+    let mut details = Vec::new();
+    if !partitions.offline.is_empty() {
+        let copies = join_and(&partitions.last_copies);
+        details.push(match partitions.last_copies.len() {
+            0 => "Kafka knows no broker with a complete copy. Start all brokers that are down.".to_owned(),
+            1 => format!("Only {copies} has a complete copy. Start {copies} first, and do not replace its disks."),
+            _ => format!("Only {copies} have complete copies. Start them first, and do not replace their disks."),
+        });
+    }
+    if !partitions.under_min_isr.is_empty() {
+        details.push("More replicas must copy their records before writes with acks=all work again.".to_owned());
+    }
+    details
+}
+
+fn response(response: &Response<'_>, outage: &Outage<'_>) -> Option<String> {
+    Some(match response {
+        Response::None => return None,
+        Response::FailedOver { partitions: 0, after } => {
+            format!("Tanist removed it from the ISRs after {}, so that writes continue.", duration_text(*after))
+        }
+        Response::FailedOver { partitions, after } => {
+            format!("Its {} had new leaders after {}.", count_text(*partitions, "partition"), duration_text(*after))
+        }
+        Response::AwaitsApproval(plan) => {
+            format!("A plan waits for your approval: tanist plan show {}", plan.short())
+        }
+        Response::DoesNotAct(why) => {
+            let names = match why {
+                Inaction::NoPlan(tanist_model::record::NoPlan::NoEligibleReplica(set)) => {
+                    names_of(set, outage.topology)
+                }
+                _ => TopicNames::default(),
+            };
+            let why_text = sentences::inaction(why, &names);
+            match why {
+                Inaction::NothingToDo(_) | Inaction::WarningOnly(_) => full_sentence(&why_text),
+                _ => format!("Tanist does not act: {why_text}."),
+            }
+        }
+        // The undo would return the leadership to brokers that are down.
+        Response::PlanFailed if outage.brokers.iter().any(|broker| broker.recovery == Recovery::Down) => {
+            format!("Tanist's last plan failed in part, or its result is unknown: tanist why {}", outage.incident)
+        }
+        Response::PlanFailed => format!(
+            "Tanist's last plan failed, or its result is unknown. To restore the replica order: tanist undo {}",
+            outage.incident
+        ),
+        Response::FailbackFailed(_) => format!(
+            "Tanist returned one partition and took it back. {NOT_COPYING_CAUSES} Then run: tanist undo {}",
+            outage.incident
+        ),
+        Response::WillFailBack { stable_time } => format!(
+            "It leads its partitions again when it has been healthy for {}. To do this now: tanist undo {}",
+            duration_text(*stable_time),
+            outage.incident
+        ),
+    })
+}
+
+/// Says what the reader should do with the brokers.
+fn next_step(down: &[&FailedBroker], outage: &Outage<'_>) -> Vec<String> {
+    let mut steps = Vec::new();
+    let stops_often = |broker: &FailedBroker| 2 < broker.failures && broker.kind == FindingKind::BrokerUnresponsive;
+    let must_start = |broker: &&&FailedBroker| {
+        is_down(broker.kind)
+            && !stops_often(broker)
+            && !matches!(broker.kind, FindingKind::ClientListenerUnreachable | FindingKind::BrokerRecovering)
+    };
+    let dead: Vec<BrokerId> = down.iter().filter(must_start).map(|broker| broker.broker).collect();
+    match dead.as_slice() {
+        // The alert already says which broker to start first.
+        _ if !outage.partitions.offline.is_empty() => {}
+        [] => {}
+        [one] => steps.push(format!("Start {one} again, or replace it.")),
+        [..] => steps.push("Start these brokers again, or replace them.".to_owned()),
+    }
+    let keeps_pausing = |broker: &FailedBroker| {
+        broker.recovery == Recovery::Pausing || broker.recovery == Recovery::Down && stops_often(broker)
+    };
+    if outage.brokers.iter().any(keeps_pausing) {
+        steps.push(PAUSE_CAUSES.to_owned());
+    }
+    let stuck = &outage.partitions.reassigning;
+    if !stuck.is_empty() {
+        steps.push(format!(
+            "Until then, the reassignment of {} cannot finish. To use another broker instead: \
+             kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional \
+             --reassignment-json-file FILE",
+            few_or_count(stuck, outage.topology)
+        ));
+    }
+    let at_min_isr = outage.partitions.at_min_isr.len();
+    if 0 < at_min_isr {
+        let has = if at_min_isr == 1 { "has" } else { "have" };
+        steps.push(format!(
+            "{} {has} no copy to spare. Do not stop another broker until this alert ends.",
+            count_text(at_min_isr, "partition")
+        ));
+    } else if outage.brokers.iter().any(|broker| broker.recovery == Recovery::CatchingUp) {
+        steps.push("Do not stop another broker until this alert ends.".to_owned());
+    }
+    steps
+}
+
+/// Says why nodes cannot check something, and how to fix it.
+fn error_text(error: ProbeError) -> String {
+    full_sentence(&format!("{}: {}", probe_error_name(error), remedy(error, None)))
+}
+
+/// Turns a part of a sentence into a sentence.
+pub(super) fn full_sentence(text: &str) -> String {
+    if text.is_empty() { String::new() } else { capitalized(text) + "." }
+}
+
+/// Begins a sentence with a capital letter. Names such as b3 and n1 stay as they are.
+pub(super) fn capitalized(text: &str) -> String {
+    let mut letters = text.chars();
+    match (letters.next(), text.chars().nth(1)) {
+        (Some(first), second) if !second.is_some_and(|second| second.is_ascii_digit()) => {
+            first.to_uppercase().chain(letters).collect()
+        }
+        _ => text.to_owned(),
+    }
+}
+
+/// Describes a problem that has just disappeared.
+pub fn over(alert: &Notification) -> AlertText {
+    let title = alert.title.strip_prefix(OVER).unwrap_or(&alert.title);
+    AlertText::new(format!("{OVER}{title}"), vec![ENDS_SOON.to_owned()])
+}
+
+/// Describes brokers whose incidents have ended.
+pub fn recovered(brokers: &[BrokerId]) -> AlertText {
+    AlertText::new(in_sync_title(brokers), vec![ENDS_SOON.to_owned()])
+}
+
+fn in_sync_title(brokers: &[BrokerId]) -> String {
+    let is = if brokers.len() == 1 { "is" } else { "are" };
+    format!("{} {is} back and in sync", join_and(brokers))
+}
+
+/// Describes partitions that do not work although no broker has an incident. `error` says why Tanist cannot read the
+/// metadata.
+pub fn cluster(
+    partitions: &AffectedPartitions,
+    stuck: &StuckFollowers,
+    error: Option<ProbeError>,
+    topology: &Topology,
+) -> AlertText {
+    let effect = effect(partitions, topology);
+    let mut details = partition_details(partitions);
+    let cause = if partitions.offline.is_empty() { stuck_title(stuck) } else { None };
+    let title = match (effect, error) {
+        (Some(effect), Some(ProbeError::NoAnswer)) => format!("{effect}, and no broker answers"),
+        (None, Some(ProbeError::NoAnswer)) => "no Kafka broker answers".to_owned(),
+        (None, Some(error)) => {
+            format!("Tanist cannot read the metadata of the Kafka cluster ({})", probe_error_name(error))
+        }
+        (Some(effect), _) => cause.iter().fold(effect, |effect, cause| format!("{effect}: {cause}")),
+        (None, None) => "all partitions work again".to_owned(),
+    };
+    match error {
+        Some(ProbeError::NoAnswer) => details.push(
+            "Check whether the brokers run, and whether the Tanist nodes can reach them: tanist status".to_owned(),
+        ),
+        Some(error) => details.push(error_text(error)),
+        None if cause.is_some() => details.push(NOT_COPYING_CAUSES.to_owned()),
+        None => details.push("Check the brokers that have these partitions: tanist status".to_owned()),
+    }
+    AlertText::new(title, details)
+}
+
+/// Names the followers and the leader, if there is only one of either.
+fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
+    let followers = join_and(&stuck.followers);
+    match (stuck.followers.len(), stuck.leaders.len()) {
+        (0, 0) => None,
+        (0, _) => Some(format!("other brokers do not copy from {}", join_and(&stuck.leaders))),
+        (1, 0) => Some(format!("{followers} does not copy from other brokers")),
+        (_, 0) => Some(format!("{followers} do not copy from other brokers")),
+        (1, _) => Some(format!("{followers} does not copy from {}", join_and(&stuck.leaders))),
+        (_, 1) => Some(format!("{followers} do not copy from {}", join_and(&stuck.leaders))),
+        _ => None,
+    }
+}
+
+pub fn no_copy_to_spare(partitions: &PartitionSet, topology: &Topology) -> AlertText {
+    let has = if partitions.len() == 1 { "has" } else { "have" };
+    AlertText::new(
+        format!("{} {has} no copy to spare", few_or_count(partitions, topology)),
+        vec![
+            "When one of their brokers fails or restarts, acks=all writes are refused.".to_owned(),
+            "Check why replicas are not in sync. If all are, add a replica or lower min.insync.replicas.".to_owned(),
+        ],
+    )
+}
+
+/// Describes partitions that have fewer replicas than the others of their topics. `last` are those with a single one.
+/// `requests` would add the others.
+pub fn lost_replicas(
+    partitions: &PartitionSet,
+    last: &PartitionSet,
+    requests: &[ChangeRequest],
+    topology: &Topology,
+) -> AlertText {
+    let has = |set: &PartitionSet| if set.len() == 1 { "has" } else { "have" };
+    let title = match last.is_empty() {
+        true => format!("{} {} lost replicas", few_or_count(partitions, topology), has(partitions)),
+        false => format!("{} {} only one replica left", few_or_count(last, topology), has(last)),
+    };
+    let risk = "If the disk of its broker fails, all records of the partition are lost.".to_owned();
+    let remedy = "In mode auto, Tanist adds the missing replicas after two minutes if all brokers work.";
+    let commands = requests.iter().take(NAMED_TOPICS_MAX);
+    let commands = commands.map(|request| format!("Add them now: {}", request_command(request)));
+    let details = (!last.is_empty()).then_some(risk).into_iter().chain([remedy.to_owned()]).chain(commands);
+    AlertText::new(title, details.collect())
+}
+
+/// Describes partitions whose leader lacks acknowledged records.
+pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topology) -> AlertText {
+    let records = lost.values().fold(0_u64, |sum, loss| sum.saturating_add(loss.records));
+    let partitions: PartitionSet = lost.keys().copied().collect();
+    let verb = if partitions.len() == 1 { "has" } else { "have" };
+    let title = format!(
+        "{} {verb} lost at least {} that Kafka had acknowledged",
+        few_or_count(&partitions, topology),
+        count_text(usize::try_from(records).unwrap_or(usize::MAX), "record")
+    );
+    let mut details = Vec::new();
+    let returned_empty: BTreeSet<BrokerId> =
+        lost.values().filter(|loss| loss.old_leader == loss.new_leader).map(|loss| loss.new_leader).collect();
+    if !returned_empty.is_empty() {
+        details.push(format!("The log on {} is shorter than before: check its disks.", join_and(&returned_empty)));
+    }
+    let changed = || lost.values().filter(|loss| loss.old_leader != loss.new_leader);
+    let (old, new): (BTreeSet<_>, BTreeSet<_>) = changed().map(|loss| (loss.old_leader, loss.new_leader)).unzip();
+    if !old.is_empty() {
+        details.push(format!("{} became leader without being in sync (an unclean election).", join_and(&new)));
+        details.push(format!(
+            "{} may still have the records. If it is down, copy its log directories before you start it: Kafka then \
+             deletes these records there, too.",
+            join_and(&old)
+        ));
+    }
+    details.push("Ask the owners of the topics whether their producers can send the records again.".to_owned());
+    AlertText::new(title, details)
+}
+
+pub fn no_active_controller() -> AlertText {
+    AlertText::new(
+        "Kafka has no active controller, so no partition can get a new leader".to_owned(),
+        vec![
+            "Clients notice nothing until a broker fails or restarts. Then its partitions stay without a leader."
+                .to_owned(),
+            "Start the Kafka controllers that are down, and check the network between them. A majority must run."
+                .to_owned(),
+        ],
+    )
+}
+
+/// Describes controllers that are down. `has_spare` says whether another one may fail.
+pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
+    let names = join_and(down);
+    let title = match down {
+        [_] => format!("the Kafka controller {names} is down"),
+        _ => format!("the Kafka controllers {names} are down"),
+    };
+    let risk = "If one more controller fails, no partition can get a new leader.".to_owned();
+    let next = format!("Start {names} again, or check the network between the controllers.");
+    AlertText::new(title, (!has_spare).then_some(risk).into_iter().chain([next]).collect())
+}
+
+/// Describes brokers to which new connections fail, with the reasons. `concerns_all` says whether no other broker works.
+/// `login_failures` are the texts about this from [`login_failed`].
+pub fn new_connections_fail(
+    brokers: &BTreeMap<BrokerId, ProbeError>,
+    concerns_all: bool,
+    login_failures: BTreeSet<String>,
+) -> AlertText {
+    let title = match concerns_all {
+        true => "new connections to all brokers fail".to_owned(),
+        false => format!("new connections to {} fail", join_and(brokers.keys())),
+    };
+    let has_expired = |error: &ProbeError| *error == ProbeError::LoginFailed(LoginFailure::CertificateExpired);
+    let next_step = if brokers.values().any(has_expired) {
+        "The certificates of the brokers have expired. Renew them now."
+    } else {
+        "The log of the broker says why. Check whether its certificate has expired, whether it has too many open files, \
+         and its settings max.connections and max.connections.per.ip."
+    };
+    let consequence = "Open connections still work, so clients fail only when they connect again. Until this is fixed, \
+                       restart neither brokers nor clients.";
+    let details = [consequence, next_step].map(str::to_owned).into_iter().chain(login_failures).collect();
+    AlertText::new(title, details)
+}
+
+/// Describes a node that knows no leader. `reachable` are the nodes that it reaches, including itself. It cannot know
+/// whether the others still reach each other.
+pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
+    AlertText::new(
+        format!("{} cannot reach the other Tanist nodes", join_and(reachable)),
+        vec![
+            "If they do not reach each other either, Tanist cannot act. Kafka then replaces failed leaders itself, after \
+             about 10 s."
+                .to_owned(),
+            "Start the Tanist nodes that are down, and check the network between them.".to_owned(),
+        ],
+    )
+}
+
+pub fn silent_node(node: NodeId) -> AlertText {
+    AlertText::new(
+        format!("the Tanist node {node} does not report"),
+        vec![
+            "If one more Tanist node fails, Tanist cannot act.".to_owned(),
+            format!("Start {node} again, or replace it."),
+        ],
+    )
+}
+
+/// Describes nodes whose changes Kafka refuses.
+pub fn changes_denied(nodes: &BTreeSet<NodeId>) -> AlertText {
+    AlertText::new(
+        format!("Kafka refuses changes from {}", join_and(nodes)),
+        vec![
+            "Tanist can only act while a node with the rights leads it.".to_owned(),
+            "Give their Kafka user Alter on the cluster. This prints the command: tanist doctor --acls --config FILE"
+                .to_owned(),
+        ],
+    )
+}
+
+/// Describes nodes that cannot log in to Kafka. Each reason also says what to do.
+pub fn login_failed(nodes: &BTreeSet<NodeId>, reasons: BTreeSet<String>) -> AlertText {
+    let consequence = "Until then, Tanist may not notice that a broker fails.".to_owned();
+    AlertText::new(
+        format!("{} cannot log in to Kafka", join_and(nodes)),
+        reasons.into_iter().chain([consequence]).collect(),
+    )
+}
+
+/// Describes certificates that nodes need to connect to Kafka. Each text names one and says what to do.
+pub fn certificate_expires(nodes: &BTreeSet<NodeId>, certificates: BTreeSet<String>) -> AlertText {
+    let subject = if certificates.len() == 1 { "a certificate expires" } else { "certificates expire" };
+    let title = format!("{subject} soon, and {} cannot connect then", join_and(nodes));
+    AlertText::new(title, certificates.into_iter().collect())
+}
+
+pub fn paused_for_long() -> AlertText {
+    AlertText::new(
+        "Tanist has been paused for more than 4 hours".to_owned(),
+        vec!["If a broker fails now, Tanist does not act. To continue: tanist resume".to_owned()],
+    )
+}
+
+pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
+    AlertText::new(
+        format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
+        vec![format!("Check the disk of {node}. This alert ends after a day.")],
+    )
+}
+
+/// Returns the line about an alert for the log of a node.
+pub fn alert_log_line(alert: &Notification) -> String {
+    format!("alert {} ({}): {}", alert.key, level_name(alert.level), alert_text(alert))
+}
+
+/// Returns an alert as text for a list.
+pub(super) fn alert_line(alert: &Notification) -> String {
+    format!("{} since {} UTC: {}", level_name(alert.level), utc_text(alert.since_wall_ms), alert_text(alert))
+}
+
+/// Returns the open alerts, the most urgent first.
+pub fn open_alerts(alerts: &[Notification], style: Style) -> String {
+    if alerts.is_empty() {
+        return "There are no open alerts.\n".to_owned();
+    }
+    let mut alerts: Vec<&Notification> = alerts.iter().collect();
+    alerts.sort_by_key(|alert| std::cmp::Reverse(alert.level));
+    alerts.into_iter().map(|alert| wrap(&alert_line(alert), style)).collect()
+}
+
+/// Returns the title and the details as one text.
+pub(super) fn alert_text(alert: &Notification) -> String {
+    let mut text = alert.title.clone();
+    for detail in &alert.details {
+        text.push_str(if text.ends_with('.') { " " } else { ". " });
+        text.push_str(detail);
+    }
+    text
+}
+
+pub(super) fn level_name(level: AlertLevel) -> &'static str {
+    match level {
+        AlertLevel::Information => "information",
+        AlertLevel::Ticket => "ticket",
+        AlertLevel::Page => "page",
+    }
+}

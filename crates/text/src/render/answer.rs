@@ -1,0 +1,232 @@
+//! Every answer of a node as text for people.
+
+use tanist_model::change::{ChangeId, ChangeRefusal};
+use tanist_model::operator::view::PlanDifference;
+use tanist_model::operator::{Explanation, NotFound, OperatorResponse, RequestRefusal, SampleResult};
+use tanist_model::record::Inaction;
+
+use super::Style;
+use super::advice::advice;
+use super::capacity::capacity;
+use super::change_status::{change, changes};
+use super::changes::refusal_text as change_refusal;
+use super::chat::{meaning, model_turn};
+use super::doctor::checkup;
+use super::events::{events, past_partition};
+use super::formatting::{TopicNames, count_text, escape, join_and, join_commas, join_sentences, wrap};
+use super::history::{plan_name, record, records, verification};
+use super::impact::impact_text;
+use super::incident::{consumer_groups, incidents};
+use super::people::people;
+use super::plans::{plan, plans};
+use super::replication::{brokers, partitions};
+use super::restart_check::restart_check;
+use super::risks::{failure_forecast, risks};
+use super::sentences;
+use super::status::{maintenance_lines, status};
+
+/// Returns an answer as text that ends in a line break.
+pub fn answer(answer: &OperatorResponse, style: Style) -> String {
+    let line = |text: String| wrap(&text, style);
+    match answer {
+        OperatorResponse::Status(view) => status(view, style),
+        OperatorResponse::Impacts(impacts) => impacts.iter().map(|impact| line(impact_text(impact, 0))).collect(),
+        OperatorResponse::Brokers(view) => brokers(view, style),
+        OperatorResponse::Partitions(view) => partitions(view, style),
+        OperatorResponse::RestartCheck(view) => restart_check(view, style),
+        OperatorResponse::Plans(views) => plans(views, style),
+        OperatorResponse::Plan(view) => plan(view, style),
+        OperatorResponse::Records(entries) => records(entries, style),
+        OperatorResponse::Record(entry) => record(entry, style),
+        OperatorResponse::Verified(found) => verification(found, style),
+        OperatorResponse::ExportPage { lines, .. } => lines.iter().map(|line| format!("{line}\n")).collect(),
+        OperatorResponse::Incidents(view) => incidents(view, style),
+        OperatorResponse::ConsumerGroups(view) => line(consumer_groups(view)),
+        OperatorResponse::People(view) => people(view, style),
+        OperatorResponse::Checkup(view) => checkup(&view.checkup, style),
+        OperatorResponse::AlertsTested(results) => results.iter().map(|result| line(sample_text(result))).collect(),
+        OperatorResponse::Explained(explanation) => explanation_text(explanation, style),
+        OperatorResponse::Maintenance(all) if all.is_empty() => line("no broker is in maintenance".to_owned()),
+        OperatorResponse::Maintenance(all) => maintenance_lines(all).into_iter().map(line).collect(),
+        OperatorResponse::Risks(view) => risks(view, style),
+        OperatorResponse::Forecast(forecast) => failure_forecast(forecast, style),
+        OperatorResponse::Capacity(view) => capacity(view, style),
+        OperatorResponse::Events(view) => events(view, style),
+        OperatorResponse::PastPartition(view) => line(past_partition(view)),
+        OperatorResponse::Interpreted(view) => meaning(&view.meaning, style),
+        OperatorResponse::Said(turn) => model_turn(turn) + "\n",
+        OperatorResponse::Change(view) => change(view, style),
+        OperatorResponse::Changes(views) => changes(views, style),
+        OperatorResponse::Advice(view) => advice(view, style),
+        OperatorResponse::Done { record, plan, copying } => {
+            let plan = plan.as_ref().map(|plan| format!(": {}", plan_name(plan))).unwrap_or_default();
+            let record = record.map(|record| format!(" (record {record})")).unwrap_or_default();
+            line(format!("done{plan}{record}")) + &copying.map(|change| line(still_copying(change))).unwrap_or_default()
+        }
+        OperatorResponse::MoreApprovalsNeeded { plan, missing } => {
+            let people = match missing {
+                1 => "1 more person".to_owned(),
+                several => format!("{several} more people"),
+            };
+            line(format!("you approved {}; {people} must approve it before it runs", plan_name(plan)))
+        }
+        OperatorResponse::PendingApproval { plan, approvals_needed } => line(format!(
+            "{} waits for the approval of {}: tanist plan show {}",
+            plan_name(plan),
+            sentences::people(*approvals_needed),
+            plan.short()
+        )),
+        OperatorResponse::Superseded { plan, by, difference } => {
+            let next = by.as_ref().map_or_else(
+                || "it is no longer needed".to_owned(),
+                |by| format!("{} replaces it: tanist plan show {}", plan_name(by), by.short()),
+            );
+            let mut text = line(format!("nothing was approved, because {} is out of date; {next}", plan_name(plan)));
+            text.extend(difference.iter().map(|difference| line(difference_text(difference))));
+            text
+        }
+        OperatorResponse::NotFound(what) => line(not_found_text(what)),
+        OperatorResponse::Refused(why) => line(refusal_text(why)),
+        OperatorResponse::NotLeader { leader } => {
+            line(format!("{leader} has just become the leader: repeat the command"))
+        }
+        OperatorResponse::NoQuorum { term, reachable_nodes } => {
+            let reach = match reachable_nodes.as_slice() {
+                [alone] => format!("{alone} reaches no other node"),
+                nodes => format!("only {} reach each other", join_and(nodes)),
+            };
+            line(format!(
+                "nothing was changed, because Tanist has no majority (term {term}): {reach}. To pause Tanist anyway, \
+                 create a file named PAUSE in the data directory of any node."
+            ))
+        }
+        OperatorResponse::OutcomeUnknown => line(
+            "no answer in time, so the request may or may not have taken effect: check with `tanist audit list`"
+                .to_owned(),
+        ),
+    }
+}
+
+fn still_copying(change: ChangeId) -> String {
+    format!(
+        "Kafka continues to copy data for {change}. To stop this too, run `tanist resume` and `tanist change pause {change} \
+         --reason TEXT`, and then pause Tanist again."
+    )
+}
+
+fn explanation_text(explanation: &Explanation, style: Style) -> String {
+    let mut text: String = explanation.lines.iter().map(|line| wrap(line, style)).collect();
+    if explanation.has_details {
+        text.push_str(&wrap(&format!("Details: tanist {} --details", escape(&explanation.question)), style));
+    } else if !explanation.cites.is_empty() {
+        let noun = if explanation.cites.len() == 1 { "record" } else { "records" };
+        text.push_str(&wrap(
+            &format!("Source: {noun} {} (tanist audit show NUMBER)", join_commas(&explanation.cites)),
+            style,
+        ));
+    }
+    text
+}
+
+fn difference_text(one: &PlanDifference) -> String {
+    format!("  {}: {} instead of {}", escape(&one.part), escape(&one.new), escape(&one.old))
+}
+
+fn not_found_text(what: &NotFound) -> String {
+    match what {
+        NotFound::Plan(prefix) => format!("no plan {prefix}: see `tanist plan list`"),
+        NotFound::Ambiguous(plans) => {
+            format!(
+                "several plans begin like this, type more digits: {}",
+                join_commas(plans.iter().map(|plan| plan.short()))
+            )
+        }
+        NotFound::Record { index, last } => format!("no record {index}: the last record is {last}"),
+        NotFound::Incident(incident) => {
+            format!("nothing to undo: {incident} does not exist or has changed nothing (see `tanist why {incident}`)")
+        }
+        NotFound::Maintenance(broker) => {
+            format!("{broker} is not in maintenance: see `tanist maintenance list`")
+        }
+        NotFound::Change(change) => format!("{change} does not exist: see `tanist change list`"),
+        NotFound::Topic { name, similar } => {
+            change_refusal(&ChangeRefusal::UnknownTopic { topic: name.clone(), similar: similar.clone() })
+        }
+        NotFound::Partition { partition, partitions } => format!(
+            "{} does not exist: {} has {}, from 0 to {}",
+            escape(&partition.to_string()),
+            escape(&partition.topic),
+            count_text(*partitions, "partition"),
+            partitions.saturating_sub(1)
+        ),
+        NotFound::FailureTarget { target, known } => {
+            let known = join_commas(known.iter().map(|name| escape(&name.to_string())));
+            format!("the cluster has no {}, only {known}", escape(&target.to_string()))
+        }
+    }
+}
+
+fn sample_text(result: &SampleResult) -> String {
+    let result_text = match &result.problem {
+        None => "the sample has arrived".to_owned(),
+        Some(why) => format!("FAILED: {}", escape(why)),
+    };
+    format!("{}: {result_text}", result.receiver)
+}
+
+fn refusal_text(why: &RequestRefusal) -> String {
+    let names = TopicNames::default();
+    match why {
+        RequestRefusal::MissingRole { by, needed } => {
+            format!(
+                "{} needs the role {needed}. Send the token of somebody who has it, or ask an admin (tanist people role).",
+                escape(&by.0)
+            )
+        }
+        RequestRefusal::AlreadyApproved { by } => {
+            format!("{} has already approved this plan: a different person must approve it too", escape(&by.0))
+        }
+        RequestRefusal::OwnRequest { by } => format!(
+            "{} has requested this change: a different person must approve it (setting approval.second_person)",
+            escape(&by.0)
+        ),
+        RequestRefusal::NotSuggested { change } => format!(
+            "{change} is not a suggestion of yours that still waits: a person can reject it with `tanist reject {change} \
+             --reason TEXT`"
+        ),
+        RequestRefusal::Expired { plan } => {
+            format!("{} has expired: see `tanist plan list` for a new one", plan_name(plan))
+        }
+        RequestRefusal::Held(objections) => {
+            let objections = join_sentences(objections.iter().map(|found| sentences::objection(found, &names)));
+            format!("the guard stops this plan: {objections}")
+        }
+        RequestRefusal::Change(why) => change_refusal(why),
+        RequestRefusal::NoPlan(why) => {
+            format!("Tanist cannot make a plan: {}", sentences::inaction(&Inaction::NoPlan(why.clone()), &names))
+        }
+        RequestRefusal::ObserveOnly => sentences::OBSERVE_ONLY.to_owned(),
+        RequestRefusal::PausedByFile { node } => {
+            format!("the file PAUSE in the data directory of {node} pauses Tanist: delete this file")
+        }
+        RequestRefusal::Busy => "the node is busy: try again in a few seconds".to_owned(),
+        RequestRefusal::UnsupportedVersion { newest_supported } => {
+            format!(
+                "this node is older than your tanist program (it supports API version {newest_supported}): update it"
+            )
+        }
+        RequestRefusal::NoMetadata => {
+            "this node has not read the cluster's metadata yet: try again in a few seconds, or run `tanist status` to \
+             see why"
+                .to_owned()
+        }
+        RequestRefusal::EventsUnreadable => {
+            "this node cannot read the changes that it has recorded: check the disk and the permissions of its data \
+             directory, or ask another node"
+                .to_owned()
+        }
+        RequestRefusal::AuditRebuilding => {
+            "this node is checking or rebuilding its audit log: ask another node".to_owned()
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! `tanist capacity`: first whether a disk fills up, then the disks, then the topics.
+
+use tanist_model::operator::capacity::{CapacityView, DiskView, TopicSize, Traffic};
+
+use super::Style;
+use super::formatting::{bytes_text, count_text, duration_text, escape, join_commas, table, table_text, wrap};
+
+/// From this share on, a disk is too full for new replicas.
+const FULL_PERCENT: u16 = 85;
+
+/// The text lists so many topics.
+const TOPICS_MAX: usize = 20;
+
+pub(super) fn capacity(view: &CapacityView, style: Style) -> String {
+    let mut text = wrap(&headline(view), style);
+    if view.traffic != Traffic::PRESENT {
+        text += &wrap("Tanist does not know how much the networks and CPUs can take.", style);
+    }
+    let mut disks = table(style, &["broker", "disk", "free", "will be used", "full in"]);
+    for disk in &view.disks {
+        disks.add_row([
+            disk.broker.to_string(),
+            bytes_text(disk.total_bytes),
+            bytes_text(disk.free_bytes),
+            match disk.percent_then {
+                None => "grows forever".to_owned(),
+                Some(101..) => "more than it has".to_owned(),
+                Some(percent) => format!("{percent} %"),
+            },
+            disk.full_after.map_or_else(|| "-".to_owned(), duration_text),
+        ]);
+    }
+    let mut topics = table(style, &["topic", "partitions", "size", "arrives", "kept for", "other own settings"]);
+    for topic in view.topics.iter().take(TOPICS_MAX) {
+        topics.add_row(topic_row(topic));
+    }
+    let hidden = u32::try_from(view.topics.len().saturating_sub(TOPICS_MAX)).unwrap_or(u32::MAX);
+    let more = match view.more_topics.saturating_add(hidden) {
+        0 => String::new(),
+        more => format!("and {}\n", count_text(more, "smaller topic")),
+    };
+    format!("{text}\n{}\n{}{more}", table_text(&disks), table_text(&topics))
+}
+
+/// Says in one sentence whether a disk fills up.
+pub fn headline(view: &CapacityView) -> String {
+    let mut traffic = match view.traffic.times {
+        1 => "At the present traffic".to_owned(),
+        times => format!("At {times} times the present traffic"),
+    };
+    if 0 < view.traffic.new_topic_bytes_per_s {
+        let bytes = bytes_text(view.traffic.new_topic_bytes_per_s);
+        traffic += &format!(" and with a new topic that receives {bytes}/s (3 replicas, kept for 7 days)");
+    }
+    let fullest = |disk: &&DiskView| disk.percent_then.is_some_and(|percent| FULL_PERCENT <= percent);
+    match (view.disks.first(), view.disks.iter().find(fullest)) {
+        (None, _) => "This node does not know how full the disks are: see `tanist status`.".to_owned(),
+        (Some(DiskView { broker, full_after: Some(after), .. }), _) => {
+            format!("{traffic}, the disk of {broker} is full in {}.", duration_text(*after))
+        }
+        (_, Some(disk)) => format!(
+            "{traffic}, the disk of {} will be {} % full.",
+            disk.broker,
+            disk.percent_then.unwrap_or(FULL_PERCENT)
+        ),
+        _ if !view.is_traffic_known => {
+            format!("{traffic}, Tanist cannot tell yet whether a disk fills up: ask again in a minute.")
+        }
+        _ => format!("{traffic}, all disks have enough space."),
+    }
+}
+
+/// Says how long Kafka keeps the records of a topic.
+pub fn kept_for(topic: &TopicSize) -> String {
+    match topic.retention {
+        None => "no limit".to_owned(),
+        // Kafka keeps the newest record of each key.
+        Some(time) if time.is_zero() => "compacted".to_owned(),
+        Some(time) => duration_text(time),
+    }
+}
+
+fn topic_row(topic: &TopicSize) -> [String; 6] {
+    let settings = topic.settings.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
+    [
+        escape(&topic.name),
+        topic.partitions.to_string(),
+        bytes_text(topic.bytes),
+        format!("{}/s", bytes_text(topic.bytes_in_per_s)),
+        kept_for(topic),
+        if topic.settings.is_empty() { "-".to_owned() } else { join_commas(settings) },
+    ]
+}

@@ -1,0 +1,886 @@
+//! Requested changes: the request in fixed words, what the plan does and costs, and why there is no plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::Style;
+use super::formatting::{
+    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, named_partitions, wrap,
+};
+use super::requests::request_text;
+use tanist_model::broker_setting::broker_setting;
+use tanist_model::change::{
+    BalanceGoal, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeView,
+    ChangeWarning, ChangedSince, DiskForecast, ExcludedBrokers, PartitionCount, ReplicaChange, RetentionForecast,
+    SettingChange, SettingOwner, TopicOwner,
+};
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::operator::restart_check::NamedPartitions;
+use tanist_model::people::PersonSetting;
+use tanist_model::plan::Risk;
+use tanist_model::tanist_setting::tanist_setting;
+use tanist_model::topic_setting::{ValidValues, topic_setting};
+use tanist_model::topology::{PartitionSet, Topology};
+
+/// A plan shows at most this many lines about its moves.
+const MOVES_MAX: usize = 8;
+/// Sentences name at most this many brokers or topics.
+const NAMES_MAX: usize = 8;
+
+/// Returns the command that makes the request.
+pub fn request_command(request: &ChangeRequest) -> String {
+    let internal = |internal: bool| if internal { " --internal" } else { "" };
+    let words = match request {
+        ChangeRequest::Replicas { topic, count, internal: is_internal } => {
+            format!("replicas {} {count}{}", topic.text(), internal(*is_internal))
+        }
+        ChangeRequest::Partitions { topic, count: PartitionCount::To(total) } => {
+            format!("partitions {} --to {total}", topic.text())
+        }
+        ChangeRequest::Partitions { topic, count: PartitionCount::By(more) } => {
+            format!("partitions {} --by {more}", topic.text())
+        }
+        ChangeRequest::Setting { topic, name, value, internal: is_internal } => {
+            let value = value.as_deref().unwrap_or("default");
+            format!("config {} {}={}{}", topic.text(), escape(name), escape(value), internal(*is_internal))
+        }
+        ChangeRequest::BrokerSetting { broker, name, value } => {
+            let owner = broker.map_or_else(|| "--all-brokers".to_owned(), |broker| format!("--broker {}", broker.0));
+            format!("config {owner} {}={}", escape(name), escape(value.as_deref().unwrap_or("default")))
+        }
+        ChangeRequest::TanistSetting { name, value, .. } => {
+            format!("setting {}={}", escape(name), escape(value.as_deref().unwrap_or("default")))
+        }
+        ChangeRequest::Drain { broker } => format!("drain {}", broker.0),
+        ChangeRequest::Return { broker } => format!("return {}", broker.0),
+        ChangeRequest::Balance { what, bytes_max } => {
+            let what = match what {
+                BalanceGoal::Leaders => "--leaders",
+                BalanceGoal::Replicas => "--replicas",
+            };
+            let limit = bytes_max.map(|bytes| format!(" --max-bytes {bytes}")).unwrap_or_default();
+            format!("balance {what}{limit}")
+        }
+        ChangeRequest::Create { topic, partitions, profile } => {
+            format!("create {} --partitions {partitions} --profile {profile}", topic.text())
+        }
+        ChangeRequest::Reassign { .. } => "reassign FILE".to_owned(),
+        ChangeRequest::Undo { change } => format!("undo {change}"),
+    };
+    format!("tanist change {words}")
+}
+
+/// Returns what a plan does and costs. A preview has no ID. `names` contains the names of the topics.
+pub(super) fn plan_text(plan: &ChangePlan, id: Option<ChangeId>, names: &Topology, style: Style) -> String {
+    format!("{}\n{}", wrap(&request_text(&plan.request), style), labelled(plan_lines(plan, id, names), style))
+}
+
+/// Returns what differs between the plan that people have seen and the one that replaces it.
+pub(super) fn difference(old: &ChangePlan, new: &ChangePlan, names: &Topology, style: Style) -> String {
+    let (old, new) = (plan_lines(old, None, names), plan_lines(new, None, names));
+    let only = |lines: &[(&str, String)], others: &[(&str, String)], label: &'static str| -> Vec<(&str, String)> {
+        lines.iter().filter(|line| !others.contains(line)).map(|(_, line)| (label, line.clone())).collect()
+    };
+    labelled([only(&old, &new, "before"), only(&new, &old, "now")].concat(), style)
+}
+
+/// Returns what a change does and costs, each line with its label. Leaves out the command that undoes it.
+pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, String)> {
+    let names = Topology { topics: view.topics.clone(), ..Topology::default() };
+    let mut lines = plan_lines(&view.plan, view.summary.id, &names);
+    lines.retain(|(_, line)| !line.starts_with("tanist "));
+    lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)).map(|line| ("review", line)));
+    lines
+}
+
+fn plan_lines(plan: &ChangePlan, id: Option<ChangeId>, names: &Topology) -> Vec<(&'static str, String)> {
+    let mut lines: Vec<(&str, String)> = Vec::new();
+    lines.extend(moves(plan, names).into_iter().map(|line| ("does", line)));
+    lines.extend(costs(plan).into_iter().map(|line| ("costs", line)));
+    lines.extend(safety(plan, names).map(|line| ("safety", line)));
+    let command = format!("tanist change undo {}", id.map_or_else(|| "CHANGE".to_owned(), |id| id.to_string()));
+    let undo = match (&plan.request, plan.risk) {
+        (ChangeRequest::Return { broker }, _) if plan.steps.is_empty() => {
+            request_command(&ChangeRequest::Drain { broker: *broker })
+        }
+        (ChangeRequest::TanistSetting { .. }, _) => match plan.tanist_setting() {
+            Some((name, from, _)) => {
+                format!("tanist change setting {}={}", escape(name), escape(from.as_deref().unwrap_or("default")))
+            }
+            None => String::new(),
+        },
+        _ if !plan.can_undo() => {
+            "Not possible: Kafka cannot remove partitions, and Tanist deletes no topics.".to_owned()
+        }
+        (_, Risk::DataLoss) => format!("`{command}` restores the setting, but not the records."),
+        _ => command,
+    };
+    lines.push(("undo", undo));
+    lines.extend(plan.warnings.iter().map(|warning| ("warning", warning_text(warning, names))));
+    lines
+}
+
+/// Returns lines with a label before each. A label that is the same as the one before is left out.
+pub(super) fn labelled(rows: Vec<(&str, String)>, style: Style) -> String {
+    let (mut text, mut last) = (String::new(), "");
+    for (label, line) in rows {
+        let shown = if label == last { "" } else { label };
+        last = label;
+        // The label must survive the line breaks, which join the words with one space.
+        let wrapped = wrap(&format!("          {line}"), style);
+        text.push_str(&format!("  {shown:<8}{}", wrapped.get(10..).unwrap_or_default()));
+    }
+    text
+}
+
+/// Returns one line for each kind of move, with its partitions.
+fn moves(plan: &ChangePlan, names: &Topology) -> Vec<String> {
+    let topics = TopicNames::from_topology(names);
+    let mut lines = Vec::new();
+    if let (ChangeRequest::Return { broker }, []) = (&plan.request, plan.steps.as_slice()) {
+        lines.push(format!(
+            "{broker} can get new replicas again. Its old ones do not move back: they have changed since, or the disk of \
+             {broker} has too little space. To move others there: tanist change balance --replicas"
+        ));
+    }
+    let mut moved: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
+    for step in &plan.steps {
+        match step {
+            ChangeStep::Reassign { partitions } => {
+                for change in partitions {
+                    moved.entry(replicas_text(change)).or_default().push(change.partition);
+                }
+            }
+            ChangeStep::MoveLeaders { partitions } => {
+                for change in partitions {
+                    let leader = change.to.first().map(ToString::to_string).unwrap_or_default();
+                    moved.entry(format!("{leader} leads")).or_default().push(change.partition);
+                }
+            }
+            ChangeStep::CancelReassignments { partitions } => {
+                lines.push(format!("stops copying {}", topics.partitions(partitions)));
+            }
+            ChangeStep::ChangeSettings { settings } => {
+                lines.extend(settings.iter().filter_map(|change| setting_change(change, names)));
+            }
+            ChangeStep::AddPartitions { topic, existing, replicas } => {
+                let name = topic_name(names, *topic);
+                lines.push(format!(
+                    "{name} gets {}: {} instead of {existing}, each with {}",
+                    count_text(replicas.len(), "more partition"),
+                    u64::from(*existing).saturating_add(u64::try_from(replicas.len()).unwrap_or(0)),
+                    factor_text(replicas)
+                ));
+            }
+            ChangeStep::CreateTopic { topic, replicas, settings } => {
+                let settings = join_commas(settings.iter().map(|(name, value)| format!("{name}={value}")));
+                let partitions = count_text(replicas.len(), "partition");
+                lines.push(format!(
+                    "{} gets {partitions}, each with {}; {settings}",
+                    topic.text(),
+                    factor_text(replicas)
+                ));
+            }
+            ChangeStep::ChangeTanist { name, from, to } => {
+                let value = |value: &Option<String>| match value {
+                    Some(value) => escape(value),
+                    None => "the value in the settings files".to_owned(),
+                };
+                let decides = match (tanist_setting(name), PersonSetting::from_name(name)) {
+                    (Some(setting), _) => setting.effect.to_owned(),
+                    (None, Some(PersonSetting::Role(person))) => format!("what {} may do", escape(&person.0)),
+                    (None, Some(PersonSetting::Token(person))) => {
+                        let text = match to {
+                            Some(_) => "gets a new token. An earlier one is no longer valid",
+                            None => "no longer has a token",
+                        };
+                        lines.push(format!("{} {text}.", escape(&person.0)));
+                        continue;
+                    }
+                    (None, None) => "nothing in this version".to_owned(),
+                };
+                lines.push(format!(
+                    "{}: {} instead of {}. It decides {decides}.",
+                    escape(name),
+                    value(to),
+                    value(from)
+                ));
+            }
+        }
+    }
+    let mut moved: Vec<(String, Vec<PartitionId>)> = moved.into_iter().collect();
+    moved.sort_by_key(|(what, partitions)| (std::cmp::Reverse(partitions.len()), what.clone()));
+    let rest: usize = moved.iter().skip(MOVES_MAX).map(|(_, partitions)| partitions.len()).sum();
+    for (what, partitions) in moved.into_iter().take(MOVES_MAX) {
+        let partitions: PartitionSet = partitions.into_iter().collect();
+        lines.push(format!("{what}: {}", topics.partitions(&partitions)));
+    }
+    if 0 < rest {
+        lines.push(format!("and {} (all of them: -o json)", count_text(rest, "more move")));
+    }
+    lines
+}
+
+/// Returns "b4 -> b2", "new on b3", "removed from b3" or a combination.
+fn replicas_text(change: &ReplicaChange) -> String {
+    let added: Vec<BrokerId> = change.added().collect();
+    let removed: Vec<BrokerId> = change.removed().collect();
+    match (removed.as_slice(), added.as_slice()) {
+        ([], []) => "new order of replicas".to_owned(),
+        ([], added) => format!("new replica on {}", join_and(added)),
+        (removed, []) => format!("no replica on {}", join_and(removed)),
+        (removed, added) => format!("{} -> {}", join_and(removed), join_and(added)),
+    }
+}
+
+fn factor_text(replicas: &[Vec<BrokerId>]) -> String {
+    count_text(replicas.iter().map(Vec::len).min().unwrap_or(0), "replica")
+}
+
+fn topic_name(names: &Topology, topic: TopicId) -> String {
+    names.topics.get(&topic).map_or_else(|| topic.to_string(), |topic| escape(&topic.name))
+}
+
+/// Returns `None` for throttles, which the costs contain.
+fn setting_change(change: &SettingChange, names: &Topology) -> Option<String> {
+    let (setting, name) = match change.owner {
+        SettingOwner::Topic(topic) => (topic_setting(&change.name)?, topic_name(names, topic)),
+        SettingOwner::Broker(broker) => (&broker_setting(&change.name)?.setting, broker.to_string()),
+        SettingOwner::AllBrokers => (&broker_setting(&change.name)?.setting, "all brokers".to_owned()),
+    };
+    let value = |value: &Option<String>| match value {
+        Some(value) => setting_text(&change.name, value),
+        None => "the default".to_owned(),
+    };
+    let (from, to) = (value(&change.from), value(&change.to));
+    Some(format!("{} of {name}: {to} instead of {from}. It decides {}.", change.name, setting.effect))
+}
+
+/// Returns a value with its unit: "604800000 (7 d)".
+fn setting_text(name: &str, value: &str) -> String {
+    let (shown, number) = (escape(value), value.parse::<u64>().ok());
+    let setting = topic_setting(name).or_else(|| Some(&broker_setting(name)?.setting));
+    match (setting.map(|setting| setting.values), number) {
+        (Some(ValidValues::Time { .. }), Some(ms)) if 1000 <= ms => {
+            format!("{shown} ms ({})", duration_text(Duration::from_millis(ms)))
+        }
+        (Some(ValidValues::Bytes { .. }), Some(bytes)) if 1_000_000 <= bytes => {
+            format!("{shown} bytes ({})", bytes_text(bytes))
+        }
+        (Some(ValidValues::Time { .. } | ValidValues::Bytes { .. }), None) if value == "-1" => "no limit".to_owned(),
+        _ => shown,
+    }
+}
+
+fn costs(plan: &ChangePlan) -> Vec<String> {
+    let copies = plan.steps.iter().any(|step| match step {
+        ChangeStep::Reassign { partitions } => partitions.iter().any(|change| change.copies_data()),
+        _ => false,
+    });
+    if !copies {
+        let mut lines = vec!["copies no data".to_owned()];
+        lines.extend(plan.preview.retention.as_ref().map(retention_text));
+        lines.extend(plan.preview.fullest_disk.as_ref().map(disk_text));
+        return lines;
+    }
+    copy_costs(&plan.preview)
+}
+
+pub(super) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
+    let mut copy = match preview.bytes {
+        Some(bytes) if bytes < 1_000_000 => "copies less than 1 MB".to_owned(),
+        Some(bytes) => format!("copies {}", bytes_text(bytes)),
+        None => "copies an unknown number of bytes".to_owned(),
+    };
+    if let Some(seconds) = preview.seconds {
+        copy.push_str(&format!(" in about {}", duration_text(Duration::from_secs(seconds))));
+    }
+    if let Some(rate) = preview.throttle_bytes_per_s {
+        copy.push_str(&format!(", at most {}/s per broker", bytes_text(rate)));
+    }
+    let mut lines = vec![copy];
+    if let Some((broker, bytes)) = preview.busiest_broker.filter(|(_, bytes)| 1_000_000 <= *bytes) {
+        lines.push(format!("{broker} copies the most: {}", bytes_text(bytes)));
+    }
+    if let Some(disk) = &preview.fullest_disk {
+        lines.push(disk_text(disk));
+    }
+    lines
+}
+
+fn disk_text(disk: &DiskForecast) -> String {
+    let (before, after) = (disk.percent_before, disk.percent_after);
+    format!("{} will have the fullest disk: {after} % used, now {before} %", disk.broker)
+}
+
+fn retention_text(forecast: &RetentionForecast) -> String {
+    if let Some(most) = forecast.deleted_bytes_max {
+        let likely = forecast.bytes_now.saturating_sub(forecast.bytes_then.unwrap_or(forecast.bytes_now));
+        let amount = if likely == 0 { "nothing".to_owned() } else { format!("about {}", bytes_text(likely)) };
+        let deletes = format!("Kafka deletes {amount} of {} on all disks together", bytes_text(forecast.bytes_now));
+        return match most.saturating_sub(likely) {
+            _ if most == 0 => format!("{deletes} yet, only later what exceeds the new limit"),
+            more if more <= likely / 10 => format!("{deletes}, within minutes"),
+            _ => format!(
+                "{deletes}{}. If traffic used to be lower or segments are small, it deletes up to {} within minutes",
+                if likely == 0 { " yet, only later what exceeds the new limit" } else { ", within minutes" },
+                bytes_text(most)
+            ),
+        };
+    }
+    let then =
+        forecast.bytes_then.map_or_else(|| "without limit".to_owned(), |then| format!("to {}", bytes_text(then)));
+    format!(
+        "grows from {} {then} on all disks together, because {}/s arrive",
+        bytes_text(forecast.bytes_now),
+        bytes_text(forecast.bytes_per_s)
+    )
+}
+
+/// Returns the replicas, racks and min ISR of the partitions that move.
+fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
+    let changes = || {
+        plan.steps.iter().flat_map(|step| match step {
+            ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.as_slice(),
+            _ => &[],
+        })
+    };
+    let now = |before: usize, after: usize| if before == after { String::new() } else { format!(" (now {before})") };
+    let before = changes().map(|change| change.from.len()).min()?;
+    let after = changes().map(|change| change.to.len()).min()?;
+    let mut parts = vec![format!("{}{}", count_text(after, "replica"), now(before, after))];
+    if let Some((before, after)) = plan.preview.racks {
+        let now = if before == after { String::new() } else { format!(" (now {before})") };
+        parts.push(format!("in {}{now}", count_text(after, "rack")));
+    }
+    let topics: BTreeSet<TopicId> = changes().map(|change| change.partition.topic).collect();
+    let min_isr: BTreeSet<u16> = topics.iter().filter_map(|topic| names.topics.get(topic)?.min_isr).collect();
+    let min_isr = match (min_isr.first(), min_isr.last()) {
+        (Some(lowest), Some(highest)) if lowest == highest => format!("; min.insync.replicas is {lowest}"),
+        (Some(lowest), Some(highest)) => format!("; min.insync.replicas is {lowest} to {highest}"),
+        _ => String::new(),
+    };
+    let at_least = if 1 < topics.len() { "at least " } else { "" };
+    let leaders = plan
+        .preview
+        .leaders_percent
+        .map(|(before, after)| format!("; the broker with the most leaders has {after} % of the mean, now {before} %"));
+    Some(format!("{at_least}{}{min_isr}{}", parts.join(" "), leaders.unwrap_or_default()))
+}
+
+fn warning_text(warning: &ChangeWarning, names: &Topology) -> String {
+    match warning {
+        ChangeWarning::KeysMoveToOtherPartitions => {
+            "If the records have keys, new records of a key can go to another partition than the old ones. Consumers then \
+             read them in a different order."
+                .to_owned()
+        }
+        ChangeWarning::ConsumersMissRecords => {
+            "Consumers with auto.offset.reset=latest, which is the default, miss the first records of the new partitions: \
+             they notice them only after up to 5 minutes (metadata.max.age.ms). Before this change, restart them with \
+             auto.offset.reset=earliest. This does not affect partitions with a committed offset."
+                .to_owned()
+        }
+        ChangeWarning::OwnedByApplication { application } => {
+            format!("This topic seems to belong to {}, which may not accept more partitions.", escape(application))
+        }
+        ChangeWarning::NoCopyToSpare { replicas, min_isr } => format!(
+            "With {} and min.insync.replicas={min_isr}, writes with acks=all stop whenever one broker fails or restarts.",
+            count_text(*replicas, "replica")
+        ),
+        ChangeWarning::FewerReplicas { wanted, replicas } => format!(
+            "The profile asks for {}, but there are only enough brokers for {replicas}.",
+            count_text(*wanted, "replica")
+        ),
+        ChangeWarning::SharedRacks { partitions } => format!(
+            "{} will have several replicas in the same rack, although other racks exist.",
+            count_text(*partitions, "partition")
+        ),
+        ChangeWarning::DeletesRecords => {
+            "Kafka deletes records that the new value no longer keeps. They cannot be restored.".to_owned()
+        }
+        ChangeWarning::UncleanElections => {
+            "If no replica in sync is left, Kafka elects one that lacks records. These records are then lost. It does so \
+             at once for partitions without a leader."
+                .to_owned()
+        }
+        ChangeWarning::HotPartitions { partitions } => {
+            let set: PartitionSet = partitions.iter().copied().collect();
+            format!(
+                "Moving does not help {}: each has more load than a broker's fair share. Use more partitions or other keys.",
+                TopicNames::from_topology(names).partitions(&set)
+            )
+        }
+        ChangeWarning::OldValueUnknown => {
+            "Tanist cannot read the current value, so an undo returns the setting to its default.".to_owned()
+        }
+        ChangeWarning::MoreMoves { partitions } => format!(
+            "This change makes only the most useful moves. {} more should move: request the change again when this one \
+             is done.",
+            count_text(*partitions, "partition")
+        ),
+        ChangeWarning::ManyFiles => "Kafka begins a new file for each segment and keeps all of them open, so a busy broker can run \
+                                     out of file descriptors and stop. Use at least 10 minutes (segment.ms) and 16 MB \
+                                     (segment.bytes)."
+            .to_owned(),
+        ChangeWarning::RefusesTimestamps => {
+            "Producers get errors for records that are older or later than that, for example when they repeat old records."
+                .to_owned()
+        }
+        ChangeWarning::ForgetsCompleteCopies { partitions, brokers } => format!(
+            "Kafka then forgets which copies of {} are complete, and these partitions have no leader. Start {} before any \
+             other broker, or acknowledged records can be lost.",
+            named_partitions(partitions),
+            join_and(brokers)
+        ),
+        ChangeWarning::SizesUnknown => "Tanist does not know how large some replicas are.".to_owned(),
+        ChangeWarning::RefusesLargeBatches => {
+            "Producers get errors for batches above the new limit. Make sure that all of them send smaller ones.".to_owned()
+        }
+        ChangeWarning::FewerCopies => {
+            "Kafka then acknowledges writes with acks=all when fewer replicas have them. If their brokers fail, these \
+             records can be lost."
+                .to_owned()
+        }
+        ChangeWarning::DiskFills { broker, within_s, fits_ms } => {
+            let fits = fits_ms.map_or_else(
+                || "Limit retention.bytes, or add disks.".to_owned(),
+                |fits| {
+                    format!(
+                        "The longest time that leaves enough space is {}. Or limit retention.bytes, or add disks.",
+                        duration_text(Duration::from_millis(fits))
+                    )
+                },
+            );
+            format!(
+                "If as much continues to arrive as now, the disk of {broker} is full in {}. {fits}",
+                duration_text(Duration::from_secs(*within_s))
+            )
+        }
+        ChangeWarning::EndsFailover => {
+            "Tanist then only watches. If a broker dies, clients wait until Kafka replaces its leaders, which takes about \
+             9 s or more. If only its disk hangs or clients cannot reach it, Kafka does nothing."
+                .to_owned()
+        }
+        ChangeWarning::ChangedSince(since) => {
+            format!("Somebody has changed this since, so it stays as it is: {}.", changed_since(since))
+        }
+        ChangeWarning::InternalTopic => {
+            "This topic belongs to Kafka itself. Consumer groups and transactions depend on it.".to_owned()
+        }
+    }
+}
+
+fn changed_since(since: &ChangedSince) -> String {
+    let partitions =
+        (!since.partitions.is_empty()).then(|| format!("the replicas of {}", named_partitions(&since.partitions)));
+    join_commas(since.settings.iter().map(|setting| escape(setting)).chain(partitions))
+}
+
+/// Returns why there is no plan, and the nearest request that is possible.
+pub fn refusal_text(refusal: &ChangeRefusal) -> String {
+    let nearest = match refusal {
+        ChangeRefusal::TooManyPartitions { nearest, .. } => Some(nearest),
+        ChangeRefusal::InternalTopic { nearest, .. }
+        | ChangeRefusal::OnlyForAllBrokers { nearest, .. }
+        | ChangeRefusal::ReplicaDown { nearest, .. } => Some(nearest),
+        ChangeRefusal::TooFewBrokers { nearest, .. } | ChangeRefusal::FactorTooLow { nearest, .. } => nearest.as_ref(),
+        _ => None,
+    };
+    let nearest = nearest.map(|request| format!("\nYou can run: {}", request_command(request))).unwrap_or_default();
+    let excluded = match refusal {
+        ChangeRefusal::TooFewBrokers { excluded, .. }
+        | ChangeRefusal::TooLittleDisk { excluded, .. }
+        | ChangeRefusal::FewerRacks { excluded, .. } => excluded_text(excluded),
+        _ => String::new(),
+    };
+    reason(refusal) + &excluded + &nearest
+}
+
+fn excluded_text(excluded: &ExcludedBrokers) -> String {
+    let reasons = [
+        (" Drained brokers get no replicas until you return them (tanist change return BROKER)", &excluded.drained),
+        (
+            " Brokers in maintenance get no replicas (to end it: tanist maintenance end --broker BROKER)",
+            &excluded.maintenance,
+        ),
+    ];
+    let texts = reasons.into_iter().filter(|(_, brokers)| !brokers.is_empty());
+    texts.map(|(text, brokers)| format!("{text}: {}.", join_commas(brokers))).collect()
+}
+
+fn owned_by_tool(topic: &str, tool: TopicOwner, patch: &str) -> String {
+    let tool = match tool {
+        TopicOwner::Strimzi => "Strimzi",
+        TopicOwner::Terraform => "Terraform",
+    };
+    format!("{tool} manages {topic} (setting change.owners) and would undo the change. Change it there:\n\n{patch}")
+}
+
+fn change_is_running(change: ChangeId) -> String {
+    format!(
+        "{change} is not complete, and Tanist could not end it in mode observe. Pause or reject it first: tanist change \
+         pause {change} --reason TEXT"
+    )
+}
+
+fn too_few_brokers(topic: &str, needed: u16, available: u16) -> String {
+    format!(
+        "{} needs {} for {}, but only {available} can take replicas. Add brokers, or lower the replication factor.",
+        escape(topic),
+        count_text(needed, "broker"),
+        count_text(needed, "replica")
+    )
+}
+
+fn replica_down(broker: BrokerId, partitions: &NamedPartitions) -> String {
+    format!(
+        "{broker} is down and has a replica of {}. Kafka could not finish this change until {broker} returns. Start \
+         {broker} again, or replace its replicas first.",
+        named_partitions(partitions)
+    )
+}
+
+const ONLY_FOR_ADMINS: &str =
+    "Only an admin can do this: tanist change setting NAME=VALUE, or tanist people role NAME ROLE";
+
+fn unknown_broker(broker: BrokerId, known: &[BrokerId]) -> String {
+    let more = known.len().saturating_sub(NAMES_MAX);
+    let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+    format!("There is no broker {}. Brokers: {}{more}.", broker.0, join_commas(known.iter().take(NAMES_MAX)))
+}
+
+fn colliding_name(topic: &str, existing: &str) -> String {
+    let existing = escape(existing);
+    format!(
+        "Kafka refuses the name {topic} beside {existing}, because its metrics write \".\" as \"_\": choose another name."
+    )
+}
+
+fn reason(refusal: &ChangeRefusal) -> String {
+    let similar_text = |names: &[String]| match names {
+        [] => String::new(),
+        names => format!(" Similar names: {}.", join_commas(names.iter().map(|name| escape(name)))),
+    };
+    match refusal {
+        ChangeRefusal::UnknownTopic { topic, similar } => {
+            format!("There is no topic {}.{}", topic.text(), similar_text(similar))
+        }
+        ChangeRefusal::UnknownPartition { topic, number } => format!("{} has no partition {number}.", topic.text()),
+        ChangeRefusal::UnknownBroker { broker, known } => unknown_broker(*broker, known),
+        ChangeRefusal::UnknownSetting { name, similar } => {
+            format!("Tanist cannot change the setting {}.{}", escape(name), similar_text(similar))
+        }
+        ChangeRefusal::InvalidValue { name, value, allowed } => {
+            format!("{} is no valid value for {}. Allowed: {allowed}.", escape(value), escape(name))
+        }
+        ChangeRefusal::OnlyForAllBrokers { name, .. } => format!("{name} must be the same on all brokers."),
+        ChangeRefusal::UnknownChange { change } => {
+            format!("There is no change {change} that was carried out: see `tanist change list`.")
+        }
+        ChangeRefusal::TopicNameCollides { topic, existing } => colliding_name(topic.text(), existing),
+        ChangeRefusal::TopicExists { topic } => format!("The topic {} exists already.", topic.text()),
+        ChangeRefusal::NothingToChange => "Nothing would change: everything is already as requested.".to_owned(),
+        ChangeRefusal::FewerPartitions { current } => format!(
+            "The topic has {}, and Kafka cannot remove any. Create a new topic instead, and let the clients move to it.",
+            count_text(*current, "partition")
+        ),
+        ChangeRefusal::PlanTooLarge { partitions, limit } => format!(
+            "This would move {partitions} partitions, and one change can move {limit}. Move them in parts with `tanist \
+             change reassign`."
+        ),
+        ChangeRefusal::TooManyPartitions { limit, .. } => {
+            format!("One change can create 1 to {limit} partitions (setting act.max_partitions_per_request).")
+        }
+        ChangeRefusal::FixedPartitions { topic } => format!(
+            "The number of partitions of {} must not change. Otherwise, Kafka no longer finds what it has stored there, \
+             such as the offsets of consumer groups.",
+            topic.text()
+        ),
+        ChangeRefusal::TooFewBrokers { topic, needed, available, .. } => too_few_brokers(topic, *needed, *available),
+        ChangeRefusal::FactorTooLow { lowest, .. } => format!(
+            "Each partition must keep at least {}, because min.insync.replicas is {lowest}. To have fewer, lower \
+             min.insync.replicas first.",
+            count_text(*lowest, "replica")
+        ),
+        ChangeRefusal::DiskWouldFill { broker, percent } => format!(
+            "The disk of {broker} would be {percent} % full, and the limit is 85 %. Shorten the retention of large topics, \
+             or add brokers or disks."
+        ),
+        ChangeRefusal::TooLittleDisk { partitions, .. } => format!(
+            "{} would fill a disk above 85 % on every broker where it would be as safe as now. Shorten the retention of large \
+             topics, or add brokers or disks.",
+            named_partitions(partitions)
+        ),
+        ChangeRefusal::FewerRacks { partitions, .. } => format!(
+            "{} would have replicas in fewer racks than now, and so be less safe. Add a broker in another rack.",
+            named_partitions(partitions)
+        ),
+        ChangeRefusal::InvalidReplicas { topic, number } => {
+            format!(
+                "The replicas of {}-{number} are not valid: list at least one broker, and each only once.",
+                topic.text()
+            )
+        }
+        ChangeRefusal::InternalTopic { topic, .. } => {
+            format!("{} belongs to Kafka itself. Consumer groups and transactions depend on it.", topic.text())
+        }
+        ChangeRefusal::OwnedByTool { topic, tool, patch } => owned_by_tool(topic.text(), *tool, patch),
+        ChangeRefusal::NotDrained { broker } => format!(
+            "Tanist has not drained {broker}, so it does not know which replicas to move back. To use the broker again: \
+             tanist change balance --replicas"
+        ),
+        ChangeRefusal::CannotUndo { change } => format!(
+            "{change} cannot be undone: it has created partitions. Kafka cannot remove partitions, and Tanist deletes no \
+             topics."
+        ),
+        ChangeRefusal::OnlyForAdmins => ONLY_FOR_ADMINS.to_owned(),
+        ChangeRefusal::Unhealthy { partitions } => format!(
+            "{} cannot change now, because replicas are missing or Kafka is moving them. Try again when they are healthy: \
+             see `tanist risks`.",
+            named_partitions(partitions)
+        ),
+        ChangeRefusal::ReplicaDown { broker, partitions, .. } => replica_down(*broker, partitions),
+        ChangeRefusal::ChangedSince(since) => {
+            format!("There is nothing to undo, because somebody has changed this since: {}.", changed_since(since))
+        }
+        ChangeRefusal::NotEnded { change } => {
+            format!("{change} has not ended yet. End it first: tanist reject {change} --reason TEXT")
+        }
+        ChangeRefusal::ChangeIsRunning { change } => change_is_running(*change),
+        ChangeRefusal::ClusterChanged => "The cluster has changed meanwhile. Request the change again.".to_owned(),
+        ChangeRefusal::BrokerDown { broker } => {
+            format!("{broker} has been down for too long to get replicas. Request the change again.")
+        }
+        ChangeRefusal::TooManyOpenChanges => "Too many changes are open. End some: tanist change list".to_owned(),
+        ChangeRefusal::TooManySuggestions => {
+            "Assistants have suggested 20 changes within an hour. Wait, or ask a person to request this one.".to_owned()
+        }
+        ChangeRefusal::ClusterUnknown => "Tanist does not know the cluster yet: see `tanist status`.".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::super::Colour;
+    use super::*;
+    use tanist_model::change::DiskForecast;
+    use tanist_model::ids::IncidentId;
+    use tanist_model::operator::TopicName;
+    use tanist_model::topology::Topic;
+
+    const ORDERS: TopicId = TopicId([1; 16]);
+    const STYLE: Style = Style { width: 100, colour: Colour::Plain };
+
+    fn topic() -> TopicName {
+        "orders".parse().unwrap()
+    }
+
+    fn names() -> Topology {
+        let topic = Topic { name: "orders".to_owned(), internal: false, min_isr: Some(2) };
+        Topology { topics: [(ORDERS, topic)].into(), ..Topology::default() }
+    }
+
+    fn ids(brokers: &[i32]) -> Vec<BrokerId> {
+        brokers.iter().copied().map(BrokerId).collect()
+    }
+
+    fn change(number: i32, from: &[i32], to: &[i32]) -> ReplicaChange {
+        ReplicaChange { partition: PartitionId { topic: ORDERS, number }, from: ids(from), to: ids(to) }
+    }
+
+    fn plan(request: ChangeRequest, risk: Risk, steps: Vec<ChangeStep>) -> ChangePlan {
+        ChangePlan { request, risk, steps, finally: None, preview: ChangePreview::default(), warnings: Vec::new() }
+    }
+
+    #[test]
+    fn plan_for_replicas_shows_moves_costs_and_safety() {
+        let request = ChangeRequest::Replicas { topic: topic(), count: 3, internal: false };
+        let partitions =
+            vec![change(0, &[1, 2], &[1, 2, 3]), change(1, &[2, 1], &[2, 1, 3]), change(2, &[1, 3], &[1, 3, 2])];
+        let preview = ChangePreview {
+            retention: None,
+            bytes: Some(12_300_000_000),
+            throttle_bytes_per_s: Some(50_000_000),
+            seconds: Some(246),
+            fullest_disk: Some(DiskForecast { broker: BrokerId(3), percent_before: 40, percent_after: 47 }),
+            busiest_broker: Some((BrokerId(3), 8_200_000_000)),
+            leaders_percent: None,
+            racks: Some((2, 3)),
+        };
+        let plan = ChangePlan {
+            preview,
+            warnings: vec![ChangeWarning::SharedRacks { partitions: 1 }],
+            ..plan(request, Risk::Costly, vec![ChangeStep::Reassign { partitions }])
+        };
+        expect![[r#"
+            Set the replicas of topic orders to 3.
+
+              does    new replica on b3: orders-0..1
+                      new replica on b2: orders-2
+              costs   copies 12 GB in about 4 min 6 s, at most 50 MB/s per broker
+                      b3 copies the most: 8.2 GB
+                      b3 will have the fullest disk: 47 % used, now 40 %
+              safety  3 replicas (now 2) in 3 racks (now 2); min.insync.replicas is 2
+              undo    tanist change undo chg-31
+              warning 1 partition will have several replicas in the same rack, although other racks exist.
+        "#]]
+        .assert_eq(&plan_text(&plan, Some(ChangeId(IncidentId(31))), &names(), STYLE));
+    }
+
+    #[test]
+    fn plan_for_a_setting_shows_its_effect() {
+        let request = ChangeRequest::Setting {
+            topic: topic(),
+            name: "retention.ms".to_owned(),
+            value: Some("1d".to_owned()),
+            internal: false,
+        };
+        let setting = SettingChange {
+            owner: SettingOwner::Topic(ORDERS),
+            name: "retention.ms".to_owned(),
+            from: Some("604800000".to_owned()),
+            to: Some("86400000".to_owned()),
+        };
+        let steps = vec![ChangeStep::ChangeSettings { settings: vec![setting] }];
+        let plan = ChangePlan { warnings: vec![ChangeWarning::DeletesRecords], ..plan(request, Risk::DataLoss, steps) };
+        expect![[r#"
+            Set retention.ms of topic orders to 1d.
+
+              does    retention.ms of orders: 86400000 ms (1 d) instead of 604800000 ms (7 d). It decides how
+                        long Kafka keeps records.
+              costs   copies no data
+              undo    `tanist change undo CHANGE` restores the setting, but not the records.
+              warning Kafka deletes records that the new value no longer keeps. They cannot be restored.
+        "#]]
+        .assert_eq(&plan_text(&plan, None, &names(), STYLE));
+    }
+
+    #[test]
+    fn return_without_moves_and_warnings_are_explained() {
+        let mut plan = plan(ChangeRequest::Return { broker: BrokerId(1) }, Risk::Reversible, Vec::new());
+        let partitions = [("orders".to_owned(), [0, 1, 5].into())].into();
+        plan.warnings = vec![
+            ChangeWarning::RefusesLargeBatches,
+            ChangeWarning::FewerCopies,
+            ChangeWarning::ChangedSince(ChangedSince { partitions, ..ChangedSince::default() }),
+        ];
+        expect![[r#"
+            Move the replicas back to broker 1.
+
+              does    b1 can get new replicas again. Its old ones do not move back: they have changed since, or
+                        the disk of b1 has too little space. To move others there:
+                        tanist change balance --replicas
+              costs   copies no data
+              undo    tanist change drain 1
+              warning Producers get errors for batches above the new limit. Make sure that all of them send
+                        smaller ones.
+                      Kafka then acknowledges writes with acks=all when fewer replicas have them. If their
+                        brokers fail, these records can be lost.
+                      Somebody has changed this since, so it stays as it is: the replicas of orders-0..1,
+                        orders-5.
+        "#]]
+        .assert_eq(&plan_text(&plan, None, &names(), STYLE));
+    }
+
+    #[test]
+    fn plan_for_partitions_and_leaders_fits_on_a_screen() {
+        let request = ChangeRequest::Partitions { topic: topic(), count: PartitionCount::To(5) };
+        let step = ChangeStep::AddPartitions { topic: ORDERS, existing: 3, replicas: vec![ids(&[1, 2]), ids(&[2, 3])] };
+        let warnings = vec![ChangeWarning::KeysMoveToOtherPartitions, ChangeWarning::ConsumersMissRecords];
+        let more = ChangePlan { warnings, ..plan(request, Risk::Costly, vec![step]) };
+        let request = ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None };
+        let partitions = (0..40).map(|number| change(number, &[1, 2], &[2, 1])).collect();
+        let mut leaders = plan(request, Risk::Reversible, vec![ChangeStep::MoveLeaders { partitions }]);
+        leaders.preview.leaders_percent = Some((200, 104));
+        expect![[r#"
+            Give topic orders 5 partitions in total.
+
+              does    orders gets 2 more partitions: 5 instead of 3, each with 2 replicas
+              costs   copies no data
+              undo    Not possible: Kafka cannot remove partitions, and Tanist deletes no topics.
+              warning If the records have keys, new records of a key can go to another partition than the old
+                        ones. Consumers then read them in a different order.
+                      Consumers with auto.offset.reset=latest, which is the default, miss the first records of
+                        the new partitions: they notice them only after up to 5 minutes (metadata.max.age.ms).
+                        Before this change, restart them with auto.offset.reset=earliest. This does not affect
+                        partitions with a committed offset.
+
+            Balance the leaders.
+
+              does    b2 leads: orders-0..39
+              costs   copies no data
+              safety  2 replicas; min.insync.replicas is 2; the broker with the most leaders has 104 % of the
+                        mean, now 200 %
+              undo    tanist change undo CHANGE
+        "#]]
+        .assert_eq(&[more, leaders].map(|plan| plan_text(&plan, None, &names(), STYLE)).join("\n"));
+    }
+
+    #[test]
+    fn refusals_name_the_reason_and_the_nearest_request() {
+        let replicas = |count| Box::new(ChangeRequest::Replicas { topic: topic(), count, internal: true });
+        let change = ChangeId(IncidentId(31));
+        let changed_since =
+            ChangedSince { settings: vec!["retention.ms of orders".to_owned()], ..ChangedSince::default() };
+        let refusals = [
+            ChangeRefusal::UnknownTopic { topic: topic(), similar: vec!["orders-v2".to_owned()] },
+            ChangeRefusal::UnknownBroker { broker: BrokerId(7), known: ids(&[1, 2, 3]) },
+            ChangeRefusal::UnknownSetting { name: "retention".to_owned(), similar: vec!["retention.ms".to_owned()] },
+            ChangeRefusal::InvalidValue {
+                name: "retention.ms".to_owned(),
+                value: "soon".to_owned(),
+                allowed: "a time such as 7d".to_owned(),
+            },
+            ChangeRefusal::NothingToChange,
+            ChangeRefusal::FewerPartitions { current: 12 },
+            ChangeRefusal::TooFewBrokers {
+                topic: "orders".to_owned(),
+                needed: 5,
+                available: 3,
+                excluded: ExcludedBrokers { drained: [BrokerId(4)].into(), maintenance: [BrokerId(5)].into() },
+                nearest: Some(replicas(3)),
+            },
+            ChangeRefusal::FactorTooLow { lowest: 2, nearest: Some(replicas(2)) },
+            ChangeRefusal::DiskWouldFill { broker: BrokerId(3), percent: 91 },
+            ChangeRefusal::OwnedByTool { topic: topic(), tool: TopicOwner::Strimzi, patch: "spec:\n".to_owned() },
+            ChangeRefusal::NotDrained { broker: BrokerId(3) },
+            ChangeRefusal::CannotUndo { change },
+            ChangeRefusal::NotEnded { change },
+            ChangeRefusal::ChangedSince(changed_since),
+            ChangeRefusal::ReplicaDown {
+                broker: BrokerId(2),
+                partitions: [("orders".to_owned(), [0].into())].into(),
+                nearest: Box::new(ChangeRequest::Drain { broker: BrokerId(2) }),
+            },
+            ChangeRefusal::Unhealthy {
+                partitions: [("orders".to_owned(), (0..12).map(|number| 2 * number).collect())].into(),
+            },
+        ];
+        expect![[r#"
+            There is no topic orders. Similar names: orders-v2.
+            There is no broker 7. Brokers: b1, b2, b3.
+            Tanist cannot change the setting retention. Similar names: retention.ms.
+            soon is no valid value for retention.ms. Allowed: a time such as 7d.
+            Nothing would change: everything is already as requested.
+            The topic has 12 partitions, and Kafka cannot remove any. Create a new topic instead, and let the clients move to it.
+            orders needs 5 brokers for 5 replicas, but only 3 can take replicas. Add brokers, or lower the replication factor. Drained brokers get no replicas until you return them (tanist change return BROKER): b4. Brokers in maintenance get no replicas (to end it: tanist maintenance end --broker BROKER): b5.
+            You can run: tanist change replicas orders 3 --internal
+            Each partition must keep at least 2 replicas, because min.insync.replicas is 2. To have fewer, lower min.insync.replicas first.
+            You can run: tanist change replicas orders 2 --internal
+            The disk of b3 would be 91 % full, and the limit is 85 %. Shorten the retention of large topics, or add brokers or disks.
+            Strimzi manages orders (setting change.owners) and would undo the change. Change it there:
+
+            spec:
+
+            Tanist has not drained b3, so it does not know which replicas to move back. To use the broker again: tanist change balance --replicas
+            chg-31 cannot be undone: it has created partitions. Kafka cannot remove partitions, and Tanist deletes no topics.
+            chg-31 has not ended yet. End it first: tanist reject chg-31 --reason TEXT
+            There is nothing to undo, because somebody has changed this since: retention.ms of orders.
+            b2 is down and has a replica of orders-0. Kafka could not finish this change until b2 returns. Start b2 again, or replace its replicas first.
+            You can run: tanist change drain 2
+            orders-0, orders-2, orders-4, orders-6, orders-8, orders-10, orders-12, orders-14 and 4 more cannot change now, because replicas are missing or Kafka is moving them. Try again when they are healthy: see `tanist risks`."#]].assert_eq(&refusals.iter().map(refusal_text).collect::<Vec<_>>().join("\n"));
+    }
+}

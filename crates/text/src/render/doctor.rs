@@ -1,0 +1,308 @@
+//! `tanist doctor`: what Tanist can do on a cluster, how long clients wait after a failure, and what would help.
+
+use std::collections::BTreeMap;
+
+use super::Style;
+use super::formatting::{count_text, escape, join_and, table, table_text, wrap};
+use tanist_model::checkup::{Ability, Access, BrokerFailure, Checkup, Improvement, ModeSource, Outage};
+use tanist_model::operator::view::Mode;
+
+pub fn checkup(checkup: &Checkup, style: Style) -> String {
+    let mode_source = match checkup.settings.mode_source {
+        ModeSource::Default => "by default",
+        ModeSource::SettingsFile => "in the settings file",
+        ModeSource::RunningNode => "on the running node",
+    };
+    let mode = format!("act.mode is \"{}\" {mode_source}", checkup.settings.mode);
+    let mut text = wrap(&format!("{} ({mode}).", verdict(checkup)), style);
+    text.push_str(&wrap(
+        &format!(
+            "Kafka cluster {}: {}, {} that this user may see. Tanist asked {} and changed nothing.",
+            escape(&checkup.cluster),
+            count_text(checkup.brokers, "broker"),
+            count_text(checkup.topics, "topic"),
+            escape(&checkup.broker)
+        ),
+        style,
+    ));
+    text.push_str("\nIf a broker fails, clients wait\n");
+    text.push_str(&outlooks(checkup, style));
+    text.push_str(&improvements(checkup, style));
+    text.push_str("\nWhat Tanist can do on this cluster\n");
+    text.push_str(&abilities(checkup, style));
+    let unneeded = [(&checkup.unneeded_rights, "the cluster"), (&checkup.unneeded_topic_rights, "topics")];
+    let unneeded = unneeded.into_iter().filter(|(operations, _)| !operations.is_empty());
+    let unneeded: Vec<String> =
+        unneeded.map(|(operations, resource)| format!("{} on {resource}", join_and(operations))).collect();
+    if !unneeded.is_empty() {
+        let line = format!(
+            "This user has rights that Tanist does not need ({}). If Kafka has an authorizer, create a user that has \
+             only the rights in `tanist doctor --acls`.",
+            unneeded.join("; ")
+        );
+        text.push_str(&format!("\n{}", wrap(&line, style)));
+    }
+    text
+}
+
+/// Answers the question that people have: is Tanist ready for a failure?
+pub fn verdict(checkup: &Checkup) -> &'static str {
+    match (checkup.settings.mode, checkup.access.get(&Ability::MoveLeadership)) {
+        _ if !checkup.may(Ability::ReadMetadata) => "Tanist cannot watch this cluster",
+        (_, Some(Access::NotOffered)) => {
+            "Tanist can watch this cluster, but the cluster does not let it move leadership"
+        }
+        (Mode::Observe, _) if checkup.settings.mode_source == ModeSource::RunningNode => {
+            "Tanist watches this cluster and changes nothing"
+        }
+        (Mode::Observe, _) => "Tanist works with this cluster, and will only watch it",
+        (Mode::Approve | Mode::Auto, Some(Access::MissingRight)) => {
+            "Tanist leaves failovers to Kafka, because its user lacks Alter on the cluster"
+        }
+        (Mode::Approve, Some(Access::Allowed)) => {
+            "Tanist is ready, but waits for a person's approval before each failover"
+        }
+        (Mode::Auto, Some(Access::Allowed)) => "Tanist is ready to move leadership",
+        (Mode::Approve | Mode::Auto, _) => "It is not known whether Tanist can move leadership on this cluster",
+    }
+}
+
+fn outlooks(checkup: &Checkup, style: Style) -> String {
+    let mut rows = table(style, &["failure", "without Tanist", "with Tanist: acks=all writes", "other requests"]);
+    for outlook in checkup.outlooks() {
+        let failure = match outlook.failure {
+            BrokerFailure::Crash => "the process dies",
+            BrokerFailure::Hang => "the process or machine hangs",
+            BrokerFailure::ClientsCutOff => "clients cannot connect",
+            BrokerFailure::DiskStalled => "the disk hangs",
+        };
+        let [acks_all, others, without_tanist] =
+            [outlook.acks_all, outlook.others, outlook.without_tanist].map(outage_text);
+        rows.add_row([failure.to_owned(), without_tanist, acks_all, others]);
+    }
+    let now = match checkup.settings.mode {
+        Mode::Auto => "",
+        Mode::Observe | Mode::Approve => "\"With Tanist\" means: if act.mode is \"auto\". ",
+    };
+    let basis = format!(
+        "{now}These are {} for {} on a broker and broker.session.timeout.ms = {}, from measurements with 6 and 500 \
+         partitions.",
+        if 500 < checkup.partitions_per_broker { "rough estimates" } else { "estimates" },
+        count_text(checkup.partitions_per_broker, "partition"),
+        checkup.session_timeout.as_millis()
+    );
+    let connected = "New connections work after these times. Producers that were connected to a broker that hangs first wait \
+                     for their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.";
+    let mut text = table_text(&rows) + &wrap(&basis, style) + &wrap(connected, style);
+    if let Some(Access::Refused(why)) = checkup.access.get(&Ability::RemoveFromIsr) {
+        let fallback = format!(
+            "This cluster does not let Tanist take a failed broker out of the ISR ({}). Tanist then only elects new \
+             leaders: reads and writes with acks=1 work again at once, but writes with acks=all wait until Kafka itself \
+             removes the broker.",
+            escape(why.trim_end_matches('.'))
+        );
+        text.push_str(&wrap(&fallback, style));
+    }
+    text
+}
+
+fn outage_text(outage: Outage) -> String {
+    match outage {
+        Outage::About(time) | Outage::Measured(time) => format!("about {} s", time.as_secs_f64()),
+        Outage::UntilRepaired => "until it is repaired".to_owned(),
+    }
+}
+
+fn improvements(checkup: &Checkup, style: Style) -> String {
+    let found = checkup.improvements();
+    if found.is_empty() {
+        return String::new();
+    }
+    let mut grants: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    let mut lines = Vec::new();
+    for improvement in found {
+        match improvement {
+            Improvement::Grant(ability) => grants.entry(ability.right()).or_default().push(purpose(ability)),
+            Improvement::SetModeAuto => lines.push(match checkup.settings.mode_source {
+                ModeSource::Default | ModeSource::SettingsFile => {
+                    "Set act.mode = \"auto\" when you trust Tanist's plans (tanist audit list)."
+                }
+                ModeSource::RunningNode => {
+                    "Run `tanist change setting act.mode=auto` when you trust Tanist's plans (tanist audit list)."
+                }
+            }),
+        }
+    }
+    if !grants.is_empty() {
+        lines.push("`tanist doctor --acls` prints the commands that grant missing rights.");
+    }
+    let mut text = "\nWhat would help\n".to_owned();
+    for ((operation, resource), purposes) in grants {
+        let line = format!("  Grant {operation} on {resource}, so that Tanist can {}.", join_and(purposes));
+        text.push_str(&wrap(&line, style));
+    }
+    text.extend(lines.into_iter().map(|line| wrap(&format!("  {line}"), style)));
+    text
+}
+
+fn abilities(checkup: &Checkup, style: Style) -> String {
+    let mut rows = table(style, &["ability", "possible"]);
+    for (ability, access) in &checkup.access {
+        let possible = match access {
+            Access::Allowed => "yes".to_owned(),
+            Access::MissingRight => {
+                let (operation, resource) = ability.right();
+                format!("no: the user lacks {operation} on {resource}")
+            }
+            Access::NotOffered => "no: this cluster does not offer the request".to_owned(),
+            Access::Refused(_) => "no: this cluster refuses the request".to_owned(),
+            Access::Unanswered(why) => format!("unknown: {}", escape(why)),
+        };
+        rows.add_row([purpose(*ability).to_owned(), possible]);
+    }
+    table_text(&rows)
+}
+
+/// Completes the sentence "Tanist can ...".
+fn purpose(ability: Ability) -> &'static str {
+    match ability {
+        Ability::ReadMetadata => "see brokers, partitions and ISRs",
+        Ability::ReadTopicSettings => "know min.insync.replicas of each topic",
+        Ability::ReadLogEnds => "see how far replicas lag",
+        Ability::ReadQuorum => "tell a dead broker from one that only clients cannot reach",
+        Ability::ReadReassignments => "see reassignments",
+        Ability::ReadLogDirs => "see disks that fail or fill up",
+        Ability::MoveLeadership => "move leadership",
+        Ability::RemoveFromIsr => "take a failed broker out of the ISR",
+        Ability::AddPartitions => "add partitions (tanist change)",
+        Ability::ChangeTopicSettings => "change topic settings (tanist change)",
+        Ability::CreateTopics => "create topics (tanist change)",
+        Ability::ThrottleCopies => "limit the traffic of copies (tanist change)",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use expect_test::expect;
+
+    use super::*;
+    use tanist_model::checkup::{CheckupSettings, DEFAULT_SESSION_TIMEOUT};
+
+    /// Returns the text for a user who has all rights except some.
+    fn doctor_text(mode: Mode, exceptions: &[(Ability, Access)]) -> String {
+        let mut access: BTreeMap<_, _> = Ability::ALL.into_iter().map(|ability| (ability, Access::Allowed)).collect();
+        access.extend(exceptions.iter().cloned());
+        let view = Checkup {
+            cluster: "MkU3OEVBNTcwNTJENDM2Qg".to_owned(),
+            broker: "kafka-1:9092".to_owned(),
+            brokers: 3,
+            topics: 12,
+            partitions_per_broker: 500,
+            session_timeout: DEFAULT_SESSION_TIMEOUT,
+            access,
+            unneeded_rights: vec!["IdempotentWrite".to_owned()],
+            unneeded_topic_rights: ["Read", "Write"].map(str::to_owned).into(),
+            settings: CheckupSettings { mode, mode_source: ModeSource::RunningNode, timeout: Duration::from_secs(3) },
+        };
+        checkup(&view, Style::plain(110))
+    }
+
+    #[test]
+    fn doctor_says_first_whether_tanist_is_ready() {
+        let missing =
+            [Ability::ReadTopicSettings, Ability::CreateTopics].map(|ability| (ability, Access::MissingRight));
+        expect![[r#"
+            Tanist is ready to move leadership (act.mode is "auto" on the running node).
+            Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
+              and changed nothing.
+
+            If a broker fails, clients wait
+            FAILURE                       WITHOUT TANIST        WITH TANIST: ACKS=ALL WRITES  OTHER REQUESTS
+            the process dies              about 10 s            about 0.6 s                   about 0.4 s
+            the process or machine hangs  about 10 s            about 3.6 s                   about 3.4 s
+            clients cannot connect        until it is repaired  about 1.9 s                   about 1.9 s
+            the disk hangs                until it is repaired  until it is repaired          until it is repaired
+            These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
+              with 6 and 500 partitions.
+            New connections work after these times. Producers that were connected to a broker that hangs first wait for
+              their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.
+
+            What would help
+              Grant ClusterAction on the cluster, so that Tanist can notice changes within milliseconds.
+              `tanist doctor --acls` prints the commands that grant missing rights.
+
+            What Tanist can do on this cluster
+            ABILITY                                                     POSSIBLE
+            see brokers, partitions and ISRs                            yes
+            know min.insync.replicas of each topic                      yes
+            see how far replicas lag                                    yes
+            tell a dead broker from one that only clients cannot reach  yes
+            see reassignments                                           yes
+            see disks that fail or fill up                              yes
+            notice changes within milliseconds                          no: the user lacks ClusterAction on the cluster
+            move leadership                                             yes
+            take a failed broker out of the ISR                         yes
+            add partitions (tanist change)                              yes
+            change topic settings (tanist change)                       yes
+            create topics (tanist change)                               no: the user lacks Create on the cluster
+            limit the traffic of copies (tanist change)                 yes
+
+            This user has rights that Tanist does not need (IdempotentWrite on the cluster; Read and Write on topics). If
+              Kafka has an authorizer, create a user that has only the rights in `tanist doctor --acls`.
+        "#]].assert_eq(&doctor_text(Mode::Auto, &missing));
+    }
+
+    #[test]
+    fn doctor_says_what_happens_if_a_failover_is_refused() {
+        let first_part = |exceptions: &[(Ability, Access)]| {
+            let text = doctor_text(Mode::Auto, exceptions);
+            text.split("\nWhat Tanist can do").next().unwrap_or_default().to_owned()
+        };
+        let refused = Access::Refused("Duplicate partition.".to_owned());
+        expect![[r#"
+            Tanist is ready to move leadership (act.mode is "auto" on the running node).
+            Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
+              and changed nothing.
+
+            If a broker fails, clients wait
+            FAILURE                       WITHOUT TANIST        WITH TANIST: ACKS=ALL WRITES  OTHER REQUESTS
+            the process dies              about 10 s            about 10 s                    about 0.4 s
+            the process or machine hangs  about 10 s            about 10 s                    about 3.4 s
+            clients cannot connect        until it is repaired  about 1.9 s                   about 1.9 s
+            the disk hangs                until it is repaired  until it is repaired          until it is repaired
+            These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
+              with 6 and 500 partitions.
+            New connections work after these times. Producers that were connected to a broker that hangs first wait for
+              their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.
+            This cluster does not let Tanist take a failed broker out of the ISR (Duplicate partition). Tanist then only
+              elects new leaders: reads and writes with acks=1 work again at once, but writes with acks=all wait until
+              Kafka itself removes the broker.
+        "#]]
+        .assert_eq(&first_part(&[(Ability::RemoveFromIsr, refused)]));
+        let missing = [Ability::MoveLeadership, Ability::RemoveFromIsr].map(|ability| (ability, Access::MissingRight));
+        expect![[r#"
+            Tanist leaves failovers to Kafka, because its user lacks Alter on the cluster (act.mode is "auto" on the
+              running node).
+            Kafka cluster MkU3OEVBNTcwNTJENDM2Qg: 3 brokers, 12 topics that this user may see. Tanist asked kafka-1:9092
+              and changed nothing.
+
+            If a broker fails, clients wait
+            FAILURE                       WITHOUT TANIST        WITH TANIST: ACKS=ALL WRITES  OTHER REQUESTS
+            the process dies              about 10 s            about 10 s                    about 10 s
+            the process or machine hangs  about 10 s            about 10 s                    about 10 s
+            clients cannot connect        until it is repaired  until it is repaired          until it is repaired
+            the disk hangs                until it is repaired  until it is repaired          until it is repaired
+            These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
+              with 6 and 500 partitions.
+            New connections work after these times. Producers that were connected to a broker that hangs first wait for
+              their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.
+
+            What would help
+              Grant Alter on the cluster, so that Tanist can move leadership and take a failed broker out of the ISR.
+              `tanist doctor --acls` prints the commands that grant missing rights.
+        "#]]
+        .assert_eq(&first_part(&missing));
+    }
+}

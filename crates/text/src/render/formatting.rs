@@ -1,0 +1,368 @@
+//! Durations, times, partition lists and tables as text; escaping and line breaks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::time::Duration;
+
+use comfy_table::presets::NOTHING;
+use comfy_table::{ContentArrangement, Table};
+use jiff::Timestamp;
+
+use tanist_model::ids::{PartitionId, TopicId};
+use tanist_model::operator::restart_check::NamedPartitions;
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::{PartitionSet, Topology};
+
+use super::Style;
+
+/// One line names at most this many ranges of partitions and counts the rest.
+const PARTITION_RANGES_MAX: usize = 8;
+
+/// Escapes characters that could control a terminal, or that hide or reorder text.
+pub fn escape(text: &str) -> String {
+    let hidden = |letter: char| {
+        letter.is_control()
+            || matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+    };
+    text.chars().fold(String::new(), |mut safe, letter| {
+        if hidden(letter) {
+            safe.extend(letter.escape_unicode());
+        } else {
+            safe.push(letter);
+        }
+        safe
+    })
+}
+
+/// Marks a text as the words of a person, so that nobody takes it for Tanist's.
+pub(super) fn quoted(text: &str) -> String {
+    format!("\"{}\"", escape(text))
+}
+
+/// Quotes a text for the shell if necessary. Racks and users can have any name.
+pub(super) fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || ":._-".contains(letter));
+    if is_plain { text.to_owned() } else { format!("'{}'", escape(text).replace('\'', "'\\''")) }
+}
+
+/// Returns a duration in one or two units, without a second unit that is zero.
+pub fn duration_text(span: Duration) -> String {
+    let two_units = |whole: u64, unit: &str, rest: u64, smaller: &str| {
+        if rest == 0 { format!("{whole} {unit}") } else { format!("{whole} {unit} {rest} {smaller}") }
+    };
+    let (ms, s) = (span.as_millis(), span.as_secs());
+    match ms {
+        0..1000 => format!("{ms} ms"),
+        1000..60_000 if ms % 1000 == 0 => format!("{s} s"),
+        1000..10_000 => format!("{s}.{:02} s", ms % 1000 / 10),
+        10_000..60_000 => format!("{s}.{} s", ms % 1000 / 100),
+        60_000..3_600_000 => two_units(s / 60, "min", s % 60, "s"),
+        3_600_000..86_400_000 => two_units(s / 3600, "h", s / 60 % 60, "min"),
+        _ => two_units(s / 86_400, "d", s / 3600 % 24, "h"),
+    }
+}
+
+/// Returns a time in UTC, with the date unless it is today.
+pub(super) fn time_text(wall_ms: u64, now_wall_ms: u64) -> String {
+    const DAY_MS: u64 = 86_400_000;
+    let text = utc_text(wall_ms);
+    match text.split_once([' ', '.']) {
+        Some((_, time)) if wall_ms / DAY_MS == now_wall_ms / DAY_MS => format!("{} UTC", time.get(..8).unwrap_or(time)),
+        _ => format!("{} UTC", text.get(..16).unwrap_or(&text)),
+    }
+}
+
+/// Returns microseconds as milliseconds, with one decimal below 10 ms.
+pub(super) fn micros_text(us: u64) -> String {
+    if us < 10_000 { format!("{}.{} ms", us / 1000, us % 1000 / 100) } else { duration_text(Duration::from_micros(us)) }
+}
+
+/// Returns a number of bytes in decimal units, as disk vendors and `df -H` do.
+pub fn bytes_text(bytes: u64) -> String {
+    const GB: u64 = 1_000_000_000;
+    match bytes {
+        0..1_000_000 => format!("{} kB", bytes / 1000),
+        1_000_000..GB => format!("{} MB", bytes / 1_000_000),
+        GB..10_000_000_000 => format!("{}.{} GB", bytes / GB, bytes % GB / 100_000_000),
+        10_000_000_000..10_000_000_000_000 => format!("{} GB", bytes / GB),
+        _ => format!("{} TB", bytes / (1000 * GB)),
+    }
+}
+
+/// Returns a wall-clock time in UTC with milliseconds.
+pub(super) fn utc_text(ms: u64) -> String {
+    let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    at.map_or_else(|| format!("{ms} ms after 1970"), |at| at.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string())
+}
+
+/// Returns a wall-clock time in UTC without seconds.
+pub(super) fn utc_minute_text(ms: u64) -> String {
+    utc_text(ms).chars().take("2026-12-21 03:12".len()).collect()
+}
+
+/// Returns a number with its noun: "1 broker", "2 brokers".
+pub fn count_text(number: impl TryInto<u64>, noun: &str) -> String {
+    match number.try_into().unwrap_or(u64::MAX) {
+        1 => format!("1 {noun}"),
+        several => format!("{several} {noun}s"),
+    }
+}
+
+/// Joins items as "a, b and c".
+pub fn join_and<T: Display>(items: impl IntoIterator<Item = T>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    match items.split_last() {
+        None => String::new(),
+        Some((last, [])) => last.clone(),
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+    }
+}
+
+/// Joins items with commas.
+pub fn join_commas<T: Display>(items: impl IntoIterator<Item = T>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+/// Joins whole sentences with semicolons.
+pub(super) fn join_sentences(items: impl IntoIterator<Item = String>) -> String {
+    items.into_iter().collect::<Vec<_>>().join("; ")
+}
+
+/// Topic names by ID. They are escaped when they are read.
+#[derive(Debug, Default, Clone)]
+pub struct TopicNames {
+    names: BTreeMap<TopicId, String>,
+    partitions: PartitionStyle,
+}
+
+/// How a partition is written.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum PartitionStyle {
+    /// `orders-7`
+    #[default]
+    WithTopic,
+    /// `p7`
+    NumberOnly,
+}
+
+impl TopicNames {
+    /// Leaves out the topic, as in `p7`. Scenarios name partitions like this, because they have only one topic.
+    pub fn number_only() -> Self {
+        Self { names: BTreeMap::new(), partitions: PartitionStyle::NumberOnly }
+    }
+
+    /// Returns the topic names of a snapshot.
+    pub(super) fn from_snapshot(snapshot: &Snapshot) -> Self {
+        Self::from_topology(&snapshot.topology)
+    }
+
+    /// Returns the topic names of the cluster metadata.
+    pub(super) fn from_topology(topology: &Topology) -> Self {
+        let names = topology.topics.iter().map(|(id, topic)| (*id, topic.name.clone())).collect();
+        Self { names, ..Self::default() }
+    }
+
+    /// Returns these topic names.
+    pub(super) fn from_map(names: &BTreeMap<TopicId, String>) -> Self {
+        Self { names: names.clone(), ..Self::default() }
+    }
+
+    /// Adds the names of another source.
+    pub(super) fn extend(&mut self, other: &Self) {
+        self.names.extend(other.names.iter().map(|(id, name)| (*id, name.clone())));
+    }
+
+    /// Returns what stands before the number of a partition.
+    fn prefix(&self, id: &TopicId) -> String {
+        match (self.partitions, self.names.get(id)) {
+            (PartitionStyle::NumberOnly, _) => "p".to_owned(),
+            (PartitionStyle::WithTopic, Some(name)) => format!("{}-", escape(name)),
+            // Eight digits are enough to tell topics apart. The JSON output has the complete ID.
+            (PartitionStyle::WithTopic, None) => format!("{}-", id.to_string().chars().take(8).collect::<String>()),
+        }
+    }
+
+    /// Returns the IDs that have had this name. Deleting and recreating a topic changes its ID.
+    pub(super) fn topic_ids(&self, name: &str) -> BTreeSet<TopicId> {
+        self.names.iter().filter(|(_, own)| *own == name).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns one partition as `orders-7`.
+    pub(super) fn partition(&self, partition: &PartitionId) -> String {
+        format!("{}{}", self.prefix(&partition.topic), partition.number)
+    }
+
+    /// Returns partitions as ranges: `orders-0..4, payments-2`.
+    pub(super) fn partitions(&self, partitions: &PartitionSet) -> String {
+        let mut runs: Vec<(TopicId, i32, i32)> = Vec::new();
+        for partition in partitions.iter() {
+            match runs.last_mut() {
+                Some((topic, _, last)) if *topic == partition.topic && *last + 1 == partition.number => *last += 1,
+                _ => runs.push((partition.topic, partition.number, partition.number)),
+            }
+        }
+        ranges_text(&runs, |topic| self.prefix(topic))
+    }
+}
+
+/// Returns partitions of topics with known names as ranges: `orders-0..4, payments-2`.
+pub(super) fn named_partitions(partitions: &NamedPartitions) -> String {
+    let mut runs: Vec<(&str, i32, i32)> = Vec::new();
+    for (topic, number) in
+        partitions.iter().flat_map(|(topic, numbers)| numbers.iter().map(move |number| (topic, *number)))
+    {
+        match runs.last_mut() {
+            Some((same, _, last)) if same == topic && *last + 1 == number => *last += 1,
+            _ => runs.push((topic, number, number)),
+        }
+    }
+    ranges_text(&runs, |topic| format!("{}-", escape(topic)))
+}
+
+/// Names the first ranges and counts the partitions of the others.
+fn ranges_text<T>(runs: &[(T, i32, i32)], prefix: impl Fn(&T) -> String) -> String {
+    let others = runs.iter().skip(PARTITION_RANGES_MAX);
+    let left_out: usize = others.map(|(_, from, to)| usize::try_from(to - from + 1).unwrap_or(1)).sum();
+    let mut text = join_commas(runs.iter().take(PARTITION_RANGES_MAX).map(|(topic, from, to)| {
+        let prefix = prefix(topic);
+        if from == to { format!("{prefix}{from}") } else { format!("{prefix}{from}..{to}") }
+    }));
+    if 0 < left_out {
+        text.push_str(&format!(" and {left_out} more"));
+    }
+    if text.is_empty() { "no partitions".to_owned() } else { text }
+}
+
+/// Creates a table without borders that is at most as wide as the style allows.
+pub(super) fn table(style: Style, head: &[&str]) -> Table {
+    let mut table = Table::new();
+    table
+        .load_style(NOTHING)
+        .force_no_tty()
+        .set_width(style.width)
+        .set_content_arrangement(ContentArrangement::Dynamic);
+    if style.colour == super::Colour::Ansi {
+        table.enforce_styling();
+    }
+    table.set_header(head.iter().map(|word| word.to_uppercase()).collect::<Vec<_>>());
+    table
+}
+
+/// Returns the text of a table without trailing spaces.
+pub(super) fn table_text(table: &Table) -> String {
+    table.lines().map(|line| format!("{}\n", line.strip_prefix(' ').unwrap_or(&line).trim_end())).collect()
+}
+
+/// Breaks a line at spaces so that it fits, but never within a command, because a part of it would run when it is pasted.
+/// The following lines are indented by two more spaces.
+pub(super) fn wrap(line: &str, style: Style) -> String {
+    let indent: String = line.chars().take_while(|letter| *letter == ' ').collect();
+    let width = usize::from(style.width.max(20));
+    let mut text = String::new();
+    let mut current = indent.clone();
+    let mut empty = true;
+    for word in unbroken_parts(line) {
+        if !empty && width < current.chars().count() + 1 + word.chars().count() {
+            text.push_str(&current);
+            text.push('\n');
+            current = format!("{indent}  ");
+            empty = true;
+        }
+        if !empty {
+            current.push(' ');
+        }
+        current.push_str(&word);
+        empty = false;
+    }
+    text.push_str(&current);
+    text.push('\n');
+    text
+}
+
+/// Returns the words of a line. A command is one word: from one backtick to the next, or from a colon to the next
+/// punctuation mark.
+fn unbroken_parts(line: &str) -> Vec<String> {
+    let mut parts: Vec<String> = Vec::new();
+    let (mut is_quoted, mut is_command) = (false, false);
+    for word in line.split(' ').filter(|word| !word.is_empty()) {
+        let begins = word == "tanist" || word.starts_with("kafka-") && word.ends_with(".sh");
+        match parts.last_mut() {
+            Some(last) if is_quoted || is_command && !word.starts_with('(') => *last = format!("{last} {word}"),
+            last => {
+                is_command = begins && last.is_some_and(|last| last.ends_with(':'));
+                parts.push(word.to_owned());
+            }
+        }
+        is_quoted ^= word.matches('`').count() % 2 == 1;
+        is_command &= !word.ends_with(['.', ',', ';', ')']);
+    }
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn duration_uses_at_most_two_units() {
+        let cases = [
+            (0, "0 ms"),
+            (999, "999 ms"),
+            (1_234, "1.23 s"),
+            (59_900, "59.9 s"),
+            (61_000, "1 min 1 s"),
+            (60_000, "1 min"),
+            (7_200_000, "2 h"),
+            (90_000_000, "1 d 1 h"),
+        ];
+        for (ms, text) in cases {
+            assert_eq!(duration_text(Duration::from_millis(ms)), text);
+        }
+        assert_eq!(micros_text(9_990), "9.9 ms");
+        let sizes =
+            [(999_999_999, "999 MB"), (1_250_000_000, "1.2 GB"), (45_900_000_000, "45 GB"), (1 << 50, "1125 TB")];
+        for (bytes, text) in sizes {
+            assert_eq!(bytes_text(bytes), text);
+        }
+        assert_eq!(utc_text(1_795_316_401_007), "2026-11-22 03:00:01.007");
+    }
+
+    #[test]
+    fn lines_never_break_within_a_command() {
+        let wrapped = |line: &str| wrap(line, Style::plain(30));
+        assert_eq!(
+            wrapped("  Words break at spaces if they do not fit."),
+            "  Words break at spaces if\n    they do not fit.\n"
+        );
+        let quoted = "See `tanist change show chg-31 --watch` for more.";
+        assert_eq!(wrapped(quoted), "See\n  `tanist change show chg-31 --watch`\n  for more.\n");
+        let command = "Add them now: tanist change replicas orders 3 --server n1:7403";
+        assert_eq!(wrapped(command), "Add them now:\n  tanist change replicas orders 3 --server n1:7403\n");
+    }
+
+    #[test]
+    fn control_characters_in_names_are_escaped() {
+        assert_eq!(escape("a\u{1b}[31m\u{9b}\u{202e}b\u{feff}"), "a\\u{1b}[31m\\u{9b}\\u{202e}b\\u{feff}");
+        assert_eq!(escape("orders.v1-ü"), "orders.v1-ü");
+    }
+
+    #[test]
+    fn long_partition_list_is_shown_as_ranges_and_a_count() {
+        let topic = TopicId([1; 16]);
+        let names = TopicNames::from_map(&BTreeMap::from([(topic, "orders".to_owned())]));
+        let set =
+            |numbers: &[i32]| numbers.iter().map(|&number| PartitionId { topic, number }).collect::<PartitionSet>();
+        assert_eq!(names.partitions(&set(&[0, 1, 2, 7])), "orders-0..2, orders-7");
+        assert_eq!(names.partitions(&PartitionSet::default()), "no partitions");
+        let odd: Vec<i32> = (0..20).map(|number| number * 2).collect();
+        assert!(names.partitions(&set(&odd)).ends_with("orders-14 and 12 more"));
+        assert_eq!(TopicNames::default().partitions(&set(&[0])), "01010101-0");
+        assert_eq!(TopicNames::number_only().partitions(&set(&[0, 1, 4])), "p0..1, p4");
+    }
+
+    #[test]
+    fn long_line_breaks_at_spaces_and_keeps_its_indent() {
+        let text = wrap("  one two three four five six", Style::plain(20));
+        assert_eq!(text, "  one two three four\n    five six\n");
+    }
+}

@@ -1,0 +1,265 @@
+//! Records for people: one line each in a list, complete when shown alone.
+
+use std::collections::BTreeMap;
+
+use tanist_model::change::ChangeId;
+use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::AuditEntry;
+use tanist_model::operator::{AuditVerification, ChainFault, HeadSource};
+use tanist_model::plan::{Origin, PlanDigest};
+use tanist_model::record::{Body, Decision, DecisionVerdict, Outcome, Record, StepOutcome};
+
+use super::Style;
+use super::alerts::{alert_text, level_name};
+use super::change_status;
+use super::formatting::{
+    TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, table, table_text, utc_text, wrap,
+};
+use super::plans::{plan_lines, ruling_lines};
+use super::review::{outcome, question_lines, review_lines};
+use super::sentences;
+
+/// Returns one line for each record.
+pub(super) fn records(entries: &[AuditEntry], style: Style) -> String {
+    if entries.is_empty() {
+        return "no matching records\n".to_owned();
+    }
+    let mut names = TopicNames::default();
+    for entry in entries {
+        names.extend(&names_in(&entry.record));
+    }
+    let mut table = table(style, &["record", "time (UTC)", "about", "what happened"]);
+    let subjects = subjects(entries);
+    for AuditEntry { index, record, .. } in entries {
+        table.add_row([
+            index.to_string(),
+            utc_text(record.wall_ms),
+            record.incident.and_then(|id| subjects.get(&id).cloned()).unwrap_or_else(|| "-".to_owned()),
+            summary(record, &names),
+        ]);
+    }
+    format!("{}\nDetails of a record: tanist audit show NUMBER\n", table_text(&table))
+}
+
+/// Returns the names of the incidents and changes that records belong to, such as `inc-17` and `chg-31`.
+pub(super) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
+    let is_about_change = |record: &Record| match &record.body {
+        Body::Change(_) => true,
+        Body::Decided(decision) => {
+            decision.plan.as_ref().is_some_and(|plan| matches!(plan.origin, Origin::Change { .. }))
+        }
+        _ => false,
+    };
+    let mut names = BTreeMap::new();
+    for record in entries.iter().map(|entry| &entry.record) {
+        let Some(id) = record.incident else { continue };
+        if is_about_change(record) {
+            names.insert(id, ChangeId(id).to_string());
+        } else {
+            names.entry(id).or_insert_with(|| id.to_string());
+        }
+    }
+    names
+}
+
+/// Returns the topic names that a record contains.
+pub(super) fn names_in(record: &Record) -> TopicNames {
+    match &record.body {
+        Body::Decided(decision) => TopicNames::from_snapshot(&decision.snapshot),
+        _ => TopicNames::default(),
+    }
+}
+
+/// Says in one sentence what happened.
+pub(super) fn summary(record: &Record, names: &TopicNames) -> String {
+    match &record.body {
+        Body::Initialized { cluster } => format!("Tanist now belongs to cluster {}", escape(&cluster.0)),
+        Body::LeaderElected => format!("{} became Tanist's leader (term {})", record.written_by, record.term),
+        Body::LeadershipTransferred { to, why, .. } => {
+            format!("{} passed Tanist's leadership to {to}: {}", record.written_by, sentences::unfit_to_lead(*why))
+        }
+        Body::PolicyChanged { settings } => {
+            let mode = settings.get("mode").map(|mode| format!(", mode {}", escape(mode.trim_matches('"'))));
+            format!("new settings are in force (policy {}{})", record.policy.short(), mode.unwrap_or_default())
+        }
+        Body::IncidentOpened(finding) => sentences::finding(finding),
+        Body::FailedAgain(finding) => format!("once more: {}", sentences::finding(finding)),
+        Body::IncidentReclassified { to, .. } => format!("new diagnosis: {}", sentences::finding(to)),
+        Body::Decided(decision) => decision_text(decision, names),
+        Body::InactionRepeated { why, duration, .. } if duration.as_secs() == 0 => {
+            format!("Tanist does not act: {}", sentences::inaction(why, names))
+        }
+        Body::InactionRepeated { why, duration, .. } => {
+            format!("Tanist has not acted for {}: {}", duration_text(*duration), sentences::inaction(why, names))
+        }
+        Body::IntentExtended { plan, steps, valid_for } => {
+            format!(
+                "{} continues after {}, for at most {}",
+                plan_name(plan),
+                count_text(steps.len(), "step"),
+                duration_text(*valid_for)
+            )
+        }
+        Body::Outcome(outcome) => format!("{}: {}", plan_name(&outcome.plan), sentences::outcome(outcome.status)),
+        Body::Review(review) => review_lines(review).join(" "),
+        Body::Approved { plan, by, .. } => format!("{} approved {}", escape(&by.0), plan_name(plan)),
+        Body::Rejected { plan, by, reason, .. } => {
+            format!("{} rejected {}: {}", escape(&by.0), plan_name(plan), quoted(reason))
+        }
+        Body::Withdrawn { plan, why } => {
+            format!("Tanist withdrew {}: {}", plan_name(plan), sentences::withdrawal(why))
+        }
+        Body::Paused { by, reason, .. } => format!("{} paused Tanist: {}", escape(&by.0), quoted(reason)),
+        Body::PauseFileChanged { node, file } => sentences::pause_file(*node, *file),
+        Body::Resumed { by, .. } => format!("{} resumed Tanist", escape(&by.0)),
+        Body::MaintenanceBegan { brokers, lasts, by, reason, .. } => format!(
+            "{} began maintenance of {} for {}: {}",
+            escape(&by.0),
+            join_and(brokers),
+            duration_text(*lasts),
+            quoted(reason)
+        ),
+        Body::MaintenanceEnded { brokers, by, .. } => {
+            format!("{} ended the maintenance of {}", escape(&by.0), join_and(brokers))
+        }
+        Body::Alert { alert } => format!("{}: {}", level_name(alert.level), alert_text(alert)),
+        Body::AlertEnded { key } => format!("alert {key} has ended"),
+        Body::AuditLogRebuilt { node } => format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
+        Body::IncidentClosed { resolution } => format!("incident closed: {}", sentences::resolution(*resolution)),
+        Body::Change(change) => change_status::record_text(change),
+    }
+}
+
+/// Says in one sentence what Tanist decided.
+pub(super) fn decision_text(decision: &Decision, names: &TopicNames) -> String {
+    let plan = decision.plan_digest.as_ref().map_or_else(|| "a plan".to_owned(), plan_name);
+    let steps = decision.plan.iter().flat_map(|plan| &plan.steps);
+    let steps = join_commas(steps.map(|step| sentences::action(&step.action)));
+    match &decision.verdict {
+        DecisionVerdict::Act { .. } => format!("Tanist starts {plan}: {steps}"),
+        DecisionVerdict::WouldAct => format!("Tanist would start {plan}, but the mode is observe: {steps}"),
+        DecisionVerdict::AwaitApproval { approvals_needed, .. } => {
+            format!("{plan} waits for the approval of {}: {steps}", sentences::people(*approvals_needed))
+        }
+        DecisionVerdict::DoNothing(why) => format!("Tanist does not act: {}", sentences::inaction(why, names)),
+    }
+}
+
+/// Returns a complete record. Its JSON has the remaining numbers.
+pub(super) fn record(entry: &AuditEntry, style: Style) -> String {
+    let AuditEntry { index, hash, record } = entry;
+    let names = names_in(record);
+    let mut lines = vec![summary(record, &names)];
+    match &record.body {
+        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
+            lines.push(format!("  {}", sentences::evidence(finding)));
+        }
+        Body::Decided(decision) => lines.extend(decision_lines(decision, &names)),
+        Body::Outcome(outcome) => lines.extend(outcome_lines(outcome, &names)),
+        Body::Review(review) => lines.extend(question_lines(review)),
+        Body::PolicyChanged { settings } => {
+            lines.extend(settings.iter().map(|(key, value)| format!("  {} = {}", escape(key), escape(value))));
+        }
+        _ => {}
+    }
+    let incident = record.incident.map(|incident| format!(" of {incident}")).unwrap_or_default();
+    lines.extend([
+        String::new(),
+        format!(
+            "record {index}{incident} ({}), {} UTC, log time {}",
+            record.body.kind(),
+            utc_text(record.wall_ms),
+            record.at
+        ),
+        format!("written by {} in term {} under policy {}", record.written_by, record.term, record.policy.short()),
+    ]);
+    lines.extend(hash.map(|hash| format!("hash {hash}")));
+    lines.iter().map(|line| wrap(line, style)).collect()
+}
+
+fn decision_lines(decision: &Decision, names: &TopicNames) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let Some(finding) = &decision.finding {
+        lines.push(format!("Finding: {}", sentences::finding(finding)));
+        lines.push(format!("  {}", sentences::evidence(finding)));
+    }
+    if let Some(ruling) = &decision.ruling {
+        lines.extend(ruling_lines(ruling, names));
+    }
+    lines.extend(decision.review.map(outcome));
+    if let Some(plan) = &decision.plan {
+        lines.extend(plan_lines(plan, names));
+    }
+    lines
+}
+
+/// Says what each step of a plan did.
+pub(super) fn outcome_lines(outcome: &Outcome, names: &TopicNames) -> Vec<String> {
+    let steps = outcome.steps.iter();
+    let text = |step: &StepOutcome| {
+        let status = sentences::step_status(&step.status, names);
+        let message = step.kafka_message.as_ref().map(|message| format!(" ({})", escape(message))).unwrap_or_default();
+        format!("  step {}: {status}{message}", step.step)
+    };
+    steps.map(text).collect()
+}
+
+/// Says whether the audit log of a node is complete and unchanged.
+pub(super) fn verification(found: &AuditVerification, style: Style) -> String {
+    let mut lines = vec![match found.faults.len() {
+        0 => format!(
+            "the audit log of {} is complete and unchanged ({})",
+            found.node,
+            count_text(found.last.0, "record")
+        ),
+        faults => format!(
+            "the audit log of {} is DAMAGED ({}): check the disk of this node, and use the audit log of another node",
+            found.node,
+            count_text(faults, "fault")
+        ),
+    }];
+    lines.extend(found.faults.iter().map(|fault| format!("  {}", chain_fault_text(fault))));
+    lines.push(format!("last record {}, hash {}", found.last, found.head));
+    lines.push("compared with".to_owned());
+    for copy in &found.other_heads {
+        let result = match (&copy.head, copy.source) {
+            (Some((RecordIndex(0), _)), _) => "no record yet".to_owned(),
+            (Some((index, head)), _) => format!("record {index}, hash {}", head.short()),
+            (None, HeadSource::Checkpoint) => "NOT compared, because the disk does not answer".to_owned(),
+            (None, HeadSource::Committed) => "no record since the node started".to_owned(),
+            (None, HeadSource::Peer(_)) => {
+                "NOT compared, because it has sent nothing since this node started".to_owned()
+            }
+        };
+        lines.push(format!("  {}: {result}", head_source_text(copy.source)));
+    }
+    lines.iter().map(|line| wrap(line, style)).collect()
+}
+
+fn head_source_text(source: HeadSource) -> String {
+    match source {
+        HeadSource::Checkpoint => "the last checkpoint on disk".to_owned(),
+        HeadSource::Committed => "the records that Raft has committed".to_owned(),
+        HeadSource::Peer(node) => node.to_string(),
+    }
+}
+
+fn chain_fault_text(fault: &ChainFault) -> String {
+    match fault {
+        ChainFault::Broken { index } => format!("record {index} was changed, inserted or moved"),
+        ChainFault::Missing { index } => format!("record {index} is missing"),
+        ChainFault::Unreadable { index } => format!("record {index} is unreadable"),
+        ChainFault::Truncated { last, source, source_last } => {
+            let source = head_source_text(*source);
+            format!(
+                "the last records are missing: record {last} is the last one here, but {source_last} according to {source}"
+            )
+        }
+        ChainFault::Differs { index, source } => format!("record {index} differs from {}", head_source_text(*source)),
+    }
+}
+
+/// Returns a plan's digest in the form that people type.
+pub(super) fn plan_name(plan: &PlanDigest) -> String {
+    format!("plan {}", plan.short())
+}

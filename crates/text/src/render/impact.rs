@@ -1,0 +1,135 @@
+//! What clients feel now, as one sentence: what, since when, why, and what to do.
+
+use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
+use tanist_model::operator::leadership::LeadershipView;
+use tanist_model::operator::{AnswerFound, Explanation};
+
+use super::formatting::{count_text, join_and, time_text};
+use super::risks::{have, partitions, refuse};
+
+/// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is down. Start b2."
+pub fn impact_text(impact: &Impact, now_wall_ms: u64) -> String {
+    let (reason, next) = reason_and_next(impact, now_wall_ms);
+    format!("{}{reason}.{next}", what(impact))
+}
+
+/// Like [`impact_text`], but does not say since when.
+pub(super) fn impact_without_time(impact: &Impact) -> String {
+    impact_text(&Impact { since_wall_ms: None, ..impact.clone() }, 0)
+}
+
+/// Returns only "4 partitions of orders refuse writes with acks=all."
+pub(super) fn impact_headline(impact: &Impact) -> String {
+    format!("{}.", what(impact))
+}
+
+/// Returns the rest: "Since 02:46:44 UTC, because b2 is down. Start b2."
+pub(super) fn impact_reason(impact: &Impact, now_wall_ms: u64) -> String {
+    let (reason, next) = reason_and_next(impact, now_wall_ms);
+    let reason = reason.trim_start_matches([',', ' ']);
+    let mut letters = reason.chars();
+    let first = letters.next().map(|letter| letter.to_ascii_uppercase());
+    let end = if reason.is_empty() { "" } else { "." };
+    format!("{}{}{end}{next}", first.map(String::from).unwrap_or_default(), letters.as_str()).trim_start().to_owned()
+}
+
+/// Returns only "Start b2."
+pub(super) fn impact_advice(impact: &Impact) -> String {
+    let advice = reason_and_next(impact, 0).1.trim_start().to_owned();
+    // The reason, which names the followers, is elsewhere.
+    advice.replace("their disks", &format!("the disks of {}", join_and(&impact.followers)))
+}
+
+fn what(Impact { effect, topics, .. }: &Impact) -> String {
+    let what = match effect {
+        Availability::NoLeader => format!("{} no leader, so clients can neither write nor read", have(topics)),
+        Availability::LeaderUnreachable => format!("{} a leader that does not answer", have(topics)),
+        Availability::RefusesWrites => format!("{} writes with acks=all", refuse(topics)),
+        Availability::AtMinIsr | Availability::Full => format!("{} a leader that accepts writes", have(topics)),
+    };
+    format!("{} {what}", partitions(topics))
+}
+
+/// Says since when and why, and what to do.
+fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, String) {
+    let Impact { down, trouble, followers, leaders, since_wall_ms, .. } = impact;
+    let since = since_wall_ms.map(|since| format!(" since {}", time_text(since, now_wall_ms))).unwrap_or_default();
+    let is = |count: usize| if count == 1 { "is" } else { "are" };
+    let (cause, next) = match (down.len(), followers.len()) {
+        (0, 0) if impact.effect == Availability::RefusesWrites && !leaders.is_empty() => {
+            let brokers = join_and(leaders);
+            let next = leaders.iter().map(|broker| format!(" If this lasts: tanist restart-check {broker}")).collect();
+            (format!(", because other brokers do not copy from {brokers}"), next)
+        }
+        (0, 0) => (String::new(), String::new()),
+        (0, count) if leaders.is_empty() => {
+            let (does, brokers) = (if count == 1 { "does" } else { "do" }, join_and(followers));
+            (
+                format!(", because {brokers} {does} not copy from other brokers"),
+                format!(" If this lasts, check the disk and the network of {brokers}."),
+            )
+        }
+        (0, count) => (
+            format!(", because {} {} not in sync with {}", join_and(followers), is(count), join_and(leaders)),
+            " If this lasts, check their disks and the network between them.".to_owned(),
+        ),
+        (_, _) if *trouble == BrokerTrouble::CutOff => {
+            let brokers = join_and(down);
+            (
+                format!(", because clients cannot reach {brokers}"),
+                format!(" Check the client listener and the network of {brokers}."),
+            )
+        }
+        (count, _) if *trouble == BrokerTrouble::DiskHangs => {
+            let disk = if count == 1 { "the disk of" } else { "the disks of" };
+            let next = down.iter().map(|broker| format!(" If this lasts: tanist restart-check {broker}")).collect();
+            (format!(", because {disk} {} {}", join_and(down), if count == 1 { "hangs" } else { "hang" }), next)
+        }
+        (count, _) if *trouble == BrokerTrouble::Unresponsive => {
+            let (does, brokers) = (if count == 1 { "does" } else { "do" }, join_and(down));
+            (format!(", because {brokers} {does} not respond"), format!(" Check the host and the disk of {brokers}."))
+        }
+        (count, _) => {
+            let them = if count == 1 { join_and(down) } else { "them".to_owned() };
+            (format!(", because {} {} down", join_and(down), is(count)), format!(" Start {them}."))
+        }
+    };
+    (since + &cause, next)
+}
+
+/// Says why a broker leads more or fewer partitions than the others, and what to do.
+pub fn leadership_text(view: &LeadershipView) -> String {
+    let LeadershipView { broker, led, mean, preferred, leads_for, led_by } = view;
+    let lent: u32 = led_by.values().sum();
+    let borrowed: u32 = leads_for.values().sum();
+    let why = if led < mean && 0 < lent {
+        let lead = if led_by.len() == 1 { "leads" } else { "lead" };
+        format!(
+            "{lent} others belong to it, and {} {lead} them: they return to it when it has been healthy for a while.",
+            join_and(led_by.keys())
+        )
+    } else if mean < led && led.saturating_sub(borrowed) <= mean + mean / 4 + 1 {
+        let it = if leads_for.len() == 1 { "it" } else { "them" };
+        format!(
+            "For {borrowed} of them, {} should lead: they return to {it} when it has been healthy for a while.",
+            join_and(leads_for.keys())
+        )
+    } else {
+        format!("It is the first replica of {preferred}. To spread the leaders: tanist change balance --leaders")
+    };
+    format!("{broker} leads {}, and the mean is {mean}. {why}", count_text(*led, "partition"))
+}
+
+/// Begins an answer about a broker with why it leads more or fewer partitions than the others.
+pub fn add_leadership(explanation: &mut Explanation, view: &LeadershipView) {
+    if explanation.found == AnswerFound::No {
+        explanation.lines.clear();
+    }
+    explanation.lines.insert(0, leadership_text(view));
+    explanation.found = AnswerFound::Yes;
+}
+
+/// Returns the sentence with a word in front that readers find at once.
+pub(super) fn impact_line(impact: &Impact, now_wall_ms: u64) -> String {
+    format!("NOW: {}", impact_text(impact, now_wall_ms))
+}

@@ -1,0 +1,522 @@
+//! The story of an incident in parts, for the web page and for reports: the result, each stage with its time, the votes, the
+//! plan, the candidates and all records.
+
+use std::time::Duration;
+
+use tanist_model::checkup::Outage;
+use tanist_model::finding::{Ballot, Finding};
+use tanist_model::ids::{BrokerId, NodeId, RecordIndex};
+use tanist_model::observation::Reachability;
+use tanist_model::operator::AuditEntry;
+use tanist_model::operator::incident::{
+    ConsumerGroupsView, IncidentReport, IncidentResponse, IncidentsView, PageReport, failover_plans, failures_in,
+    finding_of, silence_before,
+};
+use tanist_model::plan::{CandidateResult, LeaderChoice, PlanDigest};
+use tanist_model::record::{Body, Decision, FailoverStage, Inaction, Outcome, Record, TimelineEntry};
+
+use super::Style;
+use super::alerts::{capitalized, full_sentence};
+use super::events::utc_seconds;
+use super::formatting::{
+    TopicNames, count_text, duration_text, escape, join_and, join_commas, micros_text, table, table_text, time_text,
+    utc_minute_text, utc_text, wrap,
+};
+use super::history::{names_in, record as record_text, subjects, summary};
+use super::review::{outcome as review_outcome, review_lines};
+use super::sentences;
+use super::why::{passed_over_text, winner_text};
+
+/// An incident with everything that its records say about it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IncidentStory {
+    pub report: IncidentReport,
+    /// Kafka's `broker.session.timeout.ms`.
+    pub session_timeout: Duration,
+    /// What happened and for how long clients waited, in two short sentences.
+    pub headline: String,
+    /// Why Tanist did not act. Empty if it did.
+    pub reason: String,
+    /// The stages of the failover. Empty if there was none.
+    pub stages: Vec<Stage>,
+    pub votes: Vec<VoteText>,
+    pub plan: Option<PlanFacts>,
+    /// The candidates for each group of partitions.
+    pub choices: Vec<ChoiceText>,
+    /// All records, oldest first.
+    pub records: Vec<RecordText>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stage {
+    /// Time since Tanist's leader first missed an answer of the broker.
+    pub after: Duration,
+    /// For whom the failover waited before this stage.
+    pub waited_for: WaitedFor,
+    pub name: &'static str,
+    pub text: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WaitedFor {
+    Tanist,
+    Kafka,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VoteText {
+    pub node: NodeId,
+    pub reachability: Option<Reachability>,
+    /// What the node saw: "refused for 38 ms".
+    pub seen: String,
+    pub vote: &'static str,
+}
+
+/// The plan that moved the leadership, or that would have done so.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlanFacts {
+    pub digest: PlanDigest,
+    pub steps: Vec<String>,
+    pub risk: String,
+    pub guard: String,
+    pub review: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChoiceText {
+    pub partitions: String,
+    /// Says why the chosen broker won, and what Kafka alone would have done.
+    pub why: String,
+    pub candidates: Vec<CandidateText>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CandidateText {
+    pub broker: BrokerId,
+    pub is_chosen: bool,
+    /// Lower is better. `None` if the broker was not eligible.
+    pub score: Option<u32>,
+    pub why: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordText {
+    pub index: RecordIndex,
+    pub at: String,
+    /// The incident or change that it belongs to, such as `inc-17`.
+    pub about: Option<String>,
+    pub summary: String,
+    /// The complete record, as `tanist audit show` prints it.
+    pub details: String,
+}
+
+/// Tells an incident from its records, oldest first: its last failure, and all records. Returns `None` if they do not begin
+/// with an incident.
+pub fn incident_story(entries: &[AuditEntry], now_wall_ms: u64, session_timeout: Duration) -> Option<IncidentStory> {
+    let records: Vec<&Record> = entries.iter().map(|entry| &entry.record).collect();
+    let last_failure = failures_in(&records).next_back()?;
+    let report = IncidentReport::from_records(last_failure, session_timeout)?;
+    let mut names = TopicNames::default();
+    entries.iter().for_each(|entry| names.extend(&names_in(&entry.record)));
+    // The plan that worked, or else the last one.
+    let plans = failover_plans(last_failure.iter().copied());
+    let worked = plans.iter().find(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
+    let (decision, outcome) =
+        worked.or(plans.last()).map_or((None, None), |(decision, outcome)| (Some(*decision), *outcome));
+    let finding = decision.and_then(|decision| decision.finding.as_ref());
+    let finding = finding.or_else(|| last_failure.iter().find_map(|record| finding_of(&record.body)));
+    let choices = decision.and_then(|decision| decision.plan.as_ref()).map(|plan| &plan.choices);
+    Some(IncidentStory {
+        headline: headline(&report),
+        reason: reason(&report),
+        stages: outcome
+            .map(|outcome| stages(outcome, finding, report.broker, decision.map(silence_before)))
+            .unwrap_or_default(),
+        votes: finding.map(votes).unwrap_or_default(),
+        plan: decision.and_then(|decision| plan_facts(decision, entries, &names)),
+        choices: choices.into_iter().flatten().map(|choice| choice_text(choice, &names)).collect(),
+        records: record_texts(entries, now_wall_ms),
+        report,
+        session_timeout,
+    })
+}
+
+fn headline(report: &IncidentReport) -> String {
+    let led = count_text(report.partitions_led, "partition");
+    let result = match &report.response {
+        IncidentResponse::MovedLeadership { after: Some(after), .. } if 0 < report.partitions_led => {
+            format!("Its {led} had new leaders after {}.", duration_text(*after))
+        }
+        IncidentResponse::MovedLeadership { .. } => "Other brokers have taken over.".to_owned(),
+        IncidentResponse::WouldHaveActed => "Tanist only observed.".to_owned(),
+        IncidentResponse::AwaitedApproval => "Tanist's plan needs approval.".to_owned(),
+        IncidentResponse::NoAction(_) if report.partitions_led == 0 => "It led no partitions.".to_owned(),
+        IncidentResponse::NoAction(_) => "Tanist did not act.".to_owned(),
+        IncidentResponse::Failed(_) => "Tanist's plan did not work.".to_owned(),
+        IncidentResponse::Unfinished => "Tanist is working on it.".to_owned(),
+    };
+    format!("{} {result}", full_sentence(&sentences::problem(report.kind, report.broker)))
+}
+
+fn reason(report: &IncidentReport) -> String {
+    match &report.response {
+        IncidentResponse::MovedLeadership { .. } | IncidentResponse::AwaitedApproval | IncidentResponse::Unfinished => {
+            String::new()
+        }
+        IncidentResponse::WouldHaveActed => {
+            "In mode auto, it would have moved the leadership to other brokers.".to_owned()
+        }
+        IncidentResponse::NoAction(why) => full_sentence(&sentences::inaction(why, &TopicNames::default())),
+        IncidentResponse::Failed(status) => format!("Result: {}.", sentences::outcome(*status)),
+    }
+}
+
+/// Says in a few words what Tanist did, for lists.
+pub fn response_text(report: &IncidentReport) -> String {
+    match &report.response {
+        IncidentResponse::MovedLeadership { new_leaders, .. } if new_leaders.is_empty() => {
+            "other brokers took over".to_owned()
+        }
+        IncidentResponse::MovedLeadership { new_leaders, .. } => format!("{} took over", join_and(new_leaders)),
+        IncidentResponse::WouldHaveActed => match report.in_mode_auto {
+            Some(time) => format!("only observed; mode auto would have needed about {}", duration_text(time)),
+            None => "only observed".to_owned(),
+        },
+        IncidentResponse::AwaitedApproval => "needed approval".to_owned(),
+        IncidentResponse::NoAction(Inaction::Held(objections)) => {
+            format!(
+                "held: {}",
+                join_and(objections.iter().map(|found| sentences::objection(found, &TopicNames::default())))
+            )
+        }
+        IncidentResponse::NoAction(why) => format!("no action: {}", sentences::inaction(why, &TopicNames::default())),
+        IncidentResponse::Failed(status) => sentences::outcome(*status).to_owned(),
+        IncidentResponse::Unfinished => "not finished".to_owned(),
+    }
+}
+
+/// Says how long clients wait for Kafka alone.
+pub fn kafka_alone_text(outage: Option<Outage>) -> String {
+    match outage {
+        None => "-".to_owned(),
+        Some(Outage::About(time)) => format!("about {}", duration_text(time)),
+        Some(Outage::Measured(time)) => format!("{} (measured)", duration_text(time)),
+        Some(Outage::UntilRepaired) => "until repaired".to_owned(),
+    }
+}
+
+/// Like [`kafka_alone_text`], but also says if the time is calculated. In a list, that would stand in each line.
+pub(super) fn kafka_alone_with_source(outage: Option<Outage>) -> String {
+    let source = if matches!(outage, Some(Outage::About(_))) { " (calculated)" } else { "" };
+    format!("{}{source}", kafka_alone_text(outage))
+}
+
+/// Returns the stages until the new leaders were confirmed. Clients do not wait for the later ones.
+fn stages(outcome: &Outcome, finding: Option<&Finding>, broker: BrokerId, silence: Option<Duration>) -> Vec<Stage> {
+    let silence = silence.unwrap_or_default();
+    let mut entries = outcome.timeline.clone();
+    entries.sort_by_key(|entry| (entry.after_us, entry.stage));
+    let is_confirmed =
+        |entry: &TimelineEntry| matches!(entry.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne);
+    let count = entries.iter().position(is_confirmed).map_or(entries.len(), |last| last + 1);
+    let stage = |entry: &TimelineEntry| {
+        let nodes = finding.map(sentences::unreachable_votes).unwrap_or_default();
+        let (name, text) = match entry.stage {
+            FailoverStage::Suspected => ("Suspected", format!("Tanist's leader misses an answer of {broker}.")),
+            FailoverStage::Confirmed => ("Confirmed", format!("{nodes} cannot reach it. The plan is ready.")),
+            FailoverStage::Committed => ("Recorded", "Two nodes have stored the plan.".to_owned()),
+            FailoverStage::Sent(_) => ("Sent", "Tanist asks Kafka for new leaders.".to_owned()),
+            FailoverStage::Answered(_) => ("Accepted", "Kafka has elected them.".to_owned()),
+            FailoverStage::Verified => ("Verified", "Two brokers show the new leaders.".to_owned()),
+            FailoverStage::VerifiedByOne => ("Verified", "One broker shows the new leaders.".to_owned()),
+        };
+        let waits_for_kafka = is_confirmed(entry) || matches!(entry.stage, FailoverStage::Answered(_));
+        let waited_for = if waits_for_kafka { WaitedFor::Kafka } else { WaitedFor::Tanist };
+        Stage { after: silence.saturating_add(Duration::from_micros(entry.after_us)), waited_for, name, text }
+    };
+    let last_answer = Stage {
+        after: Duration::ZERO,
+        waited_for: WaitedFor::Tanist,
+        name: "Silent",
+        text: format!("{broker} answers for the last time."),
+    };
+    let before = Some(last_answer).filter(|_| !silence.is_zero());
+    before.into_iter().chain(entries.iter().take(count).map(stage)).collect()
+}
+
+fn votes(finding: &Finding) -> Vec<VoteText> {
+    let vote = |(node, cast): (&NodeId, &tanist_model::finding::Vote)| {
+        let seen = cast.reachability.map_or("no answer", sentences::reachability);
+        VoteText {
+            node: *node,
+            reachability: cast.reachability,
+            seen: match cast.unchanged_for {
+                Duration::ZERO => seen.to_owned(),
+                lasts => format!("{seen} for {}", duration_text(lasts)),
+            },
+            vote: match cast.ballot {
+                Ballot::Unreachable => "failed",
+                Ballot::Reachable => "works",
+                Ballot::Undecided => "unsure",
+                Ballot::Unavailable(_) => "cannot check it",
+                Ballot::Abstained => "abstains: it is slow itself",
+                Ballot::NoVote => "no vote: it shares the broker's host",
+                Ballot::NoReport => "no report",
+            },
+        }
+    };
+    finding.votes.iter().map(vote).collect()
+}
+
+fn plan_facts(decision: &Decision, entries: &[AuditEntry], names: &TopicNames) -> Option<PlanFacts> {
+    let (plan, digest) = (decision.plan.as_ref()?, decision.plan_digest?);
+    let review = entries.iter().find_map(|entry| match &entry.record.body {
+        Body::Review(review) => Some(review_lines(review)),
+        _ => None,
+    });
+    let guard = decision.ruling.as_ref().map_or_else(
+        || "not asked".to_owned(),
+        |ruling| {
+            let objections = super::plans::ruling_lines(ruling, names);
+            match objections.split_first() {
+                Some((_, [])) | None => sentences::ruling(ruling),
+                Some((_, reasons)) => reasons.iter().map(|line| line.trim()).collect::<Vec<_>>().join(". "),
+            }
+        },
+    );
+    let without_prefix = |text: String| text.strip_prefix("Review: ").map(full_sentence).unwrap_or(text);
+    Some(PlanFacts {
+        digest,
+        steps: plan.steps.iter().map(|step| sentences::action(&step.action)).collect(),
+        risk: sentences::risk(plan.risk).to_owned(),
+        guard,
+        review: review.unwrap_or_else(|| decision.review.map(review_outcome).map(without_prefix).into_iter().collect()),
+    })
+}
+
+fn choice_text(choice: &LeaderChoice, names: &TopicNames) -> ChoiceText {
+    let kafka = match choice.kafka_choice {
+        Some(broker) if choice.chosen == Some(broker) => "Kafka would have chosen the same.".to_owned(),
+        Some(broker) => format!("Kafka would have chosen {broker}."),
+        None => "Kafka would have chosen none.".to_owned(),
+    };
+    let candidates = choice.candidates.iter().map(|candidate| {
+        let is_chosen = choice.chosen == Some(candidate.broker);
+        CandidateText {
+            broker: candidate.broker,
+            is_chosen,
+            score: match &candidate.result {
+                CandidateResult::Score(score) => Some(score.weighted_permille),
+                CandidateResult::Ineligible(_) => None,
+            },
+            why: if is_chosen { winner_text(choice) } else { passed_over_text(choice, candidate.broker) },
+        }
+    });
+    let mut candidates: Vec<CandidateText> = candidates.collect();
+    candidates.sort_by_key(|candidate| (!candidate.is_chosen, candidate.score.is_none(), candidate.score));
+    ChoiceText { partitions: names.partitions(&choice.partitions), why: kafka, candidates }
+}
+
+/// Returns each record as a line, with the complete record behind it.
+pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText> {
+    let subjects = subjects(entries);
+    let mut names = TopicNames::default();
+    entries.iter().for_each(|entry| names.extend(&names_in(&entry.record)));
+    let text = |entry: &AuditEntry| RecordText {
+        index: entry.index,
+        at: exact_time(entry.record.wall_ms, now_wall_ms),
+        about: entry.record.incident.and_then(|id| subjects.get(&id).cloned()),
+        summary: capitalized(&summary(&entry.record, &names)),
+        details: record_text(entry, Style::plain(u16::MAX)),
+    };
+    entries.iter().map(text).collect()
+}
+
+/// Returns a time in UTC with milliseconds, and with the date unless it is today.
+fn exact_time(wall_ms: u64, now_wall_ms: u64) -> String {
+    const DAY_MS: u64 = 86_400_000;
+    let text = utc_text(wall_ms);
+    match text.split_once(' ') {
+        Some((_, time)) if wall_ms / DAY_MS == now_wall_ms / DAY_MS => time.to_owned(),
+        _ => text,
+    }
+}
+
+/// Returns the answer to `tanist report`: first how long clients waited with and without Tanist, then each incident.
+pub(super) fn incidents(view: &IncidentsView, style: Style) -> String {
+    let now = view.now_wall_ms;
+    let mut text = wrap(&totals(view), style);
+    text.push_str(&pages(view, style));
+    if view.incidents.is_empty() {
+        return text;
+    }
+    let mut table =
+        table(style, &["incident", "time (UTC)", "problem", "partitions", "no leader for", "kafka alone", "tanist"]);
+    for one in &view.incidents {
+        table.add_row([
+            one.id.to_string(),
+            utc_minute_text(one.began_wall_ms),
+            sentences::problem(one.kind, one.broker),
+            one.partitions_led.to_string(),
+            outage_text(one, now),
+            kafka_alone_text(one.kafka_alone),
+            response_text(one),
+        ]);
+    }
+    text.push_str(&format!("\n{}\n", table_text(&table)));
+    if view.has_more {
+        text.push_str(&wrap("There are more incidents: choose a shorter time.", style));
+    }
+    let basis = format!(
+        "\"Kafka alone\" is calculated for broker.session.timeout.ms = {}, unless it was measured. Details: tanist why \
+         inc-NUMBER",
+        view.session_timeout.as_millis()
+    );
+    text.push_str(&wrap(&basis, style));
+    let has_moved = |report: &&IncidentReport| {
+        report.end.is_none() && matches!(report.response, IncidentResponse::MovedLeadership { .. })
+    };
+    if let Some(IncidentReport { id, broker, .. }) = view.incidents.iter().find(has_moved) {
+        text.push_str(&wrap(&format!("To undo the last failover once {broker} works: tanist undo {id}"), style));
+    }
+    text
+}
+
+/// Lists the pages. They also show refused writes, and outages in which no broker failed.
+fn pages(view: &IncidentsView, style: Style) -> String {
+    let mut table = table(style, &["began (UTC)", "lasted", "paged after", "problem"]);
+    for page in &view.pages {
+        let lasted = duration_text(page_time(page, view.now_wall_ms));
+        let lasted = if page.ended_wall_ms.is_some() { lasted } else { format!("{lasted}, not over") };
+        let paged_after = duration_text(Duration::from_millis(page.sent_wall_ms.saturating_sub(page.began_wall_ms)));
+        table.add_row([utc_seconds(page.began_wall_ms), lasted, paged_after, escape(&page.title)]);
+    }
+    if view.pages.is_empty() { String::new() } else { format!("\n{}\n", table_text(&table)) }
+}
+
+fn page_time(page: &PageReport, now_wall_ms: u64) -> Duration {
+    Duration::from_millis(page.ended_wall_ms.unwrap_or(now_wall_ms).saturating_sub(page.began_wall_ms))
+}
+
+/// Names the consumer groups that an incident affects.
+pub fn consumer_groups(view: &ConsumerGroupsView) -> String {
+    const NAMED_MAX: usize = 20;
+    let ConsumerGroupsView { groups, silent_brokers } = view;
+    let mut text = match groups.len() {
+        0 => "none that Tanist may see".to_owned(),
+        count if count <= NAMED_MAX => join_and(groups.iter().map(|group| escape(group))),
+        count => {
+            let named = join_commas(groups.iter().take(NAMED_MAX).map(|group| escape(group)));
+            format!("{named} and {} more", count - NAMED_MAX)
+        }
+    };
+    if !silent_brokers.is_empty() {
+        text.push_str(&format!(" (perhaps more, because {} did not answer)", join_and(silent_brokers)));
+    }
+    text
+}
+
+/// Says how long the partitions of a broker had no leader that worked.
+pub fn outage_text(report: &IncidentReport, now_wall_ms: u64) -> String {
+    match report.outage(now_wall_ms) {
+        Some(time) if matches!(report.response, IncidentResponse::MovedLeadership { .. }) => duration_text(time),
+        Some(time) if matches!(report.kafka_alone, Some(Outage::Measured(_))) => duration_text(time),
+        Some(time) => format!("about {}", duration_text(time)),
+        None if report.partitions_led == 0 => "-".to_owned(),
+        None => "unknown".to_owned(),
+    }
+}
+
+/// Sums up a period: how many brokers failed, and how long clients waited with and without Tanist.
+pub fn totals(view: &IncidentsView) -> String {
+    let asked = view.now_wall_ms.saturating_sub(u64::try_from(view.since.as_millis()).unwrap_or(u64::MAX));
+    let oldest = view.incidents.last().map(|oldest| oldest.began_wall_ms).filter(|_| view.has_more);
+    let period = match (oldest, view.since.as_secs() / 86_400) {
+        (None, days @ 2..) => format!("In the last {days} days"),
+        _ => format!("Since {}", time_text(oldest.unwrap_or(asked), view.now_wall_ms)),
+    };
+    let failures: Vec<&IncidentReport> =
+        view.incidents.iter().filter(|incident| incident.kafka_alone.is_some()).collect();
+    let paged_for = view.pages.iter().map(|page| page_time(page, view.now_wall_ms)).sum();
+    let paged = match view.pages.len() {
+        0 => String::new(),
+        count => format!(
+            " Tanist sent {} about problems that lasted {} in total.",
+            count_text(count, "page"),
+            duration_text(paged_for)
+        ),
+    };
+    if failures.is_empty() {
+        return format!("{period}, no leader has failed.{paged}");
+    }
+    let sum = |wait: &dyn Fn(&IncidentReport) -> Option<Duration>| {
+        failures.iter().filter_map(|incident| wait(incident)).fold(Duration::ZERO, Duration::saturating_add)
+    };
+    let (with, alone) =
+        (sum(&|one| one.outage(view.now_wall_ms)), sum(&|one| one.outage_without_tanist(view.now_wall_ms)));
+    let times = if failures.len() == 1 { "once".to_owned() } else { format!("{} times", failures.len()) };
+    let mut text = format!(
+        "{period}, leaders have failed {times}. Their partitions had no working leader for {} in total.",
+        duration_text(with)
+    );
+    if with < alone {
+        text.push_str(&format!(" With Kafka alone, it would have been about {} (calculated).", duration_text(alone)));
+    }
+    if failures.iter().any(|incident| incident.in_mode_auto.is_some()) {
+        let auto = sum(&|one| one.in_mode_auto.or_else(|| one.outage(view.now_wall_ms)));
+        text.push_str(&format!(
+            " With Tanist in mode auto, it would have been about {} (calculated).",
+            duration_text(auto)
+        ));
+    }
+    text + &paged
+}
+
+/// Returns a report about one incident in Markdown, for a post-mortem.
+pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
+    let report = &story.report;
+    let mut text = format!("# {}: {}\n\n{}", report.id, sentences::problem(report.kind, report.broker), story.headline);
+    if !story.reason.is_empty() {
+        text.push_str(&format!(" {}", story.reason));
+    }
+    let end = report.end.map_or_else(
+        || "still open".to_owned(),
+        |end| format!("{} UTC: {}", utc_text(end.wall_ms), sentences::resolution(end.resolution)),
+    );
+    text.push_str(&format!(
+        "\n\n- Began: {} UTC\n- Ended: {end}\n- Partitions without a working leader: {} for {}\n- Kafka alone: \
+         {}\n",
+        utc_text(report.began_wall_ms),
+        report.partitions_led,
+        outage_text(report, now_wall_ms),
+        kafka_alone_with_source(report.kafka_alone),
+    ));
+    let mut section = |title: &str, head: &[&str], rows: Vec<Vec<String>>| {
+        if rows.is_empty() {
+            return;
+        }
+        text.push_str(&format!("\n## {title}\n\n| {} |\n|{}\n", head.join(" | "), " --- |".repeat(head.len())));
+        for row in rows {
+            let cells: Vec<String> = row.iter().map(|cell| cell.replace('|', "\\|")).collect();
+            text.push_str(&format!("| {} |\n", cells.join(" | ")));
+        }
+    };
+    let stage = |stage: &Stage| vec![micros_text(micros(stage.after)), stage.name.to_owned(), stage.text.clone()];
+    section("Failover", &["Time", "Stage", "What happened"], story.stages.iter().map(stage).collect());
+    let vote = |vote: &VoteText| vec![vote.node.to_string(), vote.seen.clone(), vote.vote.to_owned()];
+    section("How the nodes voted", &["Node", "Answer of the broker", "Vote"], story.votes.iter().map(vote).collect());
+    let candidates = story.choices.iter().flat_map(|choice| {
+        choice.candidates.iter().map(|candidate| {
+            let score = candidate.score.map_or_else(|| "-".to_owned(), |score| score.to_string());
+            vec![choice.partitions.clone(), candidate.broker.to_string(), score, candidate.why.clone()]
+        })
+    });
+    section("Who could lead", &["Partitions", "Broker", "Score", "Why"], candidates.collect());
+    let record = |record: &RecordText| vec![record.index.to_string(), record.at.clone(), record.summary.clone()];
+    section("Records", &["Record", "Time (UTC)", "What happened"], story.records.iter().map(record).collect());
+    text
+}
+
+fn micros(span: Duration) -> u64 {
+    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
+}

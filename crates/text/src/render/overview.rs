@@ -1,0 +1,247 @@
+//! The first lines of the web page: does the cluster work, what happened, what did Tanist do, what should the reader do?
+
+use tanist_model::change::ChangeStatus;
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::operator::impact::Impact;
+use tanist_model::operator::risk::{FailureForecast, FailureTarget};
+use tanist_model::operator::view::{IncidentState, IncidentView, Quorum, StatusView};
+use tanist_model::plan::PlanDigest;
+use tanist_model::record::Inaction;
+use tanist_model::snapshot::MissingData;
+
+use super::alerts::LOST_RECORDS;
+use super::alerts::capitalized;
+use super::change_status::open_change;
+use super::formatting::{TopicNames, count_text, duration_text, join_and, time_text};
+use super::impact::{impact_advice, impact_headline, impact_reason, impact_text};
+use super::risks::{have, partitions, refuse, total};
+use super::sentences;
+
+/// How urgent the first line is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Urgency {
+    Fine,
+    /// Clients notice nothing, but a broker is down, and one more failure stops writes.
+    AtRisk,
+    /// Clients are affected.
+    Outage,
+    /// The node cannot tell, or Tanist cannot act.
+    Unknown,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Overview {
+    pub urgency: Urgency,
+    pub headline: String,
+    /// One more sentence, which can be empty.
+    pub more: String,
+    pub incidents: Vec<IncidentAnswers>,
+    /// What a person should do apart from the incidents.
+    pub to_do: Vec<String>,
+}
+
+/// An open incident, as three answers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct IncidentAnswers {
+    pub id: IncidentId,
+    pub happened: String,
+    pub done: String,
+    pub to_do: String,
+    /// The plan that waits for an approval.
+    pub plan: Option<PlanDigest>,
+}
+
+/// `partition_count` is the number of all partitions. `failures` forecasts what the next failure stops, the worst first.
+pub fn overview(view: &StatusView, partition_count: Option<u32>, failures: &[FailureForecast]) -> Overview {
+    let (urgency, headline, more) = verdict(view, partition_count, failures);
+    let incidents = view.incidents.iter().map(|incident| answers(incident, view)).collect();
+    let urgent_alerts = view
+        .alerts
+        .iter()
+        .filter(|alert| alert.level != AlertLevel::Information && alert.incident.is_none())
+        .map(|alert| format!("{}. {}", alert.title, alert.details.join(" ")));
+    let waiting = view.changes.iter().filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
+    // An incident says what to do about its broker.
+    let has_incident = |broker: &BrokerId| view.incidents.iter().any(|incident| incident.broker == *broker);
+    let is_new = |impact: &&Impact| impact.down.is_empty() || !impact.down.iter().all(has_incident);
+    let advice = view.impacts.iter().filter(is_new).map(impact_advice);
+    let advice = advice.filter(|advice| !advice.is_empty());
+    let to_do = cannot_act(view).chain(advice).chain(urgent_alerts).chain(waiting.map(open_change));
+    let to_do = to_do.chain(view.problems.iter().cloned()).collect();
+    Overview { urgency, headline, more, incidents, to_do }
+}
+
+/// Says why Tanist would not help if a broker failed now. In mode `observe`, people want that.
+fn cannot_act(view: &StatusView) -> impl Iterator<Item = String> {
+    let lines = super::status::cannot_act(view).into_iter().filter(|line| line != sentences::OBSERVE_ONLY);
+    // The capitals are for terminals without colours.
+    let quiet = [
+        ("TANIST CANNOT ACT HERE", "Tanist cannot act here"),
+        ("TANIST CANNOT ACT", "Tanist cannot act"),
+        ("PAUSED", "Paused"),
+    ];
+    lines.map(move |line| quiet.iter().fold(line, |line, (loud, quiet)| line.replacen(loud, quiet, 1)))
+}
+
+fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureForecast]) -> (Urgency, String, String) {
+    if let Some(impact) = view.impacts.first() {
+        let others = view.impacts.iter().skip(1).map(|other| impact_text(other, view.now_wall_ms));
+        let more: Vec<String> = std::iter::once(impact_reason(impact, view.now_wall_ms)).chain(others).collect();
+        let mut whole = impact.clone();
+        for other in view.impacts.iter().skip(1).filter(|other| other.effect == impact.effect) {
+            for (topic, count) in &other.topics {
+                let sum = whole.topics.entry(topic.clone()).or_default();
+                *sum = sum.saturating_add(*count);
+            }
+        }
+        return (Urgency::Outage, impact_headline(&whole), more.join(" "));
+    }
+    // Some pages are not about partitions, for example if no client can connect.
+    let is_outage = |alert: &&Notification| alert.level == AlertLevel::Page && alert.key != LOST_RECORDS;
+    if let Some(page) = view.alerts.iter().find(is_outage) {
+        let more = page.details.iter().filter(|line| !line.starts_with("Details: ")).cloned().collect::<Vec<_>>();
+        return (Urgency::Outage, format!("{}.", capitalized(&page.title)), more.join(" "));
+    }
+    if let Some(others) = super::status::cut_off_from(view) {
+        let more = "If these reach each other, they still replace failed brokers. Otherwise, only Kafka does.";
+        return (Urgency::Unknown, format!("{} cannot reach {others}.", view.node), more.to_owned());
+    }
+    if view.quorum == Quorum::Lost {
+        return (Urgency::Unknown, "Tanist cannot act.".to_owned(), "Its nodes have no leader.".to_owned());
+    }
+    match partition_count {
+        Some(count) if !view.missing.contains(&MissingData::Topology) => {
+            if let Some(calm) = view.works_again_for {
+                let headline = format!("All {} are served again.", count_text(count, "partition"));
+                let more = format!("Clients noticed a failure until {} ago.", duration_text(calm));
+                return (Urgency::AtRisk, headline, more);
+            }
+            let headline = if count == 1 {
+                "The only partition is served.".to_owned()
+            } else {
+                format!("All {} are served.", count_text(count, "partition"))
+            };
+            let has_failed = view.brokers.iter().any(|broker| broker.is_unreachable());
+            let is_at_risk = has_failed && failures.first().is_some_and(FailureForecast::stops_writes);
+            let urgency = if is_at_risk { Urgency::AtRisk } else { Urgency::Fine };
+            (urgency, headline, failures.first().map(next_failure).unwrap_or_default())
+        }
+        _ => {
+            let why = "It has no current metadata from Kafka.".to_owned();
+            (Urgency::Unknown, "This node does not know how the cluster is.".to_owned(), why)
+        }
+    }
+}
+
+/// Says what the worst single failure would stop now.
+fn next_failure(forecast: &FailureForecast) -> String {
+    let failed = join_and(forecast.failed.iter().map(|target| match target {
+        FailureTarget::Broker(broker) => broker.to_string(),
+        FailureTarget::Rack(rack) => format!("rack {}", rack.0),
+    }));
+    let FailureForecast { offline, under_min_isr, .. } = forecast;
+    if 0 < total(offline) && 0 < total(under_min_isr) {
+        let refusing = format!("{} {}", partitions(under_min_isr), refuse(under_min_isr));
+        format!(
+            "If {failed} fails now, {} {} no leader, and {refusing} writes with acks=all.",
+            partitions(offline),
+            have(offline)
+        )
+    } else if 0 < total(offline) {
+        format!("If {failed} fails now, {} {} no leader.", partitions(offline), have(offline))
+    } else if 0 < total(under_min_isr) {
+        format!("If {failed} fails now, {} {} writes with acks=all.", partitions(under_min_isr), refuse(under_min_isr))
+    } else {
+        String::new()
+    }
+}
+
+fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
+    let IncidentView { id, kind, broker, open_for, state, failed_over, failback } = incident;
+    let open_ms = u64::try_from(open_for.as_millis()).unwrap_or_default();
+    let noticed_at = time_text(view.now_wall_ms.saturating_sub(open_ms), view.now_wall_ms);
+    let done = match (state, failback) {
+        (Some(IncidentState::PendingApproval(_)), _) => "Tanist made a plan, which waits for approval.".to_owned(),
+        (Some(IncidentState::WouldAct(_)), _) => {
+            "Nothing, because the mode is observe. Otherwise, it would have moved the leadership.".to_owned()
+        }
+        (Some(IncidentState::InFlight(_)), Some(_)) => format!("Tanist is returning the leadership to {broker}."),
+        (Some(IncidentState::InFlight(_)), None) => "Tanist is moving the leadership to other brokers.".to_owned(),
+        (_, Some(failback)) => {
+            format!("Tanist returns the leadership to {broker} {}.", super::status::failback_time(failback))
+        }
+        (Some(IncidentState::NoAction(why @ Inaction::Held(_))), None) => {
+            format!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
+        }
+        _ if *failed_over => "Tanist has moved the leadership to other brokers.".to_owned(),
+        (Some(IncidentState::NoAction(why)), None) => {
+            format!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
+        }
+        (Some(IncidentState::Executed { status, .. }), None) => format!("Its plan: {}.", sentences::outcome(*status)),
+        (None, None) => "Tanist has not decided yet.".to_owned(),
+    };
+    let answers_again = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
+    let to_do = match state {
+        Some(IncidentState::PendingApproval(_)) => "Approve the plan, or reject it.".to_owned(),
+        _ if *kind == FindingKind::MetadataLagging && failback.is_none() => {
+            let leads = view.brokers.iter().any(|listed| listed.id == *broker && 0 < listed.partitions_led);
+            let help =
+                if leads { " If its disk hangs, stop it, so that other brokers lead its partitions." } else { "" };
+            format!("Check the disk of {broker}, and its connection to the controllers.{help}")
+        }
+        _ if answers_again || failback.is_some() => "Nothing.".to_owned(),
+        _ if *kind == FindingKind::ClientListenerUnreachable => {
+            format!("Check the client listener and the network of {broker}.")
+        }
+        _ if kind.has_stopped() => format!("Start {broker} again."),
+        _ => format!("Check {broker}."),
+    };
+    let happened = if answers_again {
+        format!("{}. Noticed at {noticed_at}. Now it answers.", sentences::past_problem(*kind, *broker))
+    } else {
+        format!("{}. Noticed at {noticed_at}.", sentences::problem(*kind, *broker))
+    };
+    let plan = match state {
+        Some(IncidentState::PendingApproval(plan)) => Some(*plan),
+        _ => None,
+    };
+    IncidentAnswers { id: *id, happened: capitalized(&happened), done, to_do, plan }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use tanist_model::ids::BrokerId;
+    use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
+
+    fn lines(overview: &Overview) -> String {
+        [&overview.headline, &overview.more].into_iter().chain(&overview.to_do).cloned().collect::<Vec<_>>().join("|")
+    }
+
+    #[test]
+    fn outage_comes_first_and_the_lost_majority_is_not_hidden() {
+        let mut view = StatusView::empty();
+        assert_eq!(lines(&overview(&view, Some(6), &[])), "All 6 partitions are served.|");
+        assert_eq!(overview(&view, None, &[]).urgency, Urgency::Unknown);
+        view.quorum = Quorum::Lost;
+        let text = lines(&overview(&view, Some(6), &[]));
+        assert!(text.starts_with("Tanist cannot act.|") && text.contains("Start the nodes"), "{text}");
+        view.impacts.push(Impact {
+            effect: Availability::RefusesWrites,
+            down: BTreeSet::from([BrokerId(1), BrokerId(2)]),
+            trouble: BrokerTrouble::Down,
+            followers: BTreeSet::new(),
+            leaders: BTreeSet::new(),
+            topics: [("orders".to_owned(), 3)].into(),
+            since_wall_ms: None,
+        });
+        let text = lines(&overview(&view, Some(6), &[]));
+        let expected = "3 partitions of orders refuse writes with acks=all.|Because b1 and b2 are down. Start them.|";
+        assert!(text.starts_with(expected) && text.contains("Tanist cannot act:"), "{text}");
+        assert!(text.ends_with("|Start them."), "{text}");
+    }
+}

@@ -1,0 +1,163 @@
+//! Plans for people: first their state and the next command, then reasons and steps, then the scores of all candidates.
+
+use tanist_model::operator::view::{PlanState, PlanView};
+use tanist_model::plan::{Action, CandidateResult, LeaderChoice, Plan, Precondition, Step};
+use tanist_model::ruling::Ruling;
+
+use super::Style;
+use super::formatting::{
+    TopicNames, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
+};
+use super::history::plan_name;
+use super::sentences;
+
+/// Returns one line for each open plan.
+pub(super) fn plans(plans: &[PlanView], style: Style) -> String {
+    if plans.is_empty() {
+        return "no open plans\n".to_owned();
+    }
+    let mut table = table(style, &["plan", "incident", "reason", "state", "steps", "risk"]);
+    for view in plans {
+        table.add_row([
+            view.digest.short(),
+            view.incident.to_string(),
+            sentences::origin(&view.plan.origin),
+            plan_state(&view.state),
+            join_commas(view.plan.steps.iter().map(|step| sentences::action(&step.action))),
+            view.plan.risk.to_string(),
+        ]);
+    }
+    format!("{}\nDetails of a plan: tanist plan show PLAN\n", table_text(&table))
+}
+
+/// Says where a plan stands.
+pub(super) fn plan_state(state: &PlanState) -> String {
+    match state {
+        PlanState::PendingApproval { approvals_needed, approved_by, expires_in } => {
+            let approved = match approved_by.len() {
+                0 => String::new(),
+                _ => format!("; {} approved it", join_and(approved_by.iter().map(|person| escape(&person.0)))),
+            };
+            format!(
+                "waits for the approval of {} and expires in {}{approved}",
+                sentences::people(*approvals_needed),
+                duration_text(*expires_in)
+            )
+        }
+        PlanState::InFlight => "is running".to_owned(),
+        PlanState::WouldAct => "was not sent because the mode is observe".to_owned(),
+        PlanState::Held => "was stopped by the guard".to_owned(),
+        PlanState::Finished => "has ended".to_owned(),
+    }
+}
+
+/// Returns a complete plan.
+pub(super) fn plan(view: &PlanView, style: Style) -> String {
+    let names = TopicNames::from_map(&view.topics);
+    let digest = view.digest.short();
+    let mut lines = vec![format!("{} {}", plan_name(&view.digest), plan_state(&view.state))];
+    match view.state {
+        PlanState::PendingApproval { .. } => {
+            lines.push(format!("Approve it: tanist approve {digest}"));
+            lines.push(format!("Reject it: tanist reject {digest} --reason TEXT"));
+        }
+        PlanState::Finished => lines.push(format!("What happened: tanist why {}", view.incident)),
+        PlanState::InFlight | PlanState::WouldAct | PlanState::Held => {}
+    }
+    lines.push(String::new());
+    lines.extend(view.ruling.iter().flat_map(|ruling| ruling_lines(ruling, &names)));
+    lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)));
+    lines.extend(plan_lines(&view.plan, &names));
+    lines.push(String::new());
+    lines.push(format!("{}, decided in record {}, digest {}", view.incident, view.decision_record, view.digest));
+    lines.iter().map(|line| wrap(line, style)).collect()
+}
+
+/// Returns the guard's ruling with every objection.
+pub(super) fn ruling_lines(ruling: &Ruling, names: &TopicNames) -> Vec<String> {
+    let mut lines = vec![format!("Guard: {}", sentences::ruling(ruling))];
+    if let Ruling::Held(objections) = ruling {
+        lines.extend(
+            objections.iter().map(|found| format!("  {}: {}", found.name(), sentences::objection(found, names))),
+        );
+    }
+    lines
+}
+
+/// Returns reason, risk, steps, side effects, candidates and undo of a plan.
+pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
+    let mut lines =
+        vec![format!("Reason: {}", sentences::origin(&plan.origin)), format!("Risk: {}", sentences::risk(plan.risk))];
+    lines.extend(plan.parent.as_ref().map(|parent| format!("Follows {}", plan_name(parent))));
+    lines.push("Steps".to_owned());
+    lines.extend(plan.steps.iter().flat_map(|step| step_lines(step, names)));
+    if !plan.records_at_risk.is_empty() {
+        lines.push("Side effects".to_owned());
+    }
+    for risk in &plan.records_at_risk {
+        let records = risk.records.map_or_else(
+            || "an unknown number of acks=1 records".to_owned(),
+            |records| count_text(records, "acks=1 record"),
+        );
+        lines.push(format!("  {} could lose {records}", names.partitions(&risk.partitions)));
+    }
+    lines.push("New leaders (lower scores are better)".to_owned());
+    lines.extend(plan.choices.iter().flat_map(|choice| choice_lines(choice, names)));
+    if !plan.undo.is_empty() {
+        lines.push("Replica order that failback and `tanist undo` restore".to_owned());
+        lines.extend(plan.undo.iter().map(|original| {
+            format!("  {}: {}", names.partitions(&original.partitions), join_commas(&original.replicas))
+        }));
+    }
+    lines
+}
+
+fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
+    let mut lines =
+        vec![format!("  {}. {} {}", step.number, sentences::action(&step.action), sentences::when(step.when))];
+    lines.extend(step.action.moves().iter().map(|moved| {
+        format!(
+            "     {}: {} becomes {}",
+            names.partitions(&moved.partitions),
+            join_commas(&moved.old_replicas),
+            join_commas(&moved.new_replicas),
+        )
+    }));
+    if !step.preconditions.is_empty() {
+        let preconditions = step.preconditions.iter().map(|condition| precondition_text(condition, &step.action));
+        lines.push(format!("     only if {}", join_and(preconditions)));
+    }
+    lines
+}
+
+fn precondition_text(precondition: &Precondition, action: &Action) -> String {
+    match precondition {
+        Precondition::MovesStillValid => "the replicas are unchanged and the new leader is in sync".to_owned(),
+        Precondition::StillUnreachable(broker) => format!("a majority still cannot reach {broker}"),
+        Precondition::Reachable(broker) => format!("{broker} is reachable"),
+        Precondition::AllInSync if action.moves().is_empty() => "all partitions are in sync".to_owned(),
+        Precondition::AllInSync => "all replicas are in sync".to_owned(),
+        Precondition::NotReassigning => "no reassignment is in progress".to_owned(),
+    }
+}
+
+/// Returns the chosen leader and every candidate, best first.
+pub(super) fn choice_lines(choice: &LeaderChoice, names: &TopicNames) -> Vec<String> {
+    let partitions = names.partitions(&choice.partitions);
+    if let (Some(chosen), true) = (choice.chosen, choice.candidates.is_empty()) {
+        return vec![format!("  {partitions}: {chosen}, the first in the restored replica order")];
+    }
+    let chosen = choice.chosen.map_or_else(|| "no eligible replica".to_owned(), |broker| broker.to_string());
+    let kafka = match choice.kafka_choice {
+        Some(broker) if choice.chosen == Some(broker) => "Kafka alone would choose the same".to_owned(),
+        Some(broker) => format!("Kafka alone would choose {broker}"),
+        None => "Kafka alone would choose none".to_owned(),
+    };
+    let candidates = choice.candidates.iter().map(|candidate| match &candidate.result {
+        CandidateResult::Score(score) => format!("    {}: {}", candidate.broker, sentences::score(score)),
+        CandidateResult::Ineligible(why) => {
+            format!("    {}: not eligible, because {}", candidate.broker, sentences::ineligible(*why))
+        }
+    });
+    std::iter::once(format!("  {partitions}: {chosen} ({kafka})")).chain(candidates).collect()
+}

@@ -1,0 +1,86 @@
+//! Explains why a node cannot check something, and how to fix it.
+
+use std::collections::BTreeSet;
+
+use tanist_model::ids::ClusterId;
+use tanist_model::observation::{ProbeError, ProbeKind};
+use tanist_model::operator::view::UnavailableProbe;
+
+use super::formatting::{escape, join_and, join_commas};
+
+/// Returns one line for each reason, with the remedy.
+pub(super) fn probe_error_lines(unavailable: &BTreeSet<UnavailableProbe>, cluster: Option<&ClusterId>) -> Vec<String> {
+    let reasons: BTreeSet<ProbeError> = unavailable.iter().map(|failed| failed.error).collect();
+    let line = |why: ProbeError| {
+        let probes: Vec<_> = unavailable.iter().filter(|failed| failed.error == why).collect();
+        let subjects: BTreeSet<&str> = probes.iter().map(|failed| probe_subject(failed.probe)).collect();
+        let brokers: BTreeSet<_> = probes.iter().filter_map(|failed| failed.broker).collect();
+        let brokers = if brokers.is_empty() { String::new() } else { format!(" of {}", join_and(brokers)) };
+        let remedy = remedy(why, cluster);
+        format!("{}{brokers} ({}): {remedy}", join_commas(subjects), probe_error_name(why))
+    };
+    reasons.into_iter().map(line).collect()
+}
+
+/// Returns one line that says what a node cannot check, why, and how to fix it.
+pub fn probe_error_line(probe: ProbeKind, why: ProbeError) -> String {
+    let (subject, reason) = (probe_subject(probe), probe_error_name(why));
+    format!("this node cannot check {subject} ({reason}): {}", remedy(why, None))
+}
+
+pub(super) fn probe_subject(probe: ProbeKind) -> &'static str {
+    match probe {
+        ProbeKind::Connection | ProbeKind::Ping => "the reachability",
+        ProbeKind::Metadata => "the cluster metadata",
+        ProbeKind::Quorum => "the active controller and the metadata lag",
+        ProbeKind::Offsets => "the log end offsets",
+        ProbeKind::LogDirs => "the log directories",
+        ProbeKind::Reassignments => "the reassignments in progress",
+    }
+}
+
+pub(super) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
+    match why {
+        ProbeError::NotTried => "wait a few seconds".to_owned(),
+        ProbeError::Denied => {
+            "run `tanist doctor --acls --config FILE` to see how to give this node's user the missing rights".to_owned()
+        }
+        ProbeError::LoginFailed(_) => "this node cannot log in; \"Problems of this node\" says what to do".to_owned(),
+        ProbeError::Throttled => {
+            "raise the request quota for the client ID of this node (setting kafka.\"client.id\")".to_owned()
+        }
+        ProbeError::ConnectionLimit => {
+            "the broker closes new connections immediately: raise its max.connections.per.ip or \
+                                        max.connections, or correct kafka.brokers_security.protocol"
+                .to_owned()
+        }
+        ProbeError::NoRoute => "check the network and the DNS of this node".to_owned(),
+        ProbeError::Malformed => {
+            "check that kafka.bootstrap.servers names a Kafka listener, and kafka.brokers_security its protocol"
+                .to_owned()
+        }
+        ProbeError::WrongCluster => {
+            let own = cluster.map(|id| format!(" {}", escape(&id.0))).unwrap_or_default();
+            format!("this node belongs to cluster{own}: correct kafka.bootstrap.servers in its settings")
+        }
+        ProbeError::NoAnswer => "check that Kafka is running and that kafka.bootstrap.servers is correct".to_owned(),
+        ProbeError::Stale => "the answer came too late: check the network if this continues".to_owned(),
+        ProbeError::Unsupported => "update Kafka to version 3.9 or later".to_owned(),
+    }
+}
+
+pub(super) fn probe_error_name(why: ProbeError) -> &'static str {
+    match why {
+        ProbeError::NotTried => "not tried yet",
+        ProbeError::Denied => "access denied",
+        ProbeError::LoginFailed(failure) => failure.name(),
+        ProbeError::Throttled => "throttled",
+        ProbeError::ConnectionLimit => "connection limit reached",
+        ProbeError::NoRoute => "no route",
+        ProbeError::Malformed => "unreadable answer",
+        ProbeError::WrongCluster => "different cluster",
+        ProbeError::NoAnswer => "no answer",
+        ProbeError::Stale => "answer too old",
+        ProbeError::Unsupported => "unsupported version",
+    }
+}

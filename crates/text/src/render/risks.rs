@@ -1,0 +1,312 @@
+//! `tanist risks`: what would hurt next, each with what to do about it, and what stops if a broker or a rack fails.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use comfy_table::Cell;
+
+use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
+
+use super::Style;
+use super::events::utc_seconds;
+use super::formatting::{
+    bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
+};
+use super::impact::impact_line;
+use super::probe_errors::probe_error_lines;
+use super::status::sections;
+
+/// A sentence names at most this many topics.
+const TOPICS_MAX: usize = 4;
+/// A table has at most this many rows.
+const ROWS_MAX: usize = 20;
+/// Metadata is read every few seconds.
+const OLD_METADATA: Duration = Duration::from_secs(60);
+
+pub(super) fn risks(view: &RisksView, style: Style) -> String {
+    let mut text: String =
+        view.impacts.iter().map(|impact| wrap(&impact_line(impact, view.now_wall_ms), style)).collect();
+    text += &match view.risks.len() {
+        // What has stopped is worse than every risk.
+        0 if !view.impacts.is_empty() => String::new(),
+        0 => "No risks found: any one broker can fail, and all topics still accept writes.\n".to_owned(),
+        1 => "1 risk\n".to_owned(),
+        several => format!("{several} risks, the worst first\n"),
+    };
+    if OLD_METADATA < view.metadata_age {
+        let age = duration_text(view.metadata_age);
+        let line =
+            format!("This answer is {age} old, because this node cannot read Kafka's metadata: see `tanist status`.");
+        text = wrap(&line, style) + &text;
+    }
+    for (number, risk) in (1..).zip(&view.risks) {
+        let problem = wrap(&format!("    {}", problem(risk)), style);
+        let remedy = wrap(&format!("    {}", remedy(risk)), style);
+        text.push_str(&format!("\n{:<4}{}{remedy}", format!("{number}."), problem.trim_start()));
+    }
+    if !view.failures.is_empty() {
+        text.push_str(&format!("\nWhat stops if one broker or rack fails now\n{}", failures(view, style)));
+    }
+    text + &sections([("This node cannot check", probe_error_lines(&view.unavailable_probes, None))], style)
+}
+
+/// Returns a risk and its remedy as full sentences.
+pub fn risk_text(risk: &Risk) -> String {
+    format!("{} {}", problem(risk), remedy(risk))
+}
+
+fn problem(risk: &Risk) -> String {
+    match risk {
+        Risk::ControllerMajority { voters, silent } => {
+            let now = match silent.as_slice() {
+                [] => format!("Kafka has only {}", count_text(*voters, "controller")),
+                [one] => format!("{one}, one of {voters} controllers, is down"),
+                several => format!("{} of {voters} controllers are down", join_and(several)),
+            };
+            format!("{now}. If one more fails, Kafka can neither elect leaders nor change topics.")
+        }
+        Risk::LogDirOffline { broker, path } => {
+            format!("The log directory {} of {broker} is offline after an I/O error.", escape(path))
+        }
+        Risk::VolumeFull { broker, path, used_percent, free_bytes } => format!(
+            "The disk of {broker} is {used_percent} % full: {} has {} left. Kafka stops using a disk that is full.",
+            escape(path),
+            bytes_text(*free_bytes)
+        ),
+        Risk::VolumeFills { broker, within, free_bytes, .. } => format!(
+            "At the present traffic, the disk of {broker} is full in {}: it has {} left.",
+            duration_text(*within),
+            bytes_text(*free_bytes)
+        ),
+        Risk::CertificateExpires { certificate, expires_wall_ms } => format!(
+            "The certificate of {} expires at {} UTC. Connections that need it then fail.",
+            escape(certificate),
+            utc_seconds(*expires_wall_ms)
+        ),
+        Risk::AtMinIsr { topics, out_of_sync } => format!(
+            "{} {} out of sync. If one more broker fails, {} {} writes with acks=all.",
+            join_and(out_of_sync),
+            if out_of_sync.len() == 1 { "is" } else { "are" },
+            partitions(topics),
+            refuse(topics)
+        ),
+        Risk::InternalTopicOneReplica { topics } => format!(
+            "{} {} only one replica. If its broker fails, consumer groups and transactions stop.",
+            partitions(topics),
+            have(topics)
+        ),
+        Risk::OneReplica { topics } => format!(
+            "{} {} only one replica. If its broker fails, clients can neither write nor read. If its disk fails, the \
+             records are lost.",
+            partitions(topics),
+            have(topics)
+        ),
+        Risk::NoSpareReplica { topics } => format!(
+            "{} {} writes with acks=all whenever one of their brokers fails or restarts, because min.insync.replicas \
+             equals the number of replicas.",
+            partitions(topics),
+            refuse(topics)
+        ),
+        Risk::OneRack { rack, topics } => {
+            let (partitions, have) = (partitions(topics), have(topics));
+            format!("{partitions} {have} all replicas in rack {}. If it fails, they have no leader.", escape(&rack.0))
+        }
+        Risk::UnevenRacks { rack, topics } => format!(
+            "{} {} writes with acks=all if rack {} fails, because most of their replicas are there.",
+            partitions(topics),
+            refuse(topics),
+            escape(&rack.0)
+        ),
+        Risk::StalledReassignment { stalled_for, topics } => {
+            format!(
+                "The reassignment of {} has copied nothing for {}.",
+                partitions(topics),
+                duration_text(*stalled_for)
+            )
+        }
+        Risk::ThrottleLeftBehind { topics } => format!(
+            "Replication is still throttled for {}, but no reassignment is in progress. A broker that restarts may take \
+             very long to catch up.",
+            names(topics)
+        ),
+        Risk::FewReplicas { replicas_min, topics } => {
+            let (partitions, have) = (partitions(topics), have(topics));
+            format!("{partitions} {have} fewer than {replicas_min} replicas (setting risks.replicas_min).")
+        }
+        Risk::UnevenLeaders { broker, leaders, average, .. } => {
+            format!("{broker} leads {leaders} partitions, while the average is {average}.")
+        }
+    }
+}
+
+/// Returns what to do about a risk.
+fn remedy(risk: &Risk) -> String {
+    let text = match risk {
+        Risk::ControllerMajority { silent, .. } if silent.is_empty() => "Run three controllers.",
+        Risk::ControllerMajority { silent, .. } => return format!("Start {} again.", join_and(silent)),
+        Risk::LogDirOffline { broker, .. } => return format!("Repair the disk, then restart {broker}."),
+        Risk::VolumeFills { fastest: Some((topic, bytes_per_s)), within, .. } => {
+            return format!(
+                "{topic} grows fastest there, by {}/s. Limit it, or add disk space. To see what a limit frees: tanist change \
+                 config {topic} retention.ms={}m --dry-run",
+                bytes_text(*bytes_per_s),
+                // What arrives in half of the time that is left fits in any case.
+                (within.as_secs() / 120).max(1),
+                topic = escape(topic)
+            );
+        }
+        Risk::VolumeFull { .. } | Risk::VolumeFills { .. } => {
+            "Shorten the retention of large topics, move replicas to other brokers, or enlarge the disk."
+        }
+        Risk::CertificateExpires { .. } => "Renew it now.",
+        Risk::AtMinIsr { .. } => "Do not restart any other broker. Details: tanist partitions --at-min-isr",
+        Risk::InternalTopicOneReplica { .. } | Risk::OneReplica { .. } | Risk::FewReplicas { .. } => {
+            "Add replicas: tanist change replicas TOPIC 3 (for Kafka's own topics, add --internal)."
+        }
+        Risk::NoSpareReplica { .. } => {
+            "Add a replica: tanist change replicas TOPIC COUNT. Or lower min.insync.replicas, which makes it more likely \
+             that records are lost."
+        }
+        Risk::OneRack { .. } => "Tanist can move one replica of each to another rack: tanist advise",
+        Risk::UnevenRacks { .. } => "Tanist can spread the replicas over three racks: tanist advise",
+        Risk::StalledReassignment { .. } => {
+            "Check that the new brokers run and that the throttle is not too low, or choose other brokers: \
+             kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional \
+             --reassignment-json-file FILE"
+        }
+        Risk::ThrottleLeftBehind { .. } => {
+            "For each topic: kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics \
+             --entity-name TOPIC --delete-config leader.replication.throttled.replicas,follower.replication.throttled.replicas"
+        }
+        Risk::UnevenLeaders { remedy: LeaderRemedy::ElectPreferredLeaders, .. } => {
+            "Kafka corrects this within 5 minutes. If not: kafka-leader-election.sh --bootstrap-server KAFKA:9092 \
+             --election-type preferred --all-topic-partitions"
+        }
+        Risk::UnevenLeaders { remedy: LeaderRemedy::ReassignReplicas, .. } => {
+            "Spread the leaders: tanist change balance"
+        }
+    };
+    text.to_owned()
+}
+
+pub(super) fn total(topics: &TopicCounts) -> u64 {
+    topics.values().map(|count| u64::from(*count)).sum()
+}
+
+pub(super) fn have(topics: &TopicCounts) -> &'static str {
+    if total(topics) == 1 { "has" } else { "have" }
+}
+
+pub(super) fn refuse(topics: &TopicCounts) -> &'static str {
+    if total(topics) == 1 { "refuses" } else { "refuse" }
+}
+
+/// Returns "12 partitions of orders", or "17 partitions of 2 topics (orders 12, payments 5)".
+pub(super) fn partitions(topics: &TopicCounts) -> String {
+    let partitions = count_text(total(topics), "partition");
+    if let (1, Some(only)) = (topics.len(), topics.keys().next()) {
+        return format!("{partitions} of {}", escape(only));
+    }
+    let mut largest: Vec<_> = topics.iter().collect();
+    largest.sort_by_key(|(name, count)| (std::cmp::Reverse(**count), *name));
+    let named = join_commas(largest.iter().take(TOPICS_MAX).map(|(name, count)| format!("{} {count}", escape(name))));
+    let rest = match topics.len().saturating_sub(TOPICS_MAX) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    format!("{partitions} of {} topics ({named}{rest})", topics.len())
+}
+
+fn names(topics: &BTreeSet<String>) -> String {
+    let named = topics.iter().take(TOPICS_MAX).map(|name| escape(name));
+    match topics.len().saturating_sub(TOPICS_MAX) {
+        0 => join_and(named),
+        more => format!("{} and {}", join_commas(named), count_text(more, "more topic")),
+    }
+}
+
+fn failures(view: &RisksView, style: Style) -> String {
+    let mut table = table(style, &["fails", "without leader", "refuse acks=all", "topics"]);
+    for failure in &view.failures {
+        let mut affected: BTreeSet<String> = failure.offline.keys().cloned().collect();
+        affected.extend(failure.under_min_isr.keys().cloned());
+        table.add_row([
+            join_and(failure.failed.iter().map(target_text)),
+            total(&failure.offline).to_string(),
+            total(&failure.under_min_isr).to_string(),
+            names(&affected),
+        ]);
+    }
+    let more = match view.more_failures {
+        0 => String::new(),
+        more => format!("and {more} more with fewer partitions\n"),
+    };
+    format!("{}{more}Details: tanist risks --if-fails b1 (or rack:NAME)\n", table_text(&table))
+}
+
+fn target_text(target: &FailureTarget) -> String {
+    match target {
+        FailureTarget::Broker(broker) => broker.to_string(),
+        FailureTarget::Rack(rack) => format!("rack {}", escape(&rack.0)),
+    }
+}
+
+pub(super) fn failure_forecast(forecast: &FailureForecast, style: Style) -> String {
+    let FailureForecast { failed, offline, under_min_isr, at_min_isr, relieved, down, .. } = forecast;
+    let now = forecast.impacts.iter().map(|impact| wrap(&impact_line(impact, forecast.now_wall_ms), style));
+    let mut text: String = now.collect();
+    if !down.is_empty() && forecast.remaining == 0 {
+        let (is, it) = if down.len() == 1 { ("is", "it") } else { ("are", "them") };
+        text += &wrap(&format!("{} {is} already down, so nothing else stops because of {it}.", join_and(down)), style);
+        return text;
+    }
+    let verb = if failed.len() == 1 { "fails" } else { "fail" };
+    let beginning = format!("If {} {verb} now", join_and(failed.iter().map(target_text)));
+    let mut effects = Vec::new();
+    if !offline.is_empty() {
+        effects.push(format!("{} {} no leader until a failed broker returns", partitions(offline), have(offline)));
+    }
+    if !under_min_isr.is_empty() {
+        effects.push(format!("{} {} writes with acks=all", partitions(under_min_isr), refuse(under_min_isr)));
+    }
+    text += &match (effects.is_empty(), forecast.impacts.is_empty()) {
+        (false, _) => wrap(&format!("{beginning}, {}.", effects.join(", and ")), style),
+        (true, true) => wrap(&format!("{beginning}, no topic stops: other replicas take over."), style),
+        (true, false) => wrap(&format!("{beginning}, nothing else stops."), style),
+    };
+    if !relieved.is_empty() {
+        let (accept, them) = if total(relieved) == 1 { ("accepts", "it") } else { ("accept", "them") };
+        text += &wrap(
+            &format!("{} {accept} writes again then, because other brokers lead {them}.", partitions(relieved)),
+            style,
+        );
+    }
+    if !at_min_isr.is_empty() {
+        let next = format!("One more failure would then stop writes to {}.", partitions(at_min_isr));
+        text.push_str(&wrap(&next, style));
+    }
+    let stopped: BTreeSet<&String> = offline.keys().chain(under_min_isr.keys()).collect();
+    if 1 < stopped.len() {
+        text.push_str(&format!("\n{}", stopped_topics(forecast, &stopped, style)));
+    }
+    text
+}
+
+/// Lists the topics that stop, those with the most partitions first.
+fn stopped_topics(forecast: &FailureForecast, topics: &BTreeSet<&String>, style: Style) -> String {
+    let count = |counts: &TopicCounts, topic: &String| counts.get(topic).copied().unwrap_or(0);
+    let mut rows: Vec<(u32, u32, &String)> = topics
+        .iter()
+        .map(|topic| (count(&forecast.offline, topic), count(&forecast.under_min_isr, topic), *topic))
+        .collect();
+    rows.sort_by_key(|(offline, refusing, topic)| (std::cmp::Reverse((*offline, *refusing)), *topic));
+    let mut table = table(style, &["topic", "without leader", "refuse acks=all"]);
+    for (offline, refusing, topic) in rows.iter().take(ROWS_MAX) {
+        table.add_row([Cell::new(escape(topic)), Cell::new(offline), Cell::new(refusing)]);
+    }
+    let more = match rows.len().saturating_sub(ROWS_MAX) {
+        0 => String::new(),
+        more => format!("and {} (all of them: -o json)\n", count_text(more, "more topic")),
+    };
+    table_text(&table) + &more
+}

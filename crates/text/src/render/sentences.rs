@@ -1,0 +1,490 @@
+//! Turns every typed reason into a sentence: objections, votes, outcomes.
+//!
+//! Each reason for doing nothing also says what the reader can do, if there is anything to do.
+
+use kafka_protocol::ResponseError;
+
+use tanist_model::change::ChangeStep;
+use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
+use tanist_model::ids::{BrokerId, NodeId, Person};
+use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
+use tanist_model::plan::{Action, FailedRack, Ineligible, Origin, Promotion, Risk, Score, StepCondition};
+use tanist_model::record::{
+    Inaction, NoPlan, NotSentReason, OutcomeStatus, PauseFile, Resolution, StepRefusal, StepStatus, UnfitToLead,
+    Withdrawal,
+};
+use tanist_model::ruling::{Objection, Ruling};
+
+use super::formatting::{TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences};
+use super::probe_errors::probe_error_name;
+
+/// In mode `auto`, Tanist would also act without asking, which a person who only wants a change does not expect.
+pub(super) const OBSERVE_ONLY: &str =
+    "Tanist only observes. To let it carry out what you approve: tanist change setting act.mode=approve";
+
+/// Says what is wrong with a broker: "b1 has crashed".
+pub(super) fn problem(kind: FindingKind, broker: BrokerId) -> String {
+    match kind {
+        FindingKind::BrokerRecovering => format!("{broker} is starting"),
+        FindingKind::BrokerShutDown => format!("{broker} was shut down"),
+        FindingKind::LeaderUnreachable => format!("{broker} is unreachable"),
+        FindingKind::BrokerCrashed => format!("{broker} has crashed"),
+        FindingKind::BrokerUnresponsive => format!("{broker} does not respond"),
+        FindingKind::ClientListenerUnreachable => format!("clients cannot connect to {broker}"),
+        FindingKind::MetadataLagging => format!("{broker} lags in the metadata log"),
+        FindingKind::UnregisteredButRunning => format!("{broker} runs but is not registered with Kafka"),
+        FindingKind::ConflictingViews => format!("the Tanist nodes disagree about {broker}"),
+        FindingKind::Unknown => format!("the Tanist nodes cannot judge {broker}"),
+    }
+}
+
+/// The same about a broker that works again.
+pub(super) fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
+    match kind {
+        FindingKind::BrokerRecovering => format!("{broker} started again"),
+        FindingKind::BrokerShutDown => format!("{broker} was shut down"),
+        FindingKind::LeaderUnreachable => format!("{broker} was unreachable"),
+        FindingKind::BrokerCrashed => format!("{broker} crashed"),
+        FindingKind::BrokerUnresponsive => format!("{broker} did not respond"),
+        FindingKind::ClientListenerUnreachable => format!("clients could not connect to {broker}"),
+        FindingKind::MetadataLagging => format!("{broker} lagged in the metadata log"),
+        FindingKind::UnregisteredButRunning => format!("{broker} ran but was not registered with Kafka"),
+        FindingKind::ConflictingViews => format!("the Tanist nodes disagreed about {broker}"),
+        FindingKind::Unknown => format!("the Tanist nodes could not judge {broker}"),
+    }
+}
+
+pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
+    match objection {
+        Objection::NoMajority { votes: 0, needed } => {
+            format!("no Tanist node confirms the failure, and {needed} must")
+        }
+        Objection::NoMajority { votes, needed } => {
+            format!("only {votes} of the {needed} Tanist nodes that are needed can confirm the failure")
+        }
+        Objection::ControllerUnreachable => "Tanist's leader cannot reach Kafka's active controller".to_owned(),
+        Objection::StaleSnapshot { age, limit } => {
+            format!("the cluster metadata is {} old, and the limit is {}", duration_text(*age), duration_text(*limit))
+        }
+        Objection::SingleMetadataSource(broker) => {
+            format!("only {broker} has supplied the cluster metadata, and a second broker must confirm it")
+        }
+        Objection::ReassignmentInProgress(set) => {
+            format!("a reassignment of {} is in progress", names.partitions(set))
+        }
+        Objection::Maintenance(broker) => format!("{broker} is in maintenance"),
+        Objection::Paused => "Tanist is paused".to_owned(),
+        Objection::CoolDown { broker, incident, .. } => {
+            format!("Tanist has just changed {broker} in {incident}, and waits up to 5 minutes before it does so again")
+        }
+        Objection::BlastRadius { unreachable, limit, racks } => {
+            let what = count_text(*unreachable, "broker");
+            let why = if *limit < *unreachable {
+                format!("and the limit is {limit}")
+            } else {
+                let racks = join_and(racks.iter().map(|rack| escape(&rack.0)));
+                format!("in different racks ({racks}), so the network may be the reason")
+            };
+            format!("{what} are unreachable at once, {why}: check the network first")
+        }
+        Objection::ClientTraffic { active_partitions } => {
+            format!("clients still write to {} of this broker", count_text(*active_partitions, "partition"))
+        }
+        Objection::TargetNotInSync { partition, target } => {
+            format!("{target} is not in sync for {}", names.partition(partition))
+        }
+        Objection::NotAPermutation { partition } => {
+            format!("the plan would replace replicas of {}, not only reorder them", names.partition(partition))
+        }
+        Objection::MayHaltControllers(set) => {
+            format!("the request could halt Kafka's controllers, because {} may be too new", names.partitions(set))
+        }
+        Objection::MinIsr(set) => {
+            format!("{} would fall below min.insync.replicas", names.partitions(set))
+        }
+        Objection::Collateral(set) => {
+            format!("{} would stop working, which Kafka alone would not cause", names.partitions(set))
+        }
+        Objection::NamesUnregistered(broker) => {
+            format!("{broker} is not registered, or too few registered brokers would remain")
+        }
+        Objection::NamesCordoned(broker) => {
+            format!("all log directories of {broker} are cordoned, so Kafka would refuse the plan")
+        }
+        Objection::OnlyMember { broker, partitions } => {
+            format!("{broker} has the only in-sync replica of {}", names.partitions(partitions))
+        }
+        Objection::TooManyMoves { moves, limit } => {
+            format!("one step would change {}, and the limit is {limit}", count_text(*moves, "partition"))
+        }
+        Objection::AtRisk { partitions, records: Some(records), limit } => {
+            let set = names.partitions(partitions);
+            format!("{} of {set} could be lost, and the limit is {limit}", count_text(*records, "acks=1 record"))
+        }
+        Objection::AtRisk { partitions, records: None, .. } => {
+            format!("an unknown number of acks=1 records of {} could be lost", names.partitions(partitions))
+        }
+        Objection::PlanInFlight(incident) => format!("the plan of {incident} is still running"),
+        Objection::ClusterStateChanged => "the cluster has changed since the plan was made".to_owned(),
+    }
+}
+
+/// Says why Tanist does nothing.
+pub fn inaction(why: &Inaction, names: &TopicNames) -> String {
+    match why {
+        Inaction::NothingToDo(FindingKind::BrokerRecovering) => "the broker is starting by itself".to_owned(),
+        Inaction::NothingToDo(FindingKind::BrokerShutDown) => {
+            "other brokers took over its leadership before it stopped".to_owned()
+        }
+        Inaction::NothingToDo(FindingKind::ConflictingViews) => {
+            "some nodes reach the broker and others do not: check the network between them".to_owned()
+        }
+        Inaction::NothingToDo(FindingKind::Unknown) => {
+            "too few nodes can judge the broker: see `tanist status` for the reason on each node".to_owned()
+        }
+        // The finding stays until the broker is healthy, but Tanist only acts while the broker is unreachable.
+        Inaction::NothingToDo(_) => "the broker answers again, and Tanist waits until it is healthy".to_owned(),
+        Inaction::WarningOnly(FindingKind::MetadataLagging) => {
+            "check the broker's disk and its connection to the controllers".to_owned()
+        }
+        Inaction::WarningOnly(FindingKind::UnregisteredButRunning) => "restart the broker".to_owned(),
+        Inaction::WarningOnly(_) => "Tanist only reports this kind of failure".to_owned(),
+        Inaction::Held(objections) => join_sentences(objections.iter().map(|found| objection(found, names))),
+        Inaction::NoPlan(NoPlan::NothingAffected) => {
+            "the broker leads no partitions, and no writes wait for it".to_owned()
+        }
+        Inaction::NoPlan(NoPlan::NoEligibleReplica(set)) => {
+            format!("no other replica can lead {}: start the broker again", names.partitions(set))
+        }
+        Inaction::NoPlan(NoPlan::TopologyUnknown) => "Tanist does not have enough cluster metadata".to_owned(),
+        Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".to_owned(),
+        Inaction::NoPlan(NoPlan::NotStableYet) => {
+            "the broker has not been stable for long enough to lead again".to_owned()
+        }
+        Inaction::NoPlan(NoPlan::NotCopied) => {
+            "the other brokers do not copy from the broker, so it must not lead: see the alert".to_owned()
+        }
+        Inaction::NoPlan(NoPlan::BrokerNeeded(set)) => {
+            format!("too few other replicas of {} are in sync: start the broker again", names.partitions(set))
+        }
+        Inaction::ReplicasBehind => {
+            "other replicas have fallen behind, and copying could be the reason: see `tanist risks`".to_owned()
+        }
+        Inaction::BrokerDown(broker) => {
+            format!("{broker} is down, but gets new replicas: start it, or end the change with `tanist reject`")
+        }
+        Inaction::RetriesExhausted => {
+            "Tanist has used all attempts for this incident, and the failure remains: repair the broker".to_owned()
+        }
+    }
+}
+
+pub(super) fn ineligible(why: Ineligible) -> &'static str {
+    match why {
+        Ineligible::FailedBroker => "it is the failed broker",
+        Ineligible::NotInIsr => "it was not in the ISR",
+        Ineligible::LogEndUnknown => "its log end offset was unknown",
+        Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
+        Ineligible::MetadataLagging => "it lagged in the metadata log",
+        Ineligible::NotActive => "it was fenced, shutting down or unregistered",
+        Ineligible::ExcludedBySetting => "the settings exclude it from leadership",
+        Ineligible::Maintenance => "it was in maintenance",
+        Ineligible::Cordoned => "its log directories were cordoned",
+        Ineligible::Reassigning => "a reassignment of the partition was in progress",
+        Ineligible::StaleMetadata => "the metadata of the partition was too old",
+    }
+}
+
+/// Returns the parts of a score in the order in which scores are compared.
+pub(super) fn score(score: &Score) -> String {
+    let mut parts = Vec::new();
+    match score.promotion {
+        Promotion::Prefer => parts.push("preferred by the settings".to_owned()),
+        Promotion::Neutral => {}
+        Promotion::PreferNot => parts.push("avoided by the settings".to_owned()),
+    }
+    if score.shares_failed_rack == FailedRack::Yes {
+        parts.push("in the rack of the failed broker".to_owned());
+    }
+    // These parts are 0 in most clusters. Leaving them out keeps the line short.
+    let unless_zero = |name: &str, part: u32| if part == 0 { String::new() } else { format!("{name} {part}, ") };
+    parts.push(format!(
+        "score {} (lag {}, {}{}rack {}, load {}, {}{}health {})",
+        score.weighted_permille,
+        score.lag_permille,
+        unless_zero("lag in bytes", score.lag_bytes_permille),
+        unless_zero("lag in time", score.lag_time_permille),
+        score.rack_permille,
+        score.load_permille,
+        unless_zero("load in bytes", score.bytes_in_permille),
+        unless_zero("load as coordinator", score.internal_partitions_permille),
+        score.health_permille
+    ));
+    parts.push(format!("replica {} in the original order", u32::from(score.position) + 1));
+    parts.join(", ")
+}
+
+pub(super) fn reachability(reachability: Reachability) -> &'static str {
+    match reachability {
+        Reachability::Reachable => "reachable",
+        Reachability::Late => "late",
+        Reachability::Refused => "refused",
+        Reachability::TimedOut => "timed out",
+        Reachability::Recovering => "recovering",
+        Reachability::Unknown(why) => probe_error_name(why),
+    }
+}
+
+fn vote(node: NodeId, vote: &Vote) -> String {
+    let seen = vote.reachability.map(reachability);
+    let says = match vote.ballot {
+        Ballot::Unreachable => seen.unwrap_or("unreachable").to_owned(),
+        Ballot::Reachable => "reachable".to_owned(),
+        Ballot::Undecided => format!("undecided, {}", seen.unwrap_or("no clear answer")),
+        Ballot::Unavailable(why) => format!("cannot check it, {}", probe_error_name(why)),
+        Ballot::Abstained => return format!("{node} abstained because its own health score is too high"),
+        Ballot::NoVote => return format!("{node} has no vote because it runs on the same host as the broker"),
+        Ballot::NoReport => return format!("{node} sent no report"),
+    };
+    format!("{node} {says} for {}", duration_text(vote.unchanged_for))
+}
+
+/// Names the nodes that voted "unreachable".
+pub(super) fn unreachable_votes(finding: &Finding) -> String {
+    join_and(finding.votes.iter().filter(|(_, cast)| cast.ballot == Ballot::Unreachable).map(|(node, _)| node))
+}
+
+/// Says what is wrong, with the finding's name for searches in the documentation.
+pub(super) fn finding(finding: &Finding) -> String {
+    let listener =
+        finding.listener.as_ref().map(|listener| format!(" on listener {}", escape(&listener.0))).unwrap_or_default();
+    let led = match finding.partitions_led {
+        0 => "it led no partitions".to_owned(),
+        led => format!("it led {}", count_text(led, "partition")),
+    };
+    format!("{}{listener} ({}); {led}", problem(finding.kind, finding.broker), finding.kind)
+}
+
+/// Returns the evidence for a finding: the votes, the position in the metadata log and client traffic.
+pub(super) fn evidence(finding: &Finding) -> String {
+    let mut text = join_commas(finding.votes.iter().map(|(node, cast)| vote(*node, cast)));
+    text.push_str(&format!("; {}", catch_up(&finding.catch_up)));
+    match finding.client_traffic {
+        ClientTraffic::Unknown => {}
+        ClientTraffic::None => text.push_str("; no client writes to its partitions"),
+        ClientTraffic::Active(partitions) => {
+            text.push_str(&format!("; clients still write to {}", count_text(partitions, "partition")))
+        }
+    }
+    if 1 < finding.unreachable_brokers {
+        text.push_str(&format!("; {} are unreachable at once", count_text(finding.unreachable_brokers, "broker")));
+    }
+    text
+}
+
+fn catch_up(catch_up: &CatchUpResult) -> String {
+    if catch_up.records_since_unreachable == 0 {
+        return "it is not known yet whether it follows the metadata log".to_owned();
+    }
+    match catch_up.state {
+        MetadataLagState::Unknown => "its position in the metadata log is unknown".to_owned(),
+        MetadataLagState::CaughtUp => "it still follows the metadata log".to_owned(),
+        MetadataLagState::Lagging(records) => {
+            format!("it is {} behind in the metadata log", count_text(records, "record"))
+        }
+        MetadataLagState::Missing => "it no longer follows the metadata log".to_owned(),
+    }
+}
+
+pub(super) fn origin(origin: &Origin) -> String {
+    match origin {
+        Origin::Finding { kind, broker } => problem(*kind, *broker),
+        Origin::Failback { broker, incident } => format!("{broker} has recovered from {incident}"),
+        Origin::Undo { incident, by } if *by == Person::tanist() => {
+            format!("the failback of {incident} has failed, because the followers do not copy from the new leader")
+        }
+        Origin::Undo { incident, by } => format!("{} asked to undo {incident}", escape(&by.0)),
+        Origin::Change { change, by, .. } => format!("{} requested {change}", escape(&by.0)),
+    }
+}
+
+pub(super) fn risk(risk: Risk) -> &'static str {
+    match risk {
+        Risk::None => "none (changes nothing)",
+        Risk::Reversible => "reversible (can be undone in seconds)",
+        Risk::Costly => "costly (copies data or needs a restart)",
+        Risk::DataLoss => "data-loss (may lose acknowledged records)",
+    }
+}
+
+pub(super) fn when(when: StepCondition) -> &'static str {
+    match when {
+        StepCondition::Immediately => "immediately",
+        StepCondition::AfterPreviousStep => "after the previous step",
+    }
+}
+
+/// Says what a step does, without its partitions.
+pub(super) fn action(action: &Action) -> String {
+    let moved: usize = action.moves().iter().map(|moved| moved.partitions.len()).sum();
+    match action {
+        Action::RemoveFromIsr { broker, .. } => {
+            format!("take {broker} out of the ISR of {} and elect new leaders", count_text(moved, "partition"))
+        }
+        Action::ReorderAndElect { moves } if moves.iter().all(|moved| moved.leader == Some(moved.new_leader)) => {
+            format!("restore the order of the replicas of {}", count_text(moved, "partition"))
+        }
+        Action::ReorderAndElect { .. } => format!("move the leadership of {}", count_text(moved, "partition")),
+        Action::ElectPreferred { .. } => format!("elect the preferred leaders of {}", count_text(moved, "partition")),
+        Action::Unregister { broker } => format!("unregister {broker}"),
+        Action::Change(step) => change_step(step),
+    }
+}
+
+/// Says what a step of a change does: "copy the replicas of 3 partitions".
+fn change_step(step: &ChangeStep) -> String {
+    match step {
+        ChangeStep::Reassign { partitions } => {
+            format!("change the replicas of {}", count_text(partitions.len(), "partition"))
+        }
+        ChangeStep::CancelReassignments { partitions } => {
+            format!("stop copying {}", count_text(partitions.len(), "partition"))
+        }
+        ChangeStep::MoveLeaders { partitions } => {
+            format!("move the leadership of {}", count_text(partitions.len(), "partition"))
+        }
+        ChangeStep::ChangeSettings { settings } => format!("change {}", count_text(settings.len(), "setting")),
+        ChangeStep::AddPartitions { replicas, .. } => format!("add {}", count_text(replicas.len(), "partition")),
+        ChangeStep::CreateTopic { topic, replicas, .. } => {
+            format!("create {} with {}", topic.text(), count_text(replicas.len(), "partition"))
+        }
+        ChangeStep::ChangeTanist { name, .. } => format!("change {}", escape(name)),
+    }
+}
+
+pub(super) fn ruling(ruling: &Ruling) -> String {
+    match ruling {
+        Ruling::Allowed => "allows the plan".to_owned(),
+        Ruling::NeedsApproval { risk, approvals_needed, expires_in } => {
+            format!(
+                "needs the approval of {} within {} (risk {risk})",
+                people(*approvals_needed),
+                duration_text(*expires_in)
+            )
+        }
+        Ruling::Held(objections) => format!("stops the plan ({})", count_text(objections.len(), "objection")),
+    }
+}
+
+/// Returns a number of people.
+pub(super) fn people(people: u8) -> String {
+    match people {
+        1 => "1 person".to_owned(),
+        several => format!("{several} different people"),
+    }
+}
+
+pub(super) fn step_status(status: &StepStatus, names: &TopicNames) -> String {
+    match status {
+        StepStatus::Done { applied, refused } => {
+            let mut text =
+                if applied.is_empty() { "done".to_owned() } else { format!("done for {}", names.partitions(applied)) };
+            for (why, set) in refused {
+                let reason = refusal(*why);
+                text.push_str(&if set.is_empty() {
+                    // Settings belong to topics and brokers.
+                    format!("; refused in part: {reason}")
+                } else {
+                    format!("; not done for {}: {reason}", names.partitions(set))
+                });
+            }
+            text
+        }
+        StepStatus::NotSent(why) => format!("not sent: {}", not_sent(*why)),
+        StepStatus::Refused(why) => format!("refused: {}", refusal(*why)),
+        StepStatus::Unanswered => "sent, but Kafka did not answer; Tanist read the result back instead".to_owned(),
+        StepStatus::NotConfirmed => "sent and answered, but Kafka's metadata does not show the change".to_owned(),
+        StepStatus::DryRun => "not sent because the mode is observe".to_owned(),
+    }
+}
+
+pub fn refusal(why: StepRefusal) -> String {
+    match why {
+        StepRefusal::Stale => "the cluster had changed".to_owned(),
+        StepRefusal::BrokerRestarted => "the broker had restarted".to_owned(),
+        StepRefusal::PreferredNotAvailable => "the preferred leader was not available".to_owned(),
+        StepRefusal::NotConfirmed => "Kafka's metadata does not show the change".to_owned(),
+        StepRefusal::NotCopied => "the followers do not copy from the new leader".to_owned(),
+        StepRefusal::Denied | StepRefusal::ChangeDenied => {
+            "Kafka denied access: run `tanist doctor --acls --config FILE` to see how to give this node's user the \
+             missing rights"
+                .to_owned()
+        }
+        StepRefusal::TopicExists => "a topic with this name exists".to_owned(),
+        StepRefusal::PolicyViolation => "a policy of the Kafka cluster forbids it".to_owned(),
+        StepRefusal::InvalidReplicas => "Kafka cannot assign these replicas, for example because a broker is not \
+                                         registered"
+            .to_owned(),
+        StepRefusal::InvalidSetting => "Kafka does not accept a setting".to_owned(),
+        StepRefusal::KafkaError(code) => {
+            let name = ResponseError::try_from_code(code).map(|error| format!(" ({error})")).unwrap_or_default();
+            format!("Kafka answered with error {code}{name}")
+        }
+    }
+}
+
+pub fn not_sent(why: NotSentReason) -> &'static str {
+    match why {
+        NotSentReason::Unreachable => "Tanist could not reach a Kafka controller",
+        NotSentReason::Expired => "the plan had expired",
+        NotSentReason::TermChanged => "another Tanist node had become leader",
+        NotSentReason::PreconditionFailed => "the cluster had changed",
+        NotSentReason::Paused => "Tanist had been paused",
+        NotSentReason::EarlierStepFailed => "an earlier step had failed",
+    }
+}
+
+/// Says what a node's pause file means for Tanist.
+pub fn pause_file(node: NodeId, file: PauseFile) -> String {
+    match file {
+        PauseFile::Absent => format!("the PAUSE file of {node} is gone"),
+        PauseFile::Present => format!("the PAUSE file of {node} pauses Tanist"),
+        PauseFile::Unreadable => format!("{node} cannot check for its PAUSE file, so Tanist is paused"),
+    }
+}
+
+pub fn unfit_to_lead(why: UnfitToLead) -> &'static str {
+    match why {
+        UnfitToLead::ControllerUnreachable => "it cannot reach Kafka's controllers",
+        UnfitToLead::ChangesDenied => "Kafka refuses its changes because of a missing right",
+        UnfitToLead::Unhealthy => "its own health score is too high",
+    }
+}
+
+pub(super) fn outcome(status: OutcomeStatus) -> &'static str {
+    match status {
+        OutcomeStatus::Done => "done and verified",
+        OutcomeStatus::Partial => "only partly done",
+        OutcomeStatus::NotDone => "failed without changing anything",
+        OutcomeStatus::Unknown => "unknown result",
+    }
+}
+
+pub fn withdrawal(why: &Withdrawal) -> String {
+    match why {
+        Withdrawal::Expired => "it expired before enough people approved it".to_owned(),
+        Withdrawal::Superseded { by: Some(by) } => format!("plan {} replaces it", by.short()),
+        Withdrawal::Superseded { by: None } => "it is no longer needed".to_owned(),
+        Withdrawal::IncidentClosed => "the incident was closed".to_owned(),
+        Withdrawal::AllNodesDown => "all Tanist nodes were down, which cancels approvals".to_owned(),
+    }
+}
+
+pub fn resolution(how: Resolution) -> &'static str {
+    match how {
+        Resolution::Recovered => "the broker is healthy again",
+        Resolution::FailedBack => "the broker is healthy and leads its partitions again",
+        Resolution::Undone => "an operator undid the change",
+        Resolution::BrokerRemoved => "the broker was removed from the cluster",
+    }
+}

@@ -1,0 +1,396 @@
+//! `tanist status`: first whether the cluster works and what needs a person, then the tables, then the details.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use comfy_table::{Cell, Color};
+
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, NodeId};
+use tanist_model::maintenance::{Maintenance, Maintenances};
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::observation::{ProbeKind, Reachability};
+use tanist_model::operator::impact::PartitionsAtRisk;
+use tanist_model::operator::view::{
+    BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView,
+    Quorum, StatusView,
+};
+use tanist_model::people::PersonSetting;
+use tanist_model::record::{Inaction, OutcomeStatus};
+use tanist_model::snapshot::MissingData;
+use tanist_model::tanist_setting::ChangedSettings;
+
+use super::alerts::alert_line;
+use super::change_status::open_change;
+use super::formatting::{
+    TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences, quoted, table, table_text,
+    time_text, utc_minute_text, utc_text, wrap,
+};
+use super::impact::impact_line;
+use super::plans::plan_state;
+use super::probe_errors::{probe_error_lines, probe_error_name, probe_subject};
+use super::sentences;
+use super::{Colour, Style};
+
+pub(super) fn status(view: &StatusView, style: Style) -> String {
+    let mut text: String =
+        view.impacts.iter().map(|impact| wrap(&impact_line(impact, view.now_wall_ms), style)).collect();
+    text += &wrap(&summary(view), style);
+    text.extend(at_risk(view.at_risk).map(|line| wrap(&line, style)));
+    text.extend(cannot_act(view).iter().map(|line| wrap(line, style)));
+    let plans = view.plans.iter().map(|plan| {
+        let digest = plan.digest.short();
+        format!("{digest} for {} {} (details: tanist plan show {digest})", plan.incident, plan_state(&plan.state))
+    });
+    text.push_str(&sections(
+        [
+            ("Open incidents", view.incidents.iter().map(|incident| incident_text(incident, view)).collect()),
+            ("Alerts", alerts(view).map(alert_line).collect()),
+            ("Plans", plans.collect()),
+            ("Changes", view.changes.iter().map(open_change).collect()),
+            ("Planned work", maintenance_lines(&view.maintenance)),
+            ("Problems of this node", view.problems.iter().map(|problem| escape(problem)).collect()),
+            ("Disks", failed_log_dirs(view)),
+            ("Settings", changed_settings(&view.settings).chain(other_policies(view)).collect()),
+        ],
+        style,
+    ));
+    text.push('\n');
+    if !view.brokers.is_empty() {
+        text.push_str(&format!("{}\n", brokers(view, style)));
+    }
+    if !view.nodes.iter().all(is_fine) {
+        text.push_str(&format!("{}\n", nodes(view, style)));
+    }
+    text.push_str(&wrap(&details(view), style));
+    text.push_str(&sections(
+        [
+            ("This node cannot check", probe_error_lines(&view.unavailable_probes, view.cluster.as_ref())),
+            ("Data that this node lacks", missing(view)),
+        ],
+        style,
+    ));
+    text
+}
+
+/// Returns the sections that have lines.
+pub(super) fn sections<const N: usize>(sections: [(&str, Vec<String>); N], style: Style) -> String {
+    let mut text = String::new();
+    for (title, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
+        text.push_str(&format!("\n{title}\n"));
+        text.extend(lines.iter().map(|line| wrap(&format!("  {line}"), style)));
+    }
+    text
+}
+
+/// Says whether clients can work, how many brokers do, and how much needs attention.
+fn summary(view: &StatusView) -> String {
+    let reachable = view.brokers.iter().filter(|broker| broker.is_reachable());
+    let brokers = match view.brokers.len() {
+        0 => "no broker is known yet".to_owned(),
+        all => format!("{} of {} reachable", reachable.count(), count_text(all, "broker")),
+    };
+    let count = |number: usize, noun: &str| if number == 0 { format!("no {noun}s") } else { count_text(number, noun) };
+    let knows_all = !view.brokers.is_empty()
+        && !view.missing.contains(&MissingData::Topology)
+        && !view.unavailable_probes.iter().any(|probe| probe.probe == ProbeKind::Metadata);
+    let clients = match view.works_again_for {
+        _ if !view.impacts.is_empty() || !knows_all => String::new(),
+        Some(calm) => {
+            format!("clients can use all partitions again, but noticed a failure until {} ago; ", duration_text(calm))
+        }
+        None => "clients can use all partitions; ".to_owned(),
+    };
+    format!(
+        "{clients}{brokers}, {}, {} ({})",
+        count(view.incidents.len(), "open incident"),
+        count(alerts(view).count(), "alert"),
+        time_text(view.now_wall_ms, view.now_wall_ms)
+    )
+}
+
+/// Says which partitions the next failure would stop, if there are any.
+fn at_risk(PartitionsAtRisk { no_copy_to_spare, one_replica }: PartitionsAtRisk) -> Option<String> {
+    let have = |count| format!("{} {}", count_text(count, "partition"), if count == 1 { "has" } else { "have" });
+    let parts = [
+        (0 < no_copy_to_spare).then(|| format!("{} no copy to spare", have(no_copy_to_spare))),
+        (0 < one_replica).then(|| format!("{} only one replica", have(one_replica))),
+    ];
+    let parts = join_and(parts.into_iter().flatten());
+    (!parts.is_empty()).then(|| format!("AT RISK: {parts}. To see what the next failure stops: tanist risks"))
+}
+
+/// Returns the alerts that need a person. The incidents already tell the rest.
+fn alerts(view: &StatusView) -> impl Iterator<Item = &Notification> {
+    view.alerts.iter().filter(|alert| alert.level != AlertLevel::Information)
+}
+
+/// Names the other nodes if this one reaches none of them. They may still have a leader.
+pub(super) fn cut_off_from(view: &StatusView) -> Option<String> {
+    let others: Vec<&NodeView> = view.nodes.iter().filter(|node| node.id != view.node).collect();
+    let is_cut_off = view.quorum == Quorum::Lost && !others.is_empty() && !others.iter().any(|node| node.is_heard());
+    is_cut_off.then(|| join_and(others.iter().map(|node| node.id)))
+}
+
+/// Says why Tanist cannot act now, and how to change that.
+pub(super) fn cannot_act(view: &StatusView) -> Vec<String> {
+    let mut lines = Vec::new();
+    if view.quorum == Quorum::Lost {
+        lines.push(match cut_off_from(view) {
+            Some(others) => format!(
+                "TANIST CANNOT ACT HERE: {} cannot reach {others}. Ask one of them. If they do not answer either, start \
+                 them, or check the network between the nodes.",
+                view.node
+            ),
+            None => "TANIST CANNOT ACT: it has no leader, because two of its three nodes must reach each other. Start the \
+                     nodes that are down and check the network between them."
+                .to_owned(),
+        });
+    }
+    lines.extend(view.paused.as_ref().map(|paused| match paused {
+        PauseView::ByPerson { by, reason, since_wall_ms } => format!(
+            "PAUSED by {} since {} UTC: {}. To continue: tanist resume",
+            escape(&by.0),
+            utc_text(*since_wall_ms),
+            quoted(reason)
+        ),
+        PauseView::ByFile { node } => {
+            format!("PAUSED by the file PAUSE in the data directory of {node}. To continue, delete this file.")
+        }
+        PauseView::FileUnreadable { node } => format!(
+            "PAUSED because {node} cannot check whether the file PAUSE exists. Check the disk and the permissions of \
+             its data directory."
+        ),
+    }));
+    if view.mode == Mode::Observe {
+        lines.push(sentences::OBSERVE_ONLY.to_owned());
+    }
+    lines
+}
+
+/// Says what is wrong, and what happens next or what the reader should do.
+fn incident_text(incident: &IncidentView, view: &StatusView) -> String {
+    let IncidentView { id, kind, broker, open_for, state, failed_over, failback } = incident;
+    let answers = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
+    let text = match (state, failback) {
+        (Some(IncidentState::NoAction(Inaction::NothingToDo(_))), None) if kind.has_stopped() && answers => {
+            format!("{broker} answers again; this incident ends when it has been healthy for a while")
+        }
+        (Some(IncidentState::InFlight(_)), Some(_)) => format!("{broker} is back; Tanist is returning its leadership"),
+        // A plan that waits for people, or that the guard stops, says more than the time that is left.
+        (Some(IncidentState::PendingApproval(_) | IncidentState::NoAction(Inaction::Held(_))), _) | (_, None) => {
+            let next = state.as_ref().map_or_else(
+                || "Tanist has not decided yet".to_owned(),
+                |state| next_text(incident, state, *failed_over),
+            );
+            format!("{}; {next}", sentences::problem(*kind, *broker))
+        }
+        (_, Some(failback)) => format!("{broker} is back; Tanist returns its leadership {}", failback_time(failback)),
+    };
+    format!("{id}: {text} (open for {}; details: tanist why {id})", duration_text(*open_for))
+}
+
+/// Says when leadership returns to a broker, and why that takes longer than it first seemed.
+pub(super) fn failback_time(failback: &FailbackView) -> String {
+    let (remaining, stable_time) = (duration_text(failback.remaining), duration_text(failback.stable_time));
+    match failback.delay {
+        Some(FailbackDelay::KeepsPausing) => "when it no longer pauses for seconds".to_owned(),
+        _ if failback.remaining.is_zero() => "as soon as its replicas are in sync".to_owned(),
+        Some(FailbackDelay::AnsweredLate) => {
+            format!("in {remaining}: it answered late, so the {stable_time} for which it must be healthy began again")
+        }
+        None => format!("in {remaining}, when it has been healthy for {stable_time}"),
+    }
+}
+
+fn next_text(incident: &IncidentView, state: &IncidentState, failed_over: bool) -> String {
+    match state {
+        IncidentState::InFlight(_) => "Tanist is moving the leadership of its partitions".to_owned(),
+        IncidentState::PendingApproval(plan) => {
+            format!("a plan waits for your approval: tanist plan show {}", plan.short())
+        }
+        IncidentState::WouldAct(plan) => {
+            format!("Tanist would act, but the mode is observe: tanist plan show {}", plan.short())
+        }
+        IncidentState::NoAction(Inaction::NoPlan(_) | Inaction::NothingToDo(_))
+        | IncidentState::Executed { status: OutcomeStatus::Done, .. }
+            if failed_over =>
+        {
+            let IncidentView { broker, kind, .. } = incident;
+            let next = if *kind == FindingKind::BrokerCrashed {
+                format!("Start {broker} again")
+            } else {
+                format!("Check {broker}")
+            };
+            format!("other brokers lead its partitions. {next}")
+        }
+        IncidentState::NoAction(why) => {
+            format!("Tanist does not act: {}", sentences::inaction(why, &TopicNames::default()))
+        }
+        IncidentState::Executed { status, .. } => format!("Tanist's plan: {}", sentences::outcome(*status)),
+    }
+}
+
+/// Says which brokers Tanist ignores, until when, and how to end that.
+pub(super) fn maintenance_lines(all: &Maintenances) -> Vec<String> {
+    let line = |(broker, maintenance): (&BrokerId, &Maintenance)| {
+        format!(
+            "{broker} is in maintenance until {} UTC ({}: {}). To end it earlier: tanist maintenance end --broker {}",
+            utc_minute_text(maintenance.until_wall_ms),
+            escape(&maintenance.by.0),
+            quoted(&maintenance.reason),
+            broker.0
+        )
+    };
+    all.iter().map(line).collect()
+}
+
+fn failed_log_dirs(view: &StatusView) -> Vec<String> {
+    let failed =
+        view.brokers.iter().filter_map(|broker| Some((broker.id, broker.failed_log_dirs.filter(|dirs| 0 < *dirs)?)));
+    failed.map(|(id, dirs)| format!("{id} has {}: check its disks", count_text(dirs, "failed log dir"))).collect()
+}
+
+/// Says which settings do not have the value of the settings files, and how to return to it.
+fn changed_settings(settings: &ChangedSettings) -> impl Iterator<Item = String> {
+    // What people may do is no news: see `tanist people list`.
+    let own = settings.iter().filter(|(name, _)| PersonSetting::from_name(name).is_none());
+    own.map(|(name, changed)| {
+        let reason = changed.reason.as_ref().map(|reason| format!(": {}", quoted(reason.text()))).unwrap_or_default();
+        format!(
+            "{name} is {} since {} UTC ({}{reason}). To use the settings files again: tanist change setting {name}=default",
+            escape(&changed.value),
+            utc_minute_text(changed.wall_ms),
+            escape(&changed.by.0),
+            name = escape(name),
+        )
+    })
+}
+
+/// Names the nodes that would decide differently if they became leader.
+fn other_policies(view: &StatusView) -> impl Iterator<Item = String> {
+    let other = view.nodes.iter().filter_map(|node| Some((node.id, node.policy.filter(|own| *own != view.policy)?)));
+    other.map(|(node, own)| {
+        format!(
+            "{node} has different settings (policy {}, but {} is in force): give all three nodes the same settings, \
+                 and compare them with `tanist config print`",
+            own.short(),
+            view.policy.short()
+        )
+    })
+}
+
+fn brokers(view: &StatusView, style: Style) -> String {
+    let mut table = table(style, &["broker", "rack", "state", "leads", "replicas", "reached by"]);
+    for broker in &view.brokers {
+        let rack = broker.rack.as_ref().map_or_else(|| "-".to_owned(), |rack| escape(&rack.0));
+        let own = [
+            broker.id.to_string(),
+            rack,
+            broker.state.to_string(),
+            broker.partitions_led.to_string(),
+            broker.replicas.to_string(),
+        ];
+        let mut row: Vec<Cell> = own.into_iter().map(Cell::new).collect();
+        row.push(reached_by(broker, &view.nodes, style));
+        table.add_row(row);
+    }
+    table_text(&table)
+}
+
+/// Says which nodes reach a broker, in detail only if one does not.
+fn reached_by(broker: &BrokerView, nodes: &[NodeView], style: Style) -> Cell {
+    let is_fine =
+        |seen: &ObservationView| seen.reachability == Reachability::Reachable && !seen.metadata_lag.is_lagging();
+    let seen = |node: &NodeView| broker.observations.get(&node.id);
+    let cell = if nodes.iter().all(|node| seen(node).is_some_and(is_fine)) {
+        Cell::new("all nodes")
+    } else {
+        let mut views: BTreeMap<String, (Vec<NodeId>, Option<Duration>)> = BTreeMap::new();
+        for node in nodes {
+            let what = seen(node).map_or_else(|| "no report".to_owned(), |seen| observation_text(*seen));
+            let view = views.entry(what).or_default();
+            view.0.push(node.id);
+            view.1 = view.1.max(seen(node).map(|seen| seen.unchanged_for));
+        }
+        let one = |(what, (nodes, lasts)): (String, (Vec<NodeId>, Option<Duration>))| {
+            let lasts = lasts.map(|lasts| format!(" for {}", duration_text(lasts))).unwrap_or_default();
+            format!("{}: {what}{lasts}", join_and(nodes))
+        };
+        Cell::new(join_sentences(views.into_iter().map(one)))
+    };
+    match style.colour {
+        Colour::Plain => cell,
+        Colour::Ansi if broker.is_unreachable() => cell.fg(Color::Red),
+        Colour::Ansi if broker.observations.values().all(is_fine) => cell.fg(Color::Green),
+        Colour::Ansi => cell.fg(Color::Yellow),
+    }
+}
+
+fn observation_text(seen: ObservationView) -> String {
+    // The time that follows is not that of the lag.
+    let lag = if seen.metadata_lag.is_lagging() { "lagging, and " } else { "" };
+    format!("{lag}{}", sentences::reachability(seen.reachability))
+}
+
+/// Returns whether a node reports, works well and reaches Kafka's controllers.
+fn is_fine(node: &NodeView) -> bool {
+    node.heard_ago.is_some() && node.local_health == Some(0) && node.reaches_controller == Some(true)
+}
+
+fn nodes(view: &StatusView, style: Style) -> String {
+    let mut table = table(style, &["node", "role", "last report", "health score", "kafka controller"]);
+    let unknown = || "unknown".to_owned();
+    for node in &view.nodes {
+        let role = match view.leader {
+            Some(leader) if leader == node.id => "leader",
+            Some(_) if node.heard_ago.is_some() => "follower",
+            Some(_) | None => "unknown",
+        };
+        table.add_row([
+            node.id.to_string(),
+            role.to_owned(),
+            last_report(node, view.node),
+            node.local_health.map_or_else(unknown, |score| format!("{score} (0 best, 8 worst)")),
+            match node.reaches_controller {
+                Some(true) => "reachable".to_owned(),
+                Some(false) => "NOT reachable".to_owned(),
+                None => unknown(),
+            },
+        ]);
+    }
+    table_text(&table)
+}
+
+fn last_report(node: &NodeView, me: NodeId) -> String {
+    match node.heard_ago {
+        Some(_) if node.id == me => "this node".to_owned(),
+        Some(ago) => format!("{} ago", duration_text(ago)),
+        None => "none".to_owned(),
+    }
+}
+
+fn details(view: &StatusView) -> String {
+    let cluster = view.cluster.as_ref().map_or_else(|| "unknown".to_owned(), |id| escape(&id.0));
+    let controller = view.controller.map_or_else(|| "unknown".to_owned(), |id| id.to_string());
+    let leader = view.leader.map_or_else(String::new, |leader| format!(", led by {leader}"));
+    format!(
+        "cluster {cluster}, active controller {controller}, mode {}{leader}, policy {}, term {}, {} in the audit log",
+        view.mode,
+        view.policy.short(),
+        view.term,
+        count_text(view.audit.index.0, "record"),
+    )
+}
+
+fn missing(view: &StatusView) -> Vec<String> {
+    let one = |missing: &MissingData| match missing {
+        MissingData::Report(node) => format!("the report of {node}"),
+        MissingData::Topology => "the cluster metadata".to_owned(),
+        MissingData::LogEnds(broker) => format!("the log end offsets of {broker}"),
+        MissingData::Probe(probe, why) => format!("{} ({})", probe_subject(*probe), probe_error_name(*why)),
+        MissingData::MinIsr => "min.insync.replicas of some topics".to_owned(),
+        MissingData::Controller => "the active controller".to_owned(),
+    };
+    if view.missing.is_empty() { Vec::new() } else { vec![join_commas(view.missing.iter().map(one))] }
+}

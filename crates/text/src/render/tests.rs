@@ -1,0 +1,434 @@
+//! Checks the complete answers of `tanist why`.
+
+mod alerts;
+mod answers;
+mod replication;
+mod status;
+
+use std::time::Duration;
+
+use expect_test::{Expect, expect};
+
+use super::{ReadFrom, Style, answer};
+use tanist_model::checkup::{DEFAULT_SESSION_TIMEOUT, Outage};
+use tanist_model::finding::Finding;
+use tanist_model::fixture::{b, history, orders};
+use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::incident::{IncidentReport, IncidentResponse};
+use tanist_model::operator::question::WhyQuestion;
+use tanist_model::operator::{AnswerFound, Explanation, OperatorResponse};
+use tanist_model::plan::{LeaderChoice, Origin};
+use tanist_model::record::{Body, DecisionVerdict, Inaction, NoPlan, Record};
+
+#[test]
+fn why_about_a_leader_shows_votes_and_scores() {
+    asks(
+        "why did broker 2 take orders-7",
+        expect![[r#"
+            b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
+              b1 is unreachable (LeaderUnreachable); it led 4 partitions
+                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
+                  follows the metadata log
+              Guard: allows the plan
+              Result: done and verified (record 7)
+            b2 was the only eligible replica
+              orders-7: b2 (Kafka alone would choose the same)
+                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                b1: not eligible, because it is the failed broker
+                b3: not eligible, because it was not in the ISR
+            Source: records 5, 7 (tanist audit show NUMBER)
+        "#]],
+    );
+    asks(
+        "orders-1",
+        expect![[r#"
+            b3 became leader of orders-1 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
+              b1 is unreachable (LeaderUnreachable); it led 4 partitions
+                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
+                  follows the metadata log
+              Guard: allows the plan
+              Result: done and verified (record 7)
+            b3 has a better score than b2: 27 against 154 (lag 0 against 200, load 100 against 300; lower is better)
+              orders-0..2: b3 (Kafka alone would choose b2)
+                b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
+                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                b1: not eligible, because it is the failed broker
+            Source: records 5, 7 (tanist audit show NUMBER)
+        "#]],
+    );
+}
+
+#[test]
+fn why_not_compares_the_broker_with_the_chosen_leader() {
+    asks(
+        "why not broker 3 orders-7",
+        expect![[r#"
+            b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
+              b1 is unreachable (LeaderUnreachable); it led 4 partitions
+                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
+                  follows the metadata log
+              Guard: allows the plan
+              Result: done and verified (record 7)
+            b3 was not eligible, because it was not in the ISR
+              orders-7: b2 (Kafka alone would choose the same)
+                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                b1: not eligible, because it is the failed broker
+                b3: not eligible, because it was not in the ISR
+            Source: records 5, 7 (tanist audit show NUMBER)
+        "#]],
+    );
+    asks(
+        "why not b2 orders-1",
+        expect![[r#"
+            b3 became leader of orders-1 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
+              b1 is unreachable (LeaderUnreachable); it led 4 partitions
+                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
+                  follows the metadata log
+              Guard: allows the plan
+              Result: done and verified (record 7)
+            b3 has a better score than b2: 27 against 154 (lag 0 against 200, load 100 against 300; lower is better)
+              orders-0..2: b3 (Kafka alone would choose b2)
+                b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
+                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                b1: not eligible, because it is the failed broker
+            Source: records 5, 7 (tanist audit show NUMBER)
+        "#]],
+    );
+    asks(
+        "why not broker 3",
+        expect![[r#"
+            2026-11-22 03:12:07.041 UTC in inc-4: Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions
+              and elect new leaders (record 5)
+              orders-7: b3 was not eligible, because it was not in the ISR
+            Source: record 5 (tanist audit show NUMBER)
+        "#]],
+    );
+}
+
+#[test]
+fn why_at_a_time_during_a_pause_shows_the_objections() {
+    asks(
+        "why did nothing happen at 03:31",
+        expect![[r#"
+            In the minute from 2026-11-22 03:31:00 UTC, Tanist did not act on inc-10, because the guard stopped its plan
+              (record 11 from 2026-11-22 03:31:00.002)
+                Paused: Tanist is paused
+                BlastRadius: 2 brokers are unreachable at once, and the limit is 1: check the network first
+              b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
+              olga had paused Tanist since 2026-11-22 03:30:00.000: "moving racks" (record 9)
+              the mode was auto (record 3)
+              Tanist did not act on inc-10 from 2026-11-22 03:31:00.000 to 2026-11-22 03:32:00.000: Paused, BlastRadius
+                (record 12)
+              after record 11, Tanist wrote nothing for 59.9 s
+            Source: records 3, 9, 10, 11, 12 (tanist audit show NUMBER)
+        "#]],
+    );
+}
+
+#[test]
+fn why_at_a_quiet_time_says_that_no_incident_was_open() {
+    asks(
+        "03:25",
+        expect![[r#"
+            In the minute from 2026-11-22 03:25:00 UTC, no incident was open, because no majority of the nodes saw a
+              failure
+              the mode was auto (record 3)
+              Tanist recorded nothing in this minute
+              after record 8, Tanist wrote nothing for 10 min
+            Source: records 3, 8 (tanist audit show NUMBER)
+        "#]],
+    );
+}
+
+#[test]
+fn time_without_a_date_means_its_latest_occurrence() {
+    asks(
+        "23:00",
+        expect![[r#"
+            no record is from 23:00:00 UTC or earlier
+        "#]],
+    );
+    asks(
+        "2026-11-22T03:40",
+        expect![[r#"
+            In the minute from 2026-11-22 03:40:00 UTC, Tanist did not act on inc-10, because the guard stopped its plan
+              (record 11 from 2026-11-22 03:31:00.002)
+                Paused: Tanist is paused
+                BlastRadius: 2 brokers are unreachable at once, and the limit is 1: check the network first
+              b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
+              the mode was auto (record 3)
+              2026-11-22 03:40:00.000 olga resumed Tanist (record 14)
+              record 14 from 2026-11-22 03:40:00.000 is the last one
+            Source: records 3, 10, 11, 14 (tanist audit show NUMBER)
+        "#]],
+    );
+}
+
+#[test]
+fn why_about_an_incident_shows_result_timeline_and_scores() {
+    asks(
+        "inc-4",
+        expect![[r#"
+            inc-4: b1 has crashed; the new leaders were confirmed 210 ms after Tanist first failed to reach the broker;
+              the broker is healthy and leads its partitions again
+              2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
+                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
+                  follows the metadata log
+              2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions and elect
+                new leaders (record 5)
+              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it led 4 partitions (record 6)
+                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it no longer follows the
+                  metadata log
+              2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
+                  +0.0 ms Tanist's leader cannot reach the broker
+                   +31 ms n1 and n2 confirm the failure; the plan is ready
+                   +34 ms two nodes have stored the plan
+                   +35 ms step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
+                   +61 ms step 1 answered by Kafka
+                  +210 ms two brokers show the new leaders
+                step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
+              2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
+              New leaders (lower scores are better)
+                orders-0..2: b3 (Kafka alone would choose b2)
+                  b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
+                  b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                  b1: not eligible, because it is the failed broker
+                orders-7: b2 (Kafka alone would choose the same)
+                  b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                  b1: not eligible, because it is the failed broker
+                  b3: not eligible, because it was not in the ISR
+            Source: records 4, 5, 6, 7, 8 (tanist audit show NUMBER)
+        "#]],
+    );
+}
+
+#[test]
+fn why_about_a_broker_at_a_time_ignores_later_records() {
+    asks(
+        "b3 at 03:35",
+        expect![[r#"
+            inc-10: b3 does not respond; Tanist did not act: Tanist is paused; 2 brokers are unreachable at once, and the
+              limit is 1: check the network first; the incident is still open
+              2026-11-22 03:31:00.000 b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
+                n1 timed out for 1.24 s, n2 timed out for 1.24 s, n3 timed out for 1.24 s; it is 3 records behind in the
+                  metadata log; no client writes to its partitions; 2 brokers are unreachable at once
+              2026-11-22 03:31:00.002 Tanist does not act: Tanist is paused; 2 brokers are unreachable at once, and the
+                limit is 1: check the network first (record 11)
+              2026-11-22 03:32:00.000 Tanist has not acted for 1 min: Tanist is paused; 2 brokers are unreachable at once,
+                and the limit is 1: check the network first (record 12)
+              2026-11-22 03:32:00.001 page: clients cannot reach the leader of 4 partitions: b3 does not respond. Tanist
+                does not act: Tanist is paused. Start b3 again, or replace it. (record 13)
+            inc-4: b1 has crashed; the new leaders were confirmed 210 ms after Tanist first failed to reach the broker;
+              the broker is healthy and leads its partitions again
+              2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
+                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
+                  follows the metadata log
+              2026-11-22 03:12:07.041 Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions and elect
+                new leaders (record 5)
+              2026-11-22 03:12:07.300 new diagnosis: b1 has crashed (BrokerCrashed); it led 4 partitions (record 6)
+                n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it no longer follows the
+                  metadata log
+              2026-11-22 03:12:07.460 plan 5e5e5e5e5e5e: done and verified (record 7)
+                  +0.0 ms Tanist's leader cannot reach the broker
+                   +31 ms n1 and n2 confirm the failure; the plan is ready
+                   +34 ms two nodes have stored the plan
+                   +35 ms step 1 sent (take b1 out of the ISR of 4 partitions and elect new leaders)
+                   +61 ms step 1 answered by Kafka
+                  +210 ms two brokers show the new leaders
+                step 1: done for orders-0..1, orders-7; not done for orders-2: the cluster had changed
+              2026-11-22 03:20:00.000 incident closed: the broker is healthy and leads its partitions again (record 8)
+              New leaders (lower scores are better)
+                orders-0..2: b3 (Kafka alone would choose b2)
+                  b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
+                  b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                  b1: not eligible, because it is the failed broker
+                orders-7: b2 (Kafka alone would choose the same)
+                  b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                  b1: not eligible, because it is the failed broker
+                  b3: not eligible, because it was not in the ISR
+            Source: records 4, 5, 6, 7, 8, 10, 11, 12, 13 (tanist audit show NUMBER)
+        "#]],
+    );
+}
+
+#[test]
+fn short_answers_have_at_most_ten_lines() {
+    let short = |question: &str| {
+        let explanation = why(&question.parse().unwrap(), &history(), ReadFrom::START);
+        answer(&OperatorResponse::Explained(explanation), Style::plain(200))
+    };
+    let all = ["inc-4", "b3", "orders-7", "03:31", "not b3 orders-7"].map(short).join("\n");
+    expect![[r#"
+        inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
+          impact: 4 partitions had no working leader for 210 ms
+          new leaders: b2 and b3
+          Kafka alone: about 8.90 s (calculated)
+          ended at 2026-11-22 03:20:00 UTC: the broker is healthy and leads its partitions again
+        Details: tanist why inc-4 --details
+
+        inc-10, since 2026-11-22 03:30:59 UTC: b3 does not respond
+          impact: 4 partitions had no working leader
+          Kafka alone: about 8.90 s (calculated)
+          now: Tanist is paused; 2 brokers are unreachable at once, and the limit is 1: check the network first
+          not ended yet; to see how b3 is now: tanist status
+        inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
+        Details: tanist why b3 --details
+
+        b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
+          b1 is unreachable (LeaderUnreachable); it led 4 partitions
+        b2 was the only eligible replica
+        Details: tanist why partition orders-7 --details
+
+        In the minute from 2026-11-22 03:31:00 UTC, Tanist did not act on inc-10, because the guard stopped its plan (record 11 from 2026-11-22 03:31:00.002)
+            Paused: Tanist is paused
+            BlastRadius: 2 brokers are unreachable at once, and the limit is 1: check the network first
+          b3 does not respond (BrokerUnresponsive); it led 4 partitions (record 10)
+          olga had paused Tanist since 2026-11-22 03:30:00.000: "moving racks" (record 9)
+          the mode was auto (record 3)
+          Tanist did not act on inc-10 from 2026-11-22 03:31:00.000 to 2026-11-22 03:32:00.000: Paused, BlastRadius (record 12)
+          after record 11, Tanist wrote nothing for 59.9 s
+        Source: records 3, 9, 10, 11, 12 (tanist audit show NUMBER)
+
+        b2 became leader of orders-7 in inc-4 at 2026-11-22 03:12:07 UTC (record 5)
+          b1 is unreachable (LeaderUnreachable); it led 4 partitions
+        b3 was not eligible, because it was not in the ISR
+        Details: tanist why not b3 partition orders-7 --details
+    "#]].assert_eq(&all);
+    assert!(all.split("\n\n").all(|answer| answer.lines().count() <= 10));
+}
+
+#[test]
+fn why_calculates_with_the_session_timeout_of_the_cluster() {
+    let told = |timeout| super::why(&"inc-4".parse().unwrap(), &history(), ReadFrom::START, timeout).lines;
+    let kafka_alone = |time: &str| format!("  Kafka alone: about {time} (calculated)");
+    assert!(told(DEFAULT_SESSION_TIMEOUT).contains(&kafka_alone("8.90 s")));
+    let slower = told(DEFAULT_SESSION_TIMEOUT + Duration::from_secs(9));
+    assert!(slower.contains(&kafka_alone("17.9 s")), "{slower:?}");
+}
+
+#[test]
+fn later_plan_does_not_count_if_kafka_has_replaced_the_leaders() {
+    let mut records: Vec<Record> = history().into_iter().map(|(_, record)| record).collect();
+    records.retain(|record| record.incident == Some(IncidentId(4)));
+    let report = |records: &[Record]| {
+        IncidentReport::from_records(&records.iter().collect::<Vec<_>>(), DEFAULT_SESSION_TIMEOUT).unwrap()
+    };
+    assert!(matches!(report(&records).response, IncidentResponse::MovedLeadership { .. }));
+    // Tanist was paused until Kafka had helped.
+    let mut waited = records[1].clone();
+    let Body::Decided(decision) = &mut waited.body else { panic!("{waited:?}") };
+    (decision.plan, decision.plan_digest) = (None, None);
+    decision.verdict = DecisionVerdict::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
+    records.insert(1, waited);
+    let report = report(&records);
+    assert!(matches!(report.response, IncidentResponse::NoAction(_)), "{report:?}");
+    assert!(matches!(report.kafka_alone, Some(Outage::Measured(_))), "{report:?}");
+}
+
+#[test]
+fn each_failure_of_an_incident_has_its_own_report() {
+    let mut records: Vec<Record> = history().into_iter().map(|(_, record)| record).collect();
+    records.retain(|record| record.incident == Some(IncidentId(4)));
+    records.retain(|record| !matches!(record.body, Body::IncidentClosed { .. }));
+    let mut again = records[0].clone();
+    let Body::IncidentOpened(finding) = again.body else { panic!("{again:?}") };
+    again.wall_ms += 600_000;
+    again.body = Body::FailedAgain(Finding { partitions_led: 9, ..finding });
+    records.push(again);
+    let reports = IncidentReport::each_failure(&records.iter().collect::<Vec<_>>(), DEFAULT_SESSION_TIMEOUT);
+    let [last, first] = reports.as_slice() else { panic!("{reports:?}") };
+    assert_eq!((last.partitions_led, last.end, &last.response), (9, None, &IncidentResponse::Unfinished));
+    assert!(matches!(first.response, IncidentResponse::MovedLeadership { .. }), "{first:?}");
+    assert_eq!(first.end.map(|end| end.wall_ms), Some(last.began_wall_ms));
+}
+
+#[test]
+fn page_of_a_minute_comes_first_with_its_end() {
+    let mut records = history();
+    let first = |records: &[_]| why(&"03:32".parse().unwrap(), records, ReadFrom::START).lines.remove(0);
+    let page = first(&records);
+    assert!(page.starts_with("page at 2026-11-22 03:32:00") && page.contains(", not over yet: "), "{page}");
+    let (mut index, mut end) = records.last().unwrap().clone();
+    let key = records.iter().find_map(|(_, record)| match &record.body {
+        Body::Alert { alert } => Some(alert.key.clone()),
+        _ => None,
+    });
+    (index.0, end.body) = (index.0 + 1, Body::AlertEnded { key: key.unwrap() });
+    records.push((index, end));
+    assert!(first(&records).contains(", over since 2026-11-22 03:40:00"), "{}", first(&records));
+}
+
+#[test]
+fn why_about_an_unknown_subject_finds_no_record() {
+    for question in ["payments-3", "b9", "inc-99", "why not b9", "why b3 orders-7"] {
+        let answer = why(&question.parse().unwrap(), &history(), ReadFrom::START);
+        assert!(answer.lines.iter().all(|line| line.starts_with("no record")), "{question}: {:?}", answer.lines);
+    }
+    assert_eq!(why(&"b9".parse().unwrap(), &history(), ReadFrom::START).found, AnswerFound::No);
+    assert_eq!(why(&"b1".parse().unwrap(), &[], ReadFrom::START).found, AnswerFound::No);
+    assert_eq!(
+        why(&"03:12".parse().unwrap(), &[], ReadFrom::START).lines,
+        ["no record is from 03:12:00 UTC or earlier"]
+    );
+}
+
+/// Returns the audit log with a failback after the first incident.
+fn with_failback() -> Vec<(RecordIndex, Record)> {
+    let mut records = history();
+    let (_, mut back) = records[4].clone();
+    let Body::Decided(decision) = &mut back.body else { panic!("{back:?}") };
+    decision.finding = None;
+    let plan = decision.plan.as_mut().unwrap();
+    plan.origin = Origin::Failback { broker: b(1), incident: IncidentId(4) };
+    plan.choices = vec![LeaderChoice {
+        partitions: orders([0, 1, 2, 7]),
+        chosen: Some(b(1)),
+        kafka_choice: None,
+        candidates: Vec::new(),
+    }];
+    back.wall_ms = records.last().unwrap().1.wall_ms;
+    records.push((RecordIndex(15), back));
+    records
+}
+
+#[test]
+fn why_after_a_failback_names_the_restored_replica_order() {
+    let explanation = why(&"orders-7 details".parse().unwrap(), &with_failback(), ReadFrom::START);
+    shows(
+        &OperatorResponse::Explained(explanation),
+        expect![[r#"
+            b1 was chosen as leader of orders-7 in inc-4 at 2026-11-22 03:40:00 UTC (record 15)
+              Guard: allows the plan
+            b1 is first in the replica order from before inc-4, which Tanist restored
+              orders-0..2, orders-7: b1, the first in the restored replica order
+            older decisions about this partition: 1 (add an incident or a time to the question)
+            Source: record 15 (tanist audit show NUMBER)
+        "#]],
+    );
+}
+
+#[test]
+fn why_claims_nothing_about_records_that_were_not_read() {
+    let records: Vec<_> = history().into_iter().skip(13).collect();
+    let told = |read| why(&"03:40".parse().unwrap(), &records, read).lines.join("\n");
+    assert!(told(ReadFrom::START).contains("no incident was open, because no majority of the nodes saw a failure"));
+    let cut = told(ReadFrom::from(Some(RecordIndex(14))));
+    assert!(!cut.contains("no incident was open"), "{cut}");
+    assert!(cut.contains("records before 14 were not read"), "{cut}");
+}
+
+/// Answers a question about a cluster with Kafka's default settings.
+fn why(question: &WhyQuestion, records: &[(RecordIndex, Record)], read: ReadFrom) -> Explanation {
+    super::why(question, records, read, DEFAULT_SESSION_TIMEOUT)
+}
+
+/// Compares the answer from the fixture's records with `expected`.
+fn asks(question: &str, expected: Expect) {
+    let explanation = why(&format!("{question} details").parse().unwrap(), &history(), ReadFrom::START);
+    shows(&OperatorResponse::Explained(explanation), expected);
+}
+
+/// Compares an answer with `expected` at a width of 110 columns.
+fn shows(shown: &OperatorResponse, expected: Expect) {
+    expected.assert_eq(&answer(shown, Style::plain(110)));
+}

@@ -1,0 +1,297 @@
+//! Checks the texts of alerts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use expect_test::{Expect, expect};
+
+use crate::render::alerts::{
+    AffectedPartitions, AlertText, FailedBroker, Outage, Recovery, Response, StuckFollowers, cluster, controllers_down,
+    new_connections_fail, outage, slow_copies,
+};
+use tanist_model::finding::FindingKind;
+use tanist_model::fixture::{ORDERS, PLAN, b, orders};
+use tanist_model::ids::{BrokerId, ControllerId, IncidentId};
+use tanist_model::login::LoginFailure;
+use tanist_model::observation::ProbeError;
+use tanist_model::record::Inaction;
+use tanist_model::ruling::Objection;
+use tanist_model::throttle::ThrottledCopies;
+use tanist_model::topology::{BrokerState, Registration, Topic, Topology};
+
+fn topology() -> Topology {
+    let registration = Registration { rack: None, state: BrokerState::Active };
+    let topic = Topic { name: "orders".to_owned(), internal: false, min_isr: Some(2) };
+    Topology {
+        brokers: (1..=4).map(|id| (b(id), registration.clone())).collect(),
+        topics: [(ORDERS, topic)].into(),
+        ..Topology::default()
+    }
+}
+
+fn failed(broker: i32, kind: FindingKind, failures: u16, recovery: Recovery) -> FailedBroker {
+    FailedBroker { broker: BrokerId(broker), kind, failures, recovery }
+}
+
+fn check(brokers: &[FailedBroker], partitions: AffectedPartitions, response: Response<'_>, expected: Expect) {
+    let (incident, brokers, errors, topology) = (IncidentId(4), brokers.to_vec(), BTreeSet::new(), topology());
+    shows(&outage(&Outage { incident, brokers, partitions, response, errors, topology: &topology }), &expected);
+}
+
+fn shows(text: &AlertText, expected: &Expect) {
+    let mut shown = format!("{}\n", text.title);
+    for detail in &text.details {
+        writeln!(shown, "- {detail}").unwrap();
+    }
+    expected.assert_eq(&shown);
+}
+
+const CRASHED: FailedBroker =
+    FailedBroker { broker: BrokerId(2), kind: FindingKind::BrokerCrashed, failures: 1, recovery: Recovery::Down };
+
+#[test]
+fn alert_about_a_handled_failure_asks_for_a_new_broker() {
+    let partitions = AffectedPartitions { at_min_isr: orders([0, 4]), ..AffectedPartitions::default() };
+    let failed_over = Response::FailedOver { partitions: 2, after: Duration::from_millis(430) };
+    check(
+        &[CRASHED],
+        partitions,
+        failed_over,
+        expect![[r#"
+        b2 has crashed, and other brokers have taken over
+        - Its 2 partitions had new leaders after 430 ms.
+        - Start b2 again, or replace it.
+        - 2 partitions have no copy to spare. Do not stop another broker until this alert ends.
+        - Details: tanist why inc-4
+    "#]],
+    );
+    let back = FailedBroker { recovery: Recovery::CatchingUp, ..CRASHED };
+    check(
+        &[back],
+        AffectedPartitions::default(),
+        failed_over,
+        expect![[r#"
+        b2 is back, but not all of its replicas are in sync yet
+        - Do not stop another broker until this alert ends.
+        - Details: tanist why inc-4
+    "#]],
+    );
+    let often = FailedBroker { failures: 4, ..CRASHED };
+    check(
+        &[often],
+        AffectedPartitions::default(),
+        Response::None,
+        expect![[r#"
+        b2 has crashed 4 times
+        - Start b2 again, or replace it.
+        - Details: tanist why inc-4
+    "#]],
+    );
+}
+
+#[test]
+fn refused_writes_are_explained_by_followers_that_do_not_copy() {
+    let partitions = AffectedPartitions { under_min_isr: orders([0, 4]), ..AffectedPartitions::default() };
+    let stuck = StuckFollowers { followers: [b(1), b(3)].into(), leaders: [b(2)].into() };
+    shows(
+        &cluster(&partitions, &stuck, None, &topology()),
+        &expect![[r#"
+        orders-0 and orders-4 refuse acks=all writes: b1 and b3 do not copy from b2
+        - More replicas must copy their records before writes with acks=all work again.
+        - Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one.
+    "#]],
+    );
+}
+
+#[test]
+fn failed_failback_names_the_broker_and_what_to_check() {
+    check(
+        &[failed(2, FindingKind::BrokerCrashed, 1, Recovery::InSync)],
+        AffectedPartitions::default(),
+        Response::FailbackFailed(b(2)),
+        expect![[r#"
+            b2 cannot lead its partitions again, because other brokers do not copy from it
+            - Tanist returned one partition and took it back. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
+            - Details: tanist why inc-4
+        "#]],
+    );
+}
+
+#[test]
+fn title_names_a_reassignment_that_waits_for_the_broker() {
+    let partitions = AffectedPartitions { reassigning: orders([0]), ..AffectedPartitions::default() };
+    check(
+        &[CRASHED],
+        partitions,
+        Response::FailedOver { partitions: 2, after: Duration::from_millis(430) },
+        expect![[r#"
+            b2 has crashed, and the reassignment of orders-0 waits for it
+            - Its 2 partitions had new leaders after 430 ms.
+            - Start b2 again, or replace it.
+            - Until then, the reassignment of orders-0 cannot finish. To use another broker instead: kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional --reassignment-json-file FILE
+            - Details: tanist why inc-4
+        "#]],
+    );
+}
+
+#[test]
+fn alert_about_a_low_throttle_says_how_to_raise_it() {
+    let takes = Some(Duration::from_hours(24 * 365 * 20));
+    let (partitions, brokers) = (orders([0]), [BrokerId(1), BrokerId(4)].into());
+    let copies = ThrottledCopies { partitions, brokers, bytes_per_s: 10, takes };
+    shows(
+        &slow_copies(&copies, &topology()),
+        &expect![[r#"
+            copying orders-0 will take 20 years, because replication is limited to 10 bytes/s
+            - Somebody has set this limit on b1 and b4.
+            - Set a higher one in bytes per second, such as 50 MB/s, on each of them: kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type brokers --entity-name BROKER --add-config leader.replication.throttled.rate=50000000,follower.replication.throttled.rate=50000000
+        "#]],
+    );
+}
+
+#[test]
+fn broker_that_keeps_pausing_is_named_with_the_likely_cause() {
+    let stable_time = Duration::from_mins(5);
+    check(
+        &[failed(2, FindingKind::BrokerUnresponsive, 1, Recovery::Pausing)],
+        AffectedPartitions::default(),
+        Response::WillFailBack { stable_time },
+        expect![[r#"
+            b2 keeps pausing for seconds
+            - It leads its partitions again when it has been healthy for 5 min. To do this now: tanist undo inc-4
+            - Frequent causes are garbage collection with too small a heap, and a disk that hangs. Check the broker's GC log, then the disks and the CPU of its host.
+            - Details: tanist why inc-4
+        "#]],
+    );
+}
+
+#[test]
+fn failing_new_connections_are_explained() {
+    let failing = |error| BTreeMap::from([(b(1), error), (b(2), error)]);
+    shows(
+        &new_connections_fail(&failing(ProbeError::ConnectionLimit), false, BTreeSet::new()),
+        &expect![[r#"
+            new connections to b1 and b2 fail
+            - Open connections still work, so clients fail only when they connect again. Until this is fixed, restart neither brokers nor clients.
+            - The log of the broker says why. Check whether its certificate has expired, whether it has too many open files, and its settings max.connections and max.connections.per.ip.
+        "#]],
+    );
+    let expired = ProbeError::LoginFailed(LoginFailure::CertificateExpired);
+    shows(
+        &new_connections_fail(&failing(expired), true, BTreeSet::new()),
+        &expect![[r#"
+            new connections to all brokers fail
+            - Open connections still work, so clients fail only when they connect again. Until this is fixed, restart neither brokers nor clients.
+            - The certificates of the brokers have expired. Renew them now.
+        "#]],
+    );
+}
+
+#[test]
+fn alert_about_controllers_says_whether_another_one_may_fail() {
+    shows(
+        &controllers_down(&[ControllerId(102)], false),
+        &expect![[r#"
+            the Kafka controller k102 is down
+            - If one more controller fails, no partition can get a new leader.
+            - Start k102 again, or check the network between the controllers.
+        "#]],
+    );
+    shows(
+        &controllers_down(&[ControllerId(102), ControllerId(103)], true),
+        &expect![[r#"
+            the Kafka controllers k102 and k103 are down
+            - Start k102 and k103 again, or check the network between the controllers.
+        "#]],
+    );
+}
+
+#[test]
+fn alert_about_offline_partitions_names_the_last_copy() {
+    let partitions =
+        AffectedPartitions { offline: orders([0, 4]), last_copies: [b(2)].into(), ..AffectedPartitions::default() };
+    check(
+        &[CRASHED],
+        partitions,
+        Response::None,
+        expect![[r#"
+            orders-0 and orders-4 have no leader: b2 has crashed
+            - Only b2 has a complete copy. Start b2 first, and do not replace its disks.
+            - Details: tanist why inc-4
+        "#]],
+    );
+    let partitions = AffectedPartitions { offline: orders(0..8), ..AffectedPartitions::default() };
+    let all: Vec<_> = (1..=4).map(|id| failed(id, FindingKind::BrokerCrashed, 1, Recovery::Down)).collect();
+    check(
+        &all,
+        partitions,
+        Response::None,
+        expect![[r#"
+            8 partitions have no leader: all 4 brokers are down
+            - Kafka knows no broker with a complete copy. Start all brokers that are down.
+            - Details: tanist why inc-4
+        "#]],
+    );
+}
+
+#[test]
+fn alert_says_why_tanist_does_not_act() {
+    let held = Inaction::Held(vec![Objection::Paused]);
+    let partitions = AffectedPartitions { leader_unreachable: 1, ..AffectedPartitions::default() };
+    check(
+        &[CRASHED],
+        partitions.clone(),
+        Response::DoesNotAct(&held),
+        expect![[r#"
+        clients cannot reach the leader of 1 partition: b2 has crashed
+        - Tanist does not act: Tanist is paused.
+        - Start b2 again, or replace it.
+        - Details: tanist why inc-4
+    "#]],
+    );
+    check(
+        &[CRASHED],
+        partitions,
+        Response::AwaitsApproval(PLAN),
+        expect![[r#"
+        clients cannot reach the leader of 1 partition: b2 has crashed
+        - A plan waits for your approval: tanist plan show 5e5e5e5e5e5e
+        - Start b2 again, or replace it.
+        - Details: tanist why inc-4
+    "#]],
+    );
+    let kind = FindingKind::MetadataLagging;
+    let lagging = [failed(3, kind, 1, Recovery::Down)];
+    let only_told = Inaction::WarningOnly(kind);
+    check(
+        &lagging,
+        AffectedPartitions::default(),
+        Response::DoesNotAct(&only_told),
+        expect![[r#"
+            b3 lags in the metadata log
+            - Check the broker's disk and its connection to the controllers.
+            - Details: tanist why inc-4
+        "#]],
+    );
+}
+
+#[test]
+fn alert_without_an_incident_names_the_partitions() {
+    let partitions = AffectedPartitions { under_min_isr: orders([7]), ..AffectedPartitions::default() };
+    shows(
+        &cluster(&partitions, &StuckFollowers::default(), None, &topology()),
+        &expect![[r#"
+        orders-7 refuses acks=all writes
+        - More replicas must copy their records before writes with acks=all work again.
+        - Check the brokers that have these partitions: tanist status
+    "#]],
+    );
+    shows(
+        &cluster(&AffectedPartitions::default(), &StuckFollowers::default(), Some(ProbeError::NoAnswer), &topology()),
+        &expect![[r#"
+        no Kafka broker answers
+        - Check whether the brokers run, and whether the Tanist nodes can reach them: tanist status
+    "#]],
+    );
+}

@@ -1,0 +1,270 @@
+//! Checks the texts of answers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use expect_test::{Expect, expect};
+
+use super::shows;
+use tanist_model::fixture::{ORDERS, PLAN, b, history, orders, plan};
+use tanist_model::ids::{Digest, IncidentId, NodeId, Person, RecordIndex, Term};
+use tanist_model::operator::view::{PlanDifference, PlanState, PlanView};
+use tanist_model::operator::{
+    AuditEntry, AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse, RequestRefusal, UserRole,
+};
+use tanist_model::record::{Body, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus};
+use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::time::LogTime;
+
+#[test]
+fn audit_list_has_one_row_per_record() {
+    shows(
+        &OperatorResponse::Records(entries()),
+        expect![[r#"
+            RECORD  TIME (UTC)               ABOUT   WHAT HAPPENED
+            1       2026-11-22 03:10:00.000  -       Tanist now belongs to cluster MkU3OEVBNTcwNTJENDM2Qg
+            2       2026-11-22 03:10:00.001  -       n1 became Tanist's leader (term 7)
+            3       2026-11-22 03:10:00.002  -       new settings are in force (policy 0c0c0c0c0c0c, mode auto)
+            4       2026-11-22 03:12:07.040  inc-4   b1 is unreachable (LeaderUnreachable); it led 4 partitions
+            5       2026-11-22 03:12:07.041  inc-4   Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4
+                                                     partitions and elect new leaders
+            6       2026-11-22 03:12:07.300  inc-4   new diagnosis: b1 has crashed (BrokerCrashed); it led 4 partitions
+            7       2026-11-22 03:12:07.460  inc-4   plan 5e5e5e5e5e5e: done and verified
+            8       2026-11-22 03:20:00.000  inc-4   incident closed: the broker is healthy and leads its partitions
+                                                     again
+            9       2026-11-22 03:30:00.000  -       olga paused Tanist: "moving racks"
+            10      2026-11-22 03:31:00.000  inc-10  b3 does not respond (BrokerUnresponsive); it led 4 partitions
+            11      2026-11-22 03:31:00.002  inc-10  Tanist does not act: Tanist is paused; 2 brokers are unreachable at
+                                                     once, and the limit is 1: check the network first
+            12      2026-11-22 03:32:00.000  inc-10  Tanist has not acted for 1 min: Tanist is paused; 2 brokers are
+                                                     unreachable at once, and the limit is 1: check the network first
+            13      2026-11-22 03:32:00.001  inc-10  page: clients cannot reach the leader of 4 partitions: b3 does not
+                                                     respond. Tanist does not act: Tanist is paused. Start b3 again, or
+                                                     replace it.
+            14      2026-11-22 03:40:00.000  -       olga resumed Tanist
+
+            Details of a record: tanist audit show NUMBER
+        "#]],
+    );
+}
+
+#[test]
+fn audit_show_contains_the_complete_record() {
+    shows(
+        &OperatorResponse::Record(Box::new(entries().swap_remove(4))),
+        expect![[r#"
+            Tanist starts plan 5e5e5e5e5e5e: take b1 out of the ISR of 4 partitions and elect new leaders
+            Finding: b1 is unreachable (LeaderUnreachable); it led 4 partitions
+              n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
+                follows the metadata log
+            Guard: allows the plan
+            Review: none, because no language model is configured
+            Reason: b1 is unreachable
+            Risk: reversible (can be undone in seconds)
+            Steps
+              1. take b1 out of the ISR of 4 partitions and elect new leaders immediately
+                 orders-0..2: b1, b2, b3 becomes b3, b2, b1
+                 orders-7: b1, b2, b3 becomes b2, b3, b1
+                 only if the replicas are unchanged and the new leader is in sync, no reassignment is in progress and a
+                   majority still cannot reach b1
+            Side effects
+              orders-1 could lose 1 acks=1 record
+            New leaders (lower scores are better)
+              orders-0..2: b3 (Kafka alone would choose b2)
+                b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
+                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                b1: not eligible, because it is the failed broker
+              orders-7: b2 (Kafka alone would choose the same)
+                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                b1: not eligible, because it is the failed broker
+                b3: not eligible, because it was not in the ISR
+            Replica order that failback and `tanist undo` restore
+              orders-0..2, orders-7: b1, b2, b3
+
+            record 5 of inc-4 (decided), 2026-11-22 03:12:07.041 UTC, log time 127.041s
+            written by n1 in term 7 under policy 0c0c0c0c0c0c
+        "#]],
+    );
+    shows(
+        &OperatorResponse::Record(Box::new(entries().swap_remove(6))),
+        expect![[r#"
+            plan 5e5e5e5e5e5e: done and verified
+              step 1: done for aaaaaaaa-0..1, aaaaaaaa-7; not done for aaaaaaaa-2: the cluster had changed
+
+            record 7 of inc-4 (outcome), 2026-11-22 03:12:07.460 UTC, log time 127.460s
+            written by n1 in term 7 under policy 0c0c0c0c0c0c
+        "#]],
+    );
+}
+
+#[test]
+fn plan_show_contains_the_complete_plan() {
+    let held = Ruling::Held(vec![
+        Objection::Paused,
+        Objection::CoolDown { broker: b(1), incident: IncidentId(2), until: LogTime(300_000) },
+        Objection::Collateral(orders([0, 1])),
+    ]);
+    let view = PlanView { ruling: Some(held), ..plan_view() };
+    shows(
+        &OperatorResponse::Plan(Box::new(view)),
+        expect![[r#"
+            plan 5e5e5e5e5e5e waits for the approval of 2 different people and expires in 9 min; olga approved it
+            Approve it: tanist approve 5e5e5e5e5e5e
+            Reject it: tanist reject 5e5e5e5e5e5e --reason TEXT
+
+            Guard: stops the plan (3 objections)
+              Paused: Tanist is paused
+              CoolDown: Tanist has just changed b1 in inc-2, and waits up to 5 minutes before it does so again
+              Collateral: orders-0..1 would stop working, which Kafka alone would not cause
+            Reason: b1 is unreachable
+            Risk: reversible (can be undone in seconds)
+            Steps
+              1. take b1 out of the ISR of 4 partitions and elect new leaders immediately
+                 orders-0..2: b1, b2, b3 becomes b3, b2, b1
+                 orders-7: b1, b2, b3 becomes b2, b3, b1
+                 only if the replicas are unchanged and the new leader is in sync, no reassignment is in progress and a
+                   majority still cannot reach b1
+            Side effects
+              orders-1 could lose 1 acks=1 record
+            New leaders (lower scores are better)
+              orders-0..2: b3 (Kafka alone would choose b2)
+                b3: score 27 (lag 0, rack 0, load 100, health 0), replica 3 in the original order
+                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                b1: not eligible, because it is the failed broker
+              orders-7: b2 (Kafka alone would choose the same)
+                b2: score 154 (lag 200, rack 0, load 300, health 0), replica 2 in the original order
+                b1: not eligible, because it is the failed broker
+                b3: not eligible, because it was not in the ISR
+            Replica order that failback and `tanist undo` restore
+              orders-0..2, orders-7: b1, b2, b3
+
+            inc-4, decided in record 5, digest 5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e5e
+        "#]],
+    );
+    shows(
+        &OperatorResponse::Plans(vec![plan_view()]),
+        expect![[r#"
+            PLAN          INCIDENT  REASON             STATE                       STEPS                      RISK
+            5e5e5e5e5e5e  inc-4     b1 is unreachable  waits for the approval of   take b1 out of the ISR of  reversible
+                                                       2 different people and      4 partitions and elect
+                                                       expires in 9 min; olga      new leaders
+                                                       approved it
+
+            Details of a plan: tanist plan show PLAN
+        "#]],
+    );
+}
+
+#[test]
+fn verification_of_a_damaged_audit_log_names_every_fault() {
+    let found = AuditVerification {
+        node: NodeId(2),
+        last: RecordIndex(40),
+        head: Digest([0x11; 32]),
+        faults: vec![
+            ChainFault::Broken { index: RecordIndex(17) },
+            ChainFault::Truncated {
+                last: RecordIndex(40),
+                source: HeadSource::Peer(NodeId(1)),
+                source_last: RecordIndex(43),
+            },
+        ],
+        other_heads: vec![
+            HeadCopy { source: HeadSource::Checkpoint, head: Some((RecordIndex(40), Digest([0x11; 32]))) },
+            HeadCopy { source: HeadSource::Peer(NodeId(3)), head: None },
+        ],
+    };
+    shows(
+        &OperatorResponse::Verified(found),
+        expect![[r#"
+            the audit log of n2 is DAMAGED (2 faults): check the disk of this node, and use the audit log of another node
+              record 17 was changed, inserted or moved
+              the last records are missing: record 40 is the last one here, but 43 according to n1
+            last record 40, hash 1111111111111111111111111111111111111111111111111111111111111111
+            compared with
+              the last checkpoint on disk: record 40, hash 111111111111
+              n3: NOT compared, because it has sent nothing since this node started
+        "#]],
+    );
+}
+
+#[test]
+fn refused_command_says_what_to_do() {
+    let difference = vec![PlanDifference {
+        part: "steps".to_owned(),
+        old: "RemoveFromIsr".to_owned(),
+        new: "ReorderAndElect".to_owned(),
+    }];
+    shows(
+        &OperatorResponse::Superseded { plan: PLAN, by: Some(Digest([0x6f; 32])), difference },
+        expect![[r#"
+            nothing was approved, because plan 5e5e5e5e5e5e is out of date; plan 6f6f6f6f6f6f replaces it:
+              tanist plan show 6f6f6f6f6f6f
+              steps: ReorderAndElect instead of RemoveFromIsr
+        "#]],
+    );
+    shows(
+        &OperatorResponse::NoQuorum { term: Term(9), reachable_nodes: vec![NodeId(2)] },
+        expect![[r#"
+            nothing was changed, because Tanist has no majority (term 9): n2 reaches no other node. To pause Tanist
+              anyway, create a file named PAUSE in the data directory of any node.
+        "#]],
+    );
+    shows(
+        &OperatorResponse::MoreApprovalsNeeded { plan: PLAN, missing: 1 },
+        expect![[r#"
+            you approved plan 5e5e5e5e5e5e; 1 more person must approve it before it runs
+        "#]],
+    );
+    let eve = Person("eve\u{1b}[31m".to_owned());
+    shows(
+        &OperatorResponse::Refused(RequestRefusal::MissingRole { by: eve, needed: UserRole::Approver }),
+        expect![[r#"
+            eve\u{1b}[31m needs the role approver. Send the token of somebody who has it, or ask an admin (tanist people
+              role).
+        "#]],
+    );
+}
+
+#[test]
+fn refused_step_says_how_to_get_the_missing_right() {
+    let mut entry = entries().swap_remove(6);
+    let mut shown = |body: Body, expected: Expect| {
+        entry.record.body = body;
+        shows(&OperatorResponse::Record(Box::new(entry.clone())), expected);
+    };
+    let steps = vec![StepOutcome { step: 1, status: StepStatus::Refused(StepRefusal::Denied), kafka_message: None }];
+    let denied = Outcome { plan: PLAN, steps, status: OutcomeStatus::NotDone, timeline: Vec::new() };
+    shown(
+        Body::Outcome(denied),
+        expect![[r#"
+            plan 5e5e5e5e5e5e: failed without changing anything
+              step 1: refused: Kafka denied access: run `tanist doctor --acls --config FILE` to see how to give this
+                node's user the missing rights
+
+            record 7 of inc-4 (outcome), 2026-11-22 03:12:07.460 UTC, log time 127.460s
+            written by n1 in term 7 under policy 0c0c0c0c0c0c
+        "#]],
+    );
+}
+
+fn entries() -> Vec<AuditEntry> {
+    history().into_iter().map(|(index, record)| AuditEntry { index, hash: None, record }).collect()
+}
+
+fn plan_view() -> PlanView {
+    PlanView {
+        digest: PLAN,
+        incident: IncidentId(4),
+        decision_record: RecordIndex(5),
+        state: PlanState::PendingApproval {
+            approvals_needed: 2,
+            approved_by: BTreeSet::from([Person("olga".to_owned())]),
+            expires_in: Duration::from_secs(540),
+        },
+        plan: plan(),
+        review: None,
+        ruling: Some(Ruling::Allowed),
+        topics: BTreeMap::from([(ORDERS, "orders".to_owned())]),
+    }
+}

@@ -1,0 +1,269 @@
+//! Checks the output of `tanist status`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use expect_test::expect;
+
+use super::shows;
+use crate::render::{Colour, Style, answer};
+use tanist_model::finding::FindingKind;
+use tanist_model::fixture::{PLAN, alert, b};
+use tanist_model::ids::{ClusterId, ControllerId, Digest, IncidentId, NodeId, Rack, RecordIndex, Term};
+use tanist_model::maintenance::Maintenances;
+use tanist_model::observation::{MetadataLagState, ProbeError, ProbeKind, Reachability};
+use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::impact::PartitionsAtRisk;
+use tanist_model::operator::view::{
+    AuditHead, BrokerView, FailbackView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView,
+    PlanState, PlanSummary, Quorum, StatusView, UnavailableProbe,
+};
+use tanist_model::record::{Inaction, NoPlan, OutcomeStatus};
+use tanist_model::ruling::Objection;
+use tanist_model::snapshot::MissingData;
+use tanist_model::tanist_setting::ChangedSettings;
+use tanist_model::time::LogTime;
+use tanist_model::topology::BrokerState;
+
+#[test]
+fn status_shows_incidents_before_tables() {
+    shows(
+        &OperatorResponse::Status(Box::new(status())),
+        expect![[r#"
+            clients can use all partitions; 2 of 3 brokers reachable, 1 open incident, 1 alert (03:32:00 UTC)
+
+            Open incidents
+              inc-4: b1 has crashed; Tanist would act, but the mode is observe: tanist plan show 5e5e5e5e5e5e (open for 1
+                min 1 s; details: tanist why inc-4)
+
+            Alerts
+              page since 2026-11-22 03:31:00.000 UTC: clients cannot reach the leader of 4 partitions: b3 does not
+                respond. Tanist does not act: Tanist is paused. Start b3 again, or replace it.
+
+            Plans
+              5e5e5e5e5e5e for inc-4 is running (details: tanist plan show 5e5e5e5e5e5e)
+
+            BROKER  RACK          STATE   LEADS  REPLICAS  REACHED BY
+            b1      r1            active  4      12        n1 and n2: lagging, and refused for 1.40 s; n3: no report
+            b2      r2\u{1b}[31m  active  4      12        n3: no report; n1 and n2: reachable for 1.40 s
+            b3      r3            active  4      12        n2: lagging, and late for 1.40 s; n3: no report; n1:
+                                                           reachable for 1.40 s
+
+            NODE  ROLE      LAST REPORT  HEALTH SCORE         KAFKA CONTROLLER
+            n1    leader    this node    0 (0 best, 8 worst)  reachable
+            n2    follower  120 ms ago   5 (0 best, 8 worst)  NOT reachable
+            n3    unknown   none         unknown              unknown
+
+            cluster MkU3OEVBNTcwNTJENDM2Qg, active controller k101, mode auto, led by n1, policy 0c0c0c0c0c0c, term 7, 12
+              records in the audit log
+
+            Data that this node lacks
+              the report of n3, the log end offsets of b1
+        "#]],
+    );
+}
+
+#[test]
+fn status_says_what_happens_next_for_each_incident() {
+    let check = |state: Option<IncidentState>, failed_over, failback: Option<u64>, expected: &str| {
+        let mut view = status();
+        let stable_time = Duration::from_secs(300);
+        let failback =
+            failback.map(|left| FailbackView { stable_time, remaining: Duration::from_secs(left), delay: None });
+        view.incidents = vec![IncidentView { state, failed_over, failback, ..view.incidents.remove(0) }];
+        let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
+        assert!(text.contains(&format!("  inc-4: {expected} (open for 1 min 1 s")), "{expected:?} is not in\n{text}");
+    };
+    let no_action = |why| Some(IncidentState::NoAction(why));
+    let crashed = Inaction::NothingToDo(FindingKind::BrokerCrashed);
+    check(None, false, None, "b1 has crashed; Tanist has not decided yet");
+    let moving = "b1 has crashed; Tanist is moving the leadership of its partitions";
+    check(Some(IncidentState::InFlight(PLAN)), true, None, moving);
+    check(
+        Some(IncidentState::PendingApproval(PLAN)),
+        false,
+        None,
+        "b1 has crashed; a plan waits for your approval: tanist plan show 5e5e5e5e5e5e",
+    );
+    check(
+        Some(IncidentState::Executed { plan: PLAN, status: OutcomeStatus::Done }),
+        true,
+        None,
+        "b1 has crashed; other brokers lead its partitions. Start b1 again",
+    );
+    check(
+        no_action(Inaction::Held(vec![Objection::Paused])),
+        false,
+        None,
+        "b1 has crashed; Tanist does not act: Tanist is paused",
+    );
+    let waits = "b1 is back; Tanist returns its leadership in 3 min 20 s, when it has been healthy for 5 min";
+    check(no_action(crashed), true, Some(200), waits);
+    let catches_up = "b1 is back; Tanist returns its leadership as soon as its replicas are in sync";
+    check(no_action(Inaction::NoPlan(NoPlan::NotStableYet)), true, Some(0), catches_up);
+}
+
+#[test]
+fn status_begins_with_a_lost_majority_and_a_pause() {
+    let view = StatusView {
+        leader: None,
+        quorum: Quorum::Lost,
+        paused: Some(PauseView::ByFile { node: NodeId(1) }),
+        cluster: None,
+        controller: None,
+        nodes: vec![],
+        brokers: vec![],
+        incidents: vec![],
+        plans: vec![],
+        changes: vec![],
+        alerts: vec![],
+        missing: BTreeSet::new(),
+        problems: vec!["Kafka answers with another cluster's id: set node.cluster".to_owned()],
+        ..status()
+    };
+    shows(
+        &OperatorResponse::Status(Box::new(view)),
+        expect![[r#"
+            no broker is known yet, no open incidents, no alerts (03:32:00 UTC)
+            TANIST CANNOT ACT: it has no leader, because two of its three nodes must reach each other. Start the nodes
+              that are down and check the network between them.
+            PAUSED by the file PAUSE in the data directory of n1. To continue, delete this file.
+
+            Problems of this node
+              Kafka answers with another cluster's id: set node.cluster
+
+            cluster unknown, active controller unknown, mode auto, policy 0c0c0c0c0c0c, term 7, 12 records in the audit
+              log
+        "#]],
+    );
+}
+
+#[test]
+fn status_says_how_to_get_missing_data() {
+    let one = |why, probe, broker: Option<i32>| UnavailableProbe { error: why, probe, broker: broker.map(b) };
+    let view = StatusView {
+        unavailable_probes: BTreeSet::from([
+            one(ProbeError::Denied, ProbeKind::Offsets, Some(1)),
+            one(ProbeError::Denied, ProbeKind::LogDirs, Some(2)),
+            one(ProbeError::WrongCluster, ProbeKind::Metadata, None),
+            one(ProbeError::NoAnswer, ProbeKind::Quorum, None),
+        ]),
+        missing: BTreeSet::from([MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer)]),
+        incidents: vec![],
+        plans: vec![],
+        changes: vec![],
+        alerts: vec![],
+        ..status()
+    };
+    let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(110));
+    let told = &text[text.find("\nThis node cannot check").unwrap()..];
+    expect![[r#"
+
+        This node cannot check
+          the log directories, the log end offsets of b1 and b2 (access denied): run
+            `tanist doctor --acls --config FILE` to see how to give this node's user the missing rights
+          the cluster metadata (different cluster): this node belongs to cluster MkU3OEVBNTcwNTJENDM2Qg: correct
+            kafka.bootstrap.servers in its settings
+          the active controller and the metadata lag (no answer): check that Kafka is running and that
+            kafka.bootstrap.servers is correct
+
+        Data that this node lacks
+          the active controller and the metadata lag (no answer)
+    "#]]
+    .assert_eq(told);
+}
+
+#[test]
+fn broker_with_failed_log_dir_is_named() {
+    let mut view = status();
+    view.brokers[1].failed_log_dirs = Some(1);
+    let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(110));
+    assert!(text.contains("\nDisks\n  b2 has 1 failed log dir: check its disks\n"), "{text}");
+}
+
+#[test]
+fn node_with_different_settings_is_named() {
+    let mut view = status();
+    view.nodes[1].policy = Some(Digest([0x0d; 32]));
+    let text = answer(&OperatorResponse::Status(Box::new(view)), Style::plain(200));
+    let wanted = "Settings\n  n2 has different settings (policy 0d0d0d0d0d0d, but 0c0c0c0c0c0c is in force)";
+    assert!(text.contains(wanted), "{text}");
+}
+
+#[test]
+fn output_has_colours_only_on_a_terminal() {
+    let answer_with = |colour| answer(&OperatorResponse::Status(Box::new(status())), Style { width: 110, colour });
+    assert!(answer_with(Colour::Ansi).contains("\u{1b}["));
+    assert!(!answer_with(Colour::Plain).contains('\u{1b}'), "a rack's name steers the terminal");
+}
+
+fn status() -> StatusView {
+    let seen = |reachability, metadata_lag| ObservationView {
+        reachability,
+        unchanged_for: Duration::from_millis(1_400),
+        metadata_lag,
+    };
+    let green = seen(Reachability::Reachable, MetadataLagState::CaughtUp);
+    let node = |id, heard, local_health| NodeView {
+        id: NodeId(id),
+        heard_ago: heard,
+        local_health,
+        reaches_controller: local_health.map(|score| score < 4),
+        policy: local_health.map(|_| Digest([0x0c; 32])),
+    };
+    let broker = |id, rack: &str, seen: Vec<(u64, ObservationView)>| BrokerView {
+        id: b(id),
+        rack: Some(Rack(rack.to_owned())),
+        state: BrokerState::Active,
+        partitions_led: 4,
+        replicas: 12,
+        trouble: None,
+        observations: seen.into_iter().map(|(node, seen)| (NodeId(node), seen)).collect(),
+        failed_log_dirs: Some(0),
+        detection: None,
+    };
+    let dead = seen(Reachability::Refused, MetadataLagState::Missing);
+    StatusView {
+        now_wall_ms: 1_795_318_320_000,
+        impacts: Vec::new(),
+        at_risk: PartitionsAtRisk::default(),
+        works_again_for: None,
+        node: NodeId(1),
+        cluster: Some(ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned())),
+        leader: Some(NodeId(1)),
+        term: Term(7),
+        quorum: Quorum::Present,
+        mode: Mode::Auto,
+        settings: ChangedSettings::new(),
+        paused: None,
+        maintenance: Maintenances::new(),
+        policy: Digest([0x0c; 32]),
+        nodes: vec![
+            node(1, Some(Duration::ZERO), Some(0)),
+            node(2, Some(Duration::from_millis(120)), Some(5)),
+            node(3, None, None),
+        ],
+        controller: Some(ControllerId(101)),
+        brokers: vec![
+            broker(1, "r1", vec![(1, dead), (2, dead)]),
+            broker(2, "r2\u{1b}[31m", vec![(1, green), (2, green)]),
+            broker(3, "r3", vec![(1, green), (2, seen(Reachability::Late, MetadataLagState::Lagging(2)))]),
+        ],
+        incidents: vec![IncidentView {
+            id: IncidentId(4),
+            kind: FindingKind::BrokerCrashed,
+            broker: b(1),
+            open_for: Duration::from_secs(61),
+            state: Some(IncidentState::WouldAct(PLAN)),
+            failed_over: false,
+            failback: None,
+        }],
+        plans: vec![PlanSummary { digest: PLAN, incident: IncidentId(4), state: PlanState::InFlight }],
+        changes: vec![],
+        alerts: vec![alert()],
+        audit: AuditHead { index: RecordIndex(12), hash: None, at: LogTime(127_041) },
+        unavailable_probes: BTreeSet::new(),
+        missing: BTreeSet::from([MissingData::Report(NodeId(3)), MissingData::LogEnds(b(1))]),
+        problems: vec![],
+    }
+}

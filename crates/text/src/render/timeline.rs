@@ -1,0 +1,151 @@
+//! The life of an incident: first the result, then each record with its time, then why these leaders were chosen.
+
+use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::plan::Origin;
+use tanist_model::record::{Body, Decision, DecisionVerdict, FailoverStage, Outcome, OutcomeStatus, Record};
+
+use super::formatting::{TopicNames, count_text, join_sentences, micros_text, utc_text};
+use super::history::{names_in, outcome_lines, summary};
+use super::plans::choice_lines;
+use super::sentences;
+
+/// Lists the candidates for at most this many groups of partitions.
+const TIMELINE_CHOICES_MAX: usize = 4;
+
+/// Returns the life of an incident line by line, or nothing if no record belongs to it.
+pub(super) fn incident_timeline(incident: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<String> {
+    let own: Vec<&(RecordIndex, Record)> =
+        records.iter().filter(|(_, record)| record.incident == Some(incident)).collect();
+    if own.is_empty() {
+        return Vec::new();
+    }
+    let mut names = TopicNames::default();
+    for (_, record) in &own {
+        names.extend(&names_in(record));
+    }
+    let mut lines = vec![format!("{incident}: {}", result(&own, &names))];
+    let mut decision: Option<&Decision> = None;
+    let mut choices = Vec::new();
+    for (index, record) in &own {
+        lines.push(format!("  {} {} (record {index})", utc_text(record.wall_ms), summary(record, &names)));
+        match &record.body {
+            Body::IncidentOpened(finding)
+            | Body::FailedAgain(finding)
+            | Body::IncidentReclassified { to: finding, .. } => {
+                lines.push(format!("    {}", sentences::evidence(finding)));
+            }
+            Body::Decided(decided) => decision = Some(decided),
+            Body::Outcome(outcome) => {
+                lines.extend(stage_lines(outcome, decision));
+                lines.extend(outcome_lines(outcome, &names).into_iter().map(|line| format!("  {line}")));
+                choices.extend(decision.iter().flat_map(|decision| &decision.plan).flat_map(|plan| &plan.choices));
+            }
+            _ => {}
+        }
+    }
+    if !choices.is_empty() {
+        lines.push("  New leaders (lower scores are better)".to_owned());
+        let shown = choices.iter().take(TIMELINE_CHOICES_MAX).flat_map(|choice| choice_lines(choice, &names));
+        lines.extend(shown.map(|line| format!("  {line}")));
+    }
+    if TIMELINE_CHOICES_MAX < choices.len() {
+        let more = count_text(choices.len() - TIMELINE_CHOICES_MAX, "more group");
+        lines.push(format!("    and {more} of partitions: see `tanist audit show NUMBER` for the decision"));
+    }
+    lines
+}
+
+/// Says what was wrong, what Tanist did and how it ended.
+fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
+    let bodies = || own.iter().rev().map(|(_, record)| &record.body);
+    let problem = bodies().find_map(|body| match body {
+        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
+            Some(sentences::problem(finding.kind, finding.broker))
+        }
+        _ => None,
+    });
+    // The first plan that worked is the failover. Later plans complete it or return the leadership.
+    let outcomes =
+        own.iter().filter_map(|(_, record)| if let Body::Outcome(one) = &record.body { Some(one) } else { None });
+    let outcome =
+        outcomes.clone().find(|outcome| outcome.status == OutcomeStatus::Done).or_else(|| outcomes.clone().next_back());
+    let decision =
+        || bodies().find_map(|body| if let Body::Decided(one) = body { Some(verdict_text(one, names)) } else { None });
+    let end = bodies().find_map(|body| match body {
+        Body::IncidentClosed { resolution } => Some(sentences::resolution(*resolution)),
+        _ => None,
+    });
+    let parts = [
+        problem,
+        outcome.map(|outcome| outcome_text(outcome, is_planned(own, outcome))).or_else(decision),
+        Some(end.unwrap_or("the incident is still open").to_owned()),
+    ];
+    join_sentences(parts.into_iter().flatten())
+}
+
+fn verdict_text(decision: &Decision, names: &TopicNames) -> String {
+    match &decision.verdict {
+        DecisionVerdict::Act { .. } => "Tanist is acting".to_owned(),
+        DecisionVerdict::WouldAct => "Tanist did not act because the mode is observe".to_owned(),
+        DecisionVerdict::AwaitApproval { .. } => "Tanist's plan needed approval".to_owned(),
+        DecisionVerdict::DoNothing(why) => format!("Tanist did not act: {}", sentences::inaction(why, names)),
+    }
+}
+
+/// Returns whether people or a failback wanted the plan, so that no failure preceded it.
+fn is_planned(own: &[&(RecordIndex, Record)], outcome: &Outcome) -> bool {
+    own.iter().any(|(_, record)| match &record.body {
+        Body::Decided(decision) if decision.plan_digest == Some(outcome.plan) => {
+            decision.plan.as_ref().is_some_and(|plan| !matches!(plan.origin, Origin::Finding { .. }))
+        }
+        _ => false,
+    })
+}
+
+fn outcome_text(outcome: &Outcome, is_planned: bool) -> String {
+    let verified = outcome
+        .timeline
+        .iter()
+        .filter(|entry| matches!(entry.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne));
+    match (outcome.status, verified.map(|entry| entry.after_us).min()) {
+        (OutcomeStatus::Done, _) if is_planned => "Tanist's plan was carried out".to_owned(),
+        (OutcomeStatus::Done, Some(after_us)) => format!(
+            "the new leaders were confirmed {} after Tanist first failed to reach the broker",
+            micros_text(after_us)
+        ),
+        (status, _) => format!("Tanist's plan: {}", sentences::outcome(status)),
+    }
+}
+
+/// Returns the stages of one plan with the time since the leader first failed to reach the broker.
+fn stage_lines(outcome: &Outcome, decision: Option<&Decision>) -> Vec<String> {
+    let mut entries = outcome.timeline.clone();
+    entries.sort_by_key(|entry| (entry.after_us, entry.stage));
+    let line = |entry: &tanist_model::record::TimelineEntry| {
+        format!("    {:>9}  {}", format!("+{}", micros_text(entry.after_us)), stage_text(entry.stage, decision))
+    };
+    entries.iter().map(line).collect()
+}
+
+fn stage_text(stage: FailoverStage, decision: Option<&Decision>) -> String {
+    let action = |number: u16| {
+        let steps = decision.and_then(|decision| decision.plan.as_ref()).map(|plan| &plan.steps);
+        let step = steps.and_then(|steps| steps.iter().find(|step| step.number == number));
+        step.map(|step| format!(" ({})", sentences::action(&step.action))).unwrap_or_default()
+    };
+    match stage {
+        FailoverStage::Suspected => "Tanist's leader cannot reach the broker".to_owned(),
+        FailoverStage::Confirmed => {
+            let nodes = decision.and_then(|decision| decision.finding.as_ref()).map(sentences::unreachable_votes);
+            let nodes = nodes.filter(|nodes| !nodes.is_empty()).unwrap_or_else(|| "a majority".to_owned());
+            format!("{nodes} confirm the failure; the plan is ready")
+        }
+        FailoverStage::Committed => "two nodes have stored the plan".to_owned(),
+        FailoverStage::Sent(number) => format!("step {number} sent{}", action(number)),
+        FailoverStage::Answered(number) => format!("step {number} answered by Kafka"),
+        FailoverStage::Verified => "two brokers show the new leaders".to_owned(),
+        FailoverStage::VerifiedByOne => {
+            "one broker shows the new leaders; no second broker answered in time".to_owned()
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! `tanist why`: answers questions from the audit log alone and names the records. Times are in UTC.
+
+mod at_time;
+mod choice;
+mod story;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+
+use tanist_model::ids::{BrokerId, IncidentId, RecordIndex};
+use tanist_model::operator::question::{Detail, Moment, Negated, WhyQuestion};
+use tanist_model::operator::{AnswerFound, Explanation};
+use tanist_model::record::{Body, Record};
+
+use super::formatting::{TopicNames, utc_text};
+use super::history::summary;
+use super::timeline::incident_timeline;
+pub(super) use choice::{passed_over_text, winner_text};
+use story::story;
+
+/// An answer about a broker shows at most this many incidents.
+const SHOWN_INCIDENTS_MAX: usize = 3;
+/// A short answer has at most this many lines. One more says how to get the details.
+const SHORT_LINES_MAX: usize = 9;
+/// A question about a time covers one minute.
+pub const MINUTE_MS: u64 = 60_000;
+
+/// The first record that was read for an answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadFrom(RecordIndex);
+
+impl ReadFrom {
+    /// The whole audit log was read.
+    pub const START: Self = Self(RecordIndex(1));
+
+    /// Returns the first record that was read, or the start if the audit log is empty.
+    pub fn from(first: Option<RecordIndex>) -> Self {
+        first.map_or(Self::START, Self)
+    }
+
+    /// Returns the first record that was read if there are older ones.
+    fn first_if_partial(self) -> Option<RecordIndex> {
+        Some(self.0).filter(|first| RecordIndex(1) < *first)
+    }
+}
+
+/// The lines and sources of an answer.
+#[derive(Debug, Default)]
+struct ExplanationDraft {
+    lines: Vec<String>,
+    cites: BTreeSet<RecordIndex>,
+    detail: Detail,
+    has_details: bool,
+    /// How long Kafka waits for a broker.
+    session_timeout: Duration,
+}
+
+impl ExplanationDraft {
+    fn add_line(&mut self, line: impl Into<String>) {
+        self.lines.push(line.into());
+    }
+
+    /// Adds a line that only the long answer has.
+    fn add_detail(&mut self, line: impl Into<String>) {
+        match self.detail {
+            Detail::Full => self.lines.push(line.into()),
+            Detail::Short => self.has_details = true,
+        }
+    }
+
+    fn cite(&mut self, index: RecordIndex) {
+        self.cites.insert(index);
+    }
+}
+
+/// Answers a question from records that are sorted by their index.
+///
+/// `session_timeout` is Kafka's `broker.session.timeout.ms`.
+pub fn why(
+    question: &WhyQuestion,
+    records: &[(RecordIndex, Record)],
+    read: ReadFrom,
+    session_timeout: Duration,
+) -> Explanation {
+    let moment = question.moment.and_then(|moment| resolve_moment(moment, records));
+    let mut reply = ExplanationDraft { detail: question.detail, session_timeout, ..ExplanationDraft::default() };
+    match (question, moment) {
+        (WhyQuestion { moment: Some(asked), .. }, None) => {
+            reply.add_line(format!("no record is from {asked} UTC or earlier"))
+        }
+        // A question about a subject at a time: ignore everything that was recorded later.
+        (_, Some(at)) if question.partition.is_some() || question.broker.is_some() || question.incident.is_some() => {
+            let until = at.saturating_add(MINUTE_MS);
+            let then: Vec<_> = records.iter().filter(|(_, record)| record.wall_ms < until).cloned().collect();
+            explain_subject(question, &then, &mut reply);
+        }
+        (_, Some(at)) => at_time::explain(at, records, read, &mut reply),
+        (_, None) => explain_subject(question, records, &mut reply),
+    }
+    if let (true, Some(first)) = (reply.cites.is_empty(), read.first_if_partial()) {
+        reply.add_detail(format!("Tanist searched records before {first} only through their indexes"));
+    }
+    let found = if reply.cites.is_empty() { AnswerFound::No } else { AnswerFound::Yes };
+    if reply.detail == Detail::Short && SHORT_LINES_MAX < reply.lines.len() {
+        reply.lines.truncate(SHORT_LINES_MAX);
+        reply.has_details = true;
+    }
+    let ExplanationDraft { lines, cites, has_details, .. } = reply;
+    Explanation { question: question.to_string(), found, lines, cites: cites.into_iter().collect(), has_details }
+}
+
+/// Answers a question about a partition, an incident or a broker.
+fn explain_subject(question: &WhyQuestion, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+    if let Some(partition) = &question.partition {
+        return choice::explain(partition, question, records, reply);
+    }
+    if let Some(incident) = question.incident {
+        return explain_incident(incident, records, reply);
+    }
+    match (question.broker, question.negated) {
+        (Some(broker), Negated::Yes) => choice::explain_passed_over(broker, records, reply),
+        (Some(broker), Negated::No) => explain_broker(broker, records, reply),
+        (None, _) => reply.add_line("name a partition, a broker, an incident or a time"),
+    }
+}
+
+fn explain_incident(incident: IncidentId, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+    let lines = match reply.detail {
+        Detail::Full => incident_timeline(incident, records),
+        Detail::Short => story(incident, records, reply.session_timeout),
+    };
+    if lines.is_empty() {
+        return reply.add_line(format!("no record belongs to {incident}"));
+    }
+    reply.has_details |= reply.detail == Detail::Short;
+    lines.into_iter().for_each(|line| reply.add_line(line));
+    let own = records.iter().filter(|(_, record)| record.incident == Some(incident));
+    own.for_each(|(index, _)| reply.cite(*index));
+}
+
+/// Explains the newest incidents of a broker, newest first.
+fn explain_broker(broker: BrokerId, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+    let incidents: BTreeSet<IncidentId> = records
+        .iter()
+        .filter(|(_, record)| mentions_broker(record, broker))
+        .filter_map(|(_, record)| record.incident)
+        .collect();
+    if incidents.is_empty() {
+        return reply.add_line(format!("no record is about {broker}"));
+    }
+    let mut newest_first = incidents.iter().rev().take(SHOWN_INCIDENTS_MAX);
+    newest_first.by_ref().take(1).for_each(|incident| explain_incident(*incident, records, reply));
+    for incident in newest_first {
+        match reply.detail {
+            Detail::Full => explain_incident(*incident, records, reply),
+            // The first line names the cause and the time.
+            Detail::Short => {
+                let story = story(*incident, records, reply.session_timeout);
+                story.into_iter().take(1).for_each(|line| reply.add_line(line));
+            }
+        }
+    }
+    if let Some(older) = incidents.len().checked_sub(SHOWN_INCIDENTS_MAX).filter(|older| 0 < *older) {
+        reply.add_detail(format!("{older} older incidents: see `tanist audit list`, then `tanist why inc-NUMBER`"));
+    }
+}
+
+/// Returns whether a record opens, changes or decides something about a broker.
+fn mentions_broker(record: &Record, broker: BrokerId) -> bool {
+    match &record.body {
+        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
+            finding.broker == broker
+        }
+        Body::Decided(decision) => {
+            decision.finding.as_ref().is_some_and(|finding| finding.broker == broker)
+                || decision.plan.iter().flat_map(|plan| &plan.choices).any(|choice| choice.chosen == Some(broker))
+        }
+        _ => false,
+    }
+}
+
+/// Adds a record as one line and as a source.
+fn cite_record(index: RecordIndex, record: &Record, names: &TopicNames, reply: &mut ExplanationDraft) {
+    reply.add_line(format!("  {} {} (record {index})", utc_text(record.wall_ms), summary(record, names)));
+    reply.cite(index);
+}
+
+/// Returns the wall-clock time in milliseconds that a person means, or `None` if all records are newer.
+fn resolve_moment(moment: Moment, records: &[(RecordIndex, Record)]) -> Option<u64> {
+    let newest = records.iter().map(|(_, record)| record.wall_ms).max()?;
+    let oldest = records.iter().map(|(_, record)| record.wall_ms).min()?;
+    let at = moment_ms(moment, newest)?;
+    (oldest <= at.saturating_add(MINUTE_MS)).then_some(at)
+}
+
+/// Returns the wall-clock time in milliseconds that a person means if the newest record is from `newest_ms`.
+pub fn moment_ms(moment: Moment, newest_ms: u64) -> Option<u64> {
+    match moment {
+        Moment::DateTime(at) => utc_ms(at),
+        Moment::Ago(span) => Some(newest_ms.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))),
+        Moment::TimeOfDay(time) => {
+            let last: Date = Timestamp::from_millisecond(i64::try_from(newest_ms).ok()?)
+                .ok()?
+                .to_zoned_datetime(TimeZone::UTC)
+                .date();
+            // People mean the last time that it was this time of day: today, or else yesterday.
+            let today = utc_ms(last.to_datetime(time))?;
+            if today <= newest_ms { Some(today) } else { utc_ms(last.yesterday().ok()?.to_datetime(time)) }
+        }
+    }
+}
+
+fn utc_ms(at: jiff::civil::DateTime) -> Option<u64> {
+    u64::try_from(at.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp().as_millisecond()).ok()
+}

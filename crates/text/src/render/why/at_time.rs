@@ -1,0 +1,289 @@
+//! Explains what Tanist did at a time, or why it did nothing.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{IncidentId, NodeId, RecordIndex};
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::record::{Body, DecisionVerdict, Inaction, PauseFile, Record};
+use tanist_model::ruling::Objection;
+
+use super::super::formatting::{TopicNames, duration_text, escape, join_commas, quoted, utc_text};
+use super::super::history::names_in;
+use super::super::sentences;
+use super::{ExplanationDraft, MINUTE_MS, ReadFrom, cite_record};
+
+/// The state of Tanist at a time, according to the records.
+#[derive(Default)]
+struct StateAtTime<'a> {
+    names: TopicNames,
+    paused: Option<(RecordIndex, &'a Record)>,
+    mode: Option<(RecordIndex, String)>,
+    /// Nodes that were paused by a file.
+    pause_files: BTreeMap<NodeId, (RecordIndex, PauseFile)>,
+    /// The incidents that were open at any time in the minute.
+    incidents: BTreeMap<IncidentId, OpenIncident<'a>>,
+    last_record: Option<(RecordIndex, &'a Record)>,
+    /// The first record after the minute.
+    next_record: Option<(RecordIndex, &'a Record)>,
+}
+
+/// An open incident and the decision that explains what Tanist did about it.
+struct OpenIncident<'a> {
+    finding: (RecordIndex, &'a Record),
+    decided: Option<(RecordIndex, &'a Record)>,
+}
+
+/// Says what Tanist did about each incident in the minute that begins at `at`, and why. The other records follow.
+pub(super) fn explain(at: u64, records: &[(RecordIndex, Record)], read: ReadFrom, reply: &mut ExplanationDraft) {
+    let then = state_at(at, records);
+    let minute = format!("In the minute from {} UTC", utc_text(at).trim_end_matches(".000"));
+    let partial = read.first_if_partial();
+    explain_alerts(at, records, reply);
+    if then.incidents.is_empty() {
+        let why = match partial {
+            None => "no incident was open, because no majority of the nodes saw a failure",
+            Some(_) => "Tanist did nothing, as far as it has read its records",
+        };
+        reply.add_line(format!("{minute}, {why}"));
+    }
+    for (incident, open) in &then.incidents {
+        explain_open_incident(*incident, open, (&minute, &then.names), reply);
+    }
+    explain_pause_and_mode(&then, reply);
+    if let Some(first) = partial {
+        // Older records may contain an incident or a pause that was still in force.
+        reply.add_line(format!(
+            "  records before {first} were not read: an older pause, mode or incident may also have been in force"
+        ));
+    }
+    explain_still_held(at, records, &then.names, reply);
+    explain_other_records(at, records, &then.names, reply);
+    explain_gap(&then, reply);
+}
+
+/// Names the pages and tickets of the minute, and says whether they are over.
+fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+    let urgent = |record: &Record| match &record.body {
+        Body::Alert { alert } if alert.level != AlertLevel::Information => Some(alert.clone()),
+        _ => None,
+    };
+    let mut sent: BTreeMap<String, (RecordIndex, u64, Notification)> = BTreeMap::new();
+    let minute = records.iter().filter(|(_, record)| (at..at.saturating_add(MINUTE_MS)).contains(&record.wall_ms));
+    for (index, record) in minute {
+        // The most urgent text is the one that people have received.
+        if let Some(alert) = urgent(record)
+            && sent.get(&alert.key).is_none_or(|(_, _, known)| known.level < alert.level)
+        {
+            sent.insert(alert.key.clone(), (*index, record.wall_ms, alert));
+        }
+    }
+    let mut sent: Vec<_> = sent.into_values().collect();
+    sent.sort_by_key(|(index, _, alert)| (Reverse(alert.level), *index));
+    for (index, sent_at, alert) in sent {
+        let ends = |record: &Record| match &record.body {
+            Body::Alert { alert: later } => later.key == alert.key && later.level == AlertLevel::Information,
+            Body::AlertEnded { key } => *key == alert.key,
+            _ => false,
+        };
+        let end = records.iter().find(|(later, record)| index < *later && ends(record));
+        let end = end.map_or("not over yet".to_owned(), |(_, end)| format!("over since {} UTC", utc_text(end.wall_ms)));
+        // The record may only update an alert that people have received before.
+        let earlier = records.iter().rev().filter(|(earlier, _)| *earlier < index);
+        let versions = earlier.filter_map(|(_, record)| match &record.body {
+            Body::Alert { alert: old } if old.key == alert.key => {
+                Some((old.level == alert.level).then_some(record.wall_ms))
+            }
+            Body::AlertEnded { key } if *key == alert.key => Some(None),
+            _ => None,
+        });
+        let sent_at = versions.map_while(|same_level| same_level).last().unwrap_or(sent_at);
+        let level = if alert.level == AlertLevel::Page { "page" } else { "ticket" };
+        reply.add_line(format!(
+            "{level} at {} UTC, {end}: {} (record {index})",
+            utc_text(sent_at),
+            escape(&alert.title)
+        ));
+        reply.cite(index);
+    }
+}
+
+/// Returns the state at the end of the minute that begins at `at`, with the incidents that were open in this minute.
+fn state_at(at: u64, records: &[(RecordIndex, Record)]) -> StateAtTime<'_> {
+    let mut then = StateAtTime::default();
+    for (index, record) in records {
+        if at.saturating_add(MINUTE_MS) <= record.wall_ms {
+            then.next_record = Some((*index, record));
+            break;
+        }
+        then.names.extend(&names_in(record));
+        then.last_record = Some((*index, record));
+        apply_record(&mut then, at, (*index, record));
+    }
+    then
+}
+
+fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, (index, record): (RecordIndex, &'a Record)) {
+    match &record.body {
+        Body::Paused { .. } => then.paused = Some((index, record)),
+        Body::Resumed { .. } => then.paused = None,
+        Body::PauseFileChanged { node, file } if file.pauses() => {
+            then.pause_files.insert(*node, (index, *file));
+        }
+        Body::PauseFileChanged { node, .. } => {
+            then.pause_files.remove(node);
+        }
+        Body::PolicyChanged { settings } => {
+            then.mode = settings.get("mode").map(|mode| (index, mode.trim_matches('"').to_owned()));
+        }
+        Body::IncidentOpened(_) => {
+            let incident = record.incident.unwrap_or(IncidentId(index.0));
+            then.incidents.insert(incident, OpenIncident { finding: (index, record), decided: None });
+        }
+        // That the broker starts again does not explain the incident.
+        Body::IncidentReclassified { to, .. } if to.kind != FindingKind::BrokerRecovering => {
+            if let Some(open) = record.incident.and_then(|incident| then.incidents.get_mut(&incident)) {
+                open.finding = (index, record);
+            }
+        }
+        Body::IncidentClosed { .. } if record.wall_ms < at => {
+            if let Some(incident_id) = record.incident {
+                then.incidents.remove(&incident_id);
+            }
+        }
+        Body::Decided(_) => {
+            if let Some(open) = record.incident.and_then(|incident| then.incidents.get_mut(&incident)) {
+                // After a plan, Tanist often finds nothing more to do. The plan is the better answer.
+                let has_acted = open.decided.is_some_and(|(_, earlier)| at <= earlier.wall_ms && is_plan_sent(earlier));
+                if !has_acted || is_plan_sent(record) {
+                    open.decided = Some((index, record));
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn is_plan_sent(record: &Record) -> bool {
+    matches!(&record.body, Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }))
+}
+
+/// Explains a pause and the mode.
+fn explain_pause_and_mode(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) {
+    if let Some((index, record)) = then.paused
+        && let Body::Paused { by, reason, .. } = &record.body
+    {
+        let since = utc_text(record.wall_ms);
+        reply.add_line(format!(
+            "  {} had paused Tanist since {since}: {} (record {index})",
+            escape(&by.0),
+            quoted(reason),
+        ));
+        reply.cite(index);
+    }
+    for (node, (index, file)) in &then.pause_files {
+        reply.add_line(format!("  {} (record {index})", sentences::pause_file(*node, *file)));
+        reply.cite(*index);
+    }
+    if let Some((index, mode)) = &then.mode {
+        match mode.as_str() {
+            "observe" => {
+                reply.add_line(format!("  the mode was observe, in which Tanist changes nothing (record {index})"))
+            }
+            "approve" => {
+                reply.add_line(format!("  the mode was approve, in which every plan needs approval (record {index})"))
+            }
+            other => reply.add_line(format!("  the mode was {} (record {index})", escape(other))),
+        }
+        reply.cite(*index);
+    }
+}
+
+/// Says what Tanist did about an incident, with the finding and the objections.
+fn explain_open_incident(
+    incident: IncidentId,
+    open: &OpenIncident<'_>,
+    (minute, names): (&str, &TopicNames),
+    reply: &mut ExplanationDraft,
+) {
+    let decision = open.decided.and_then(|(index, record)| match &record.body {
+        Body::Decided(decision) => Some((index, record.wall_ms, decision)),
+        _ => None,
+    });
+    let Some((index, decided_at, decision)) = decision else {
+        reply.add_line(format!("{minute}, Tanist had not decided yet about {incident}"));
+        return explain_finding(open.finding, reply);
+    };
+    let no_action = format!("Tanist did not act on {incident}");
+    let did = match &decision.verdict {
+        DecisionVerdict::Act { .. } => format!("Tanist acted on {incident}"),
+        DecisionVerdict::WouldAct => format!("{no_action}, because the mode was observe"),
+        DecisionVerdict::AwaitApproval { .. } => format!("{no_action}, because its plan waited for approval"),
+        DecisionVerdict::DoNothing(Inaction::Held(_)) => format!("{no_action}, because the guard stopped its plan"),
+        DecisionVerdict::DoNothing(why) => format!("{no_action}: {}", sentences::inaction(why, names)),
+    };
+    reply.add_line(format!("{minute}, {did} (record {index} from {})", utc_text(decided_at)));
+    reply.cite(index);
+    if let DecisionVerdict::DoNothing(Inaction::Held(objections)) = &decision.verdict {
+        for one in objections {
+            reply.add_line(format!("    {}: {}", one.name(), sentences::objection(one, names)));
+        }
+    }
+    explain_finding(open.finding, reply);
+}
+
+fn explain_finding((index, record): (RecordIndex, &Record), reply: &mut ExplanationDraft) {
+    if let Body::IncidentOpened(finding) | Body::IncidentReclassified { to: finding, .. } = &record.body {
+        reply.add_line(format!("  {} (record {index})", sentences::finding(finding)));
+        reply.cite(index);
+    }
+}
+
+/// Lists the records of the minute that the answer does not contain yet.
+fn explain_other_records(at: u64, records: &[(RecordIndex, Record)], names: &TopicNames, reply: &mut ExplanationDraft) {
+    let minute = at..at.saturating_add(MINUTE_MS);
+    let own: Vec<&(RecordIndex, Record)> =
+        records.iter().filter(|(_, record)| minute.contains(&record.wall_ms)).collect();
+    if own.is_empty() {
+        reply.add_line("  Tanist recorded nothing in this minute");
+    }
+    for (index, record) in own {
+        if !reply.cites.contains(index) {
+            cite_record(*index, record, names, reply);
+        }
+    }
+}
+
+/// Adds repeated reasons for doing nothing that were recorded later but already applied at the time.
+fn explain_still_held(at: u64, records: &[(RecordIndex, Record)], names: &TopicNames, reply: &mut ExplanationDraft) {
+    for (index, record) in records.iter().filter(|(_, record)| at < record.wall_ms) {
+        let Body::InactionRepeated { why, duration, .. } = &record.body else { continue };
+        let from = record.wall_ms.saturating_sub(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        if from <= at && !reply.cites.contains(index) {
+            let incident = record.incident.map(|incident_id| format!(" on {incident_id}")).unwrap_or_default();
+            let why = if let Inaction::Held(objections) = why {
+                join_commas(objections.iter().map(Objection::name))
+            } else {
+                sentences::inaction(why, names)
+            };
+            let (from, to) = (utc_text(from), utc_text(record.wall_ms));
+            reply.add_line(format!("  Tanist did not act{incident} from {from} to {to}: {why} (record {index})"));
+            reply.cite(*index);
+        }
+    }
+}
+
+/// Names the records before and after the time.
+fn explain_gap(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) {
+    let Some((last, before)) = then.last_record else { return };
+    reply.cite(last);
+    match then.next_record {
+        None => reply.add_line(format!("  record {last} from {} is the last one", utc_text(before.wall_ms))),
+        Some((_, after)) => {
+            let gap = Duration::from_millis(after.wall_ms.saturating_sub(before.wall_ms));
+            reply.add_line(format!("  after record {last}, Tanist wrote nothing for {}", duration_text(gap)));
+        }
+    }
+}

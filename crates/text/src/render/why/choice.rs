@@ -1,0 +1,291 @@
+//! Explains why a broker was or was not chosen to lead a partition.
+
+use tanist_model::ids::{BrokerId, PartitionId, RecordIndex};
+use tanist_model::operator::question::{NamedPartition, Negated, WhyQuestion};
+use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, Origin, PlanDigest, Score};
+use tanist_model::record::{Body, Decision, DecisionVerdict, OutcomeStatus, Record, StepStatus};
+
+use super::super::events::utc_seconds;
+use super::super::formatting::{TopicNames, escape, utc_text};
+use super::super::history::decision_text;
+use super::super::plans::{choice_lines, ruling_lines};
+use super::super::sentences;
+use super::ExplanationDraft;
+
+/// A decision about the leader of a partition.
+struct RecordedChoice<'a> {
+    index: RecordIndex,
+    record: &'a Record,
+    decision: &'a Decision,
+    choice: &'a LeaderChoice,
+    partition: PartitionId,
+}
+
+/// Explains the newest matching decision about a partition.
+pub(super) fn explain(
+    asked: &NamedPartition,
+    question: &WhyQuestion,
+    records: &[(RecordIndex, Record)],
+    reply: &mut ExplanationDraft,
+) {
+    let all: Vec<RecordedChoice<'_>> =
+        records.iter().rev().filter_map(|(index, record)| find_choice(*index, record, asked)).collect();
+    let of_incident = |recorded: &&RecordedChoice<'_>| {
+        question.incident.is_none_or(|incident| recorded.record.incident == Some(incident))
+    };
+    let matching = |recorded: &&RecordedChoice<'_>| {
+        of_incident(recorded)
+            && match (question.broker, question.negated) {
+                (Some(broker), Negated::No) => recorded.choice.chosen == Some(broker),
+                (Some(broker), Negated::Yes) => {
+                    recorded.choice.chosen != Some(broker) && candidate(recorded.choice, broker).is_some()
+                }
+                (None, _) => true,
+            }
+    };
+    let Some(newest) = all.iter().find(matching) else {
+        return explain_no_match(asked, question, &all, reply);
+    };
+    explain_decision(newest, asked, records, reply);
+    match (question.broker, question.negated) {
+        (Some(broker), Negated::Yes) => reply.add_line(passed_over_text(newest.choice, broker)),
+        _ => reply.add_line(restored_order_text(newest).unwrap_or_else(|| winner_text(newest.choice))),
+    }
+    let names = TopicNames::from_snapshot(&newest.decision.snapshot);
+    choice_lines(newest.choice, &names).into_iter().for_each(|line| reply.add_detail(line));
+    let older = all.iter().filter(matching).count().saturating_sub(1);
+    if 0 < older {
+        reply.add_detail(format!(
+            "older decisions about this partition: {older} (add an incident or a time to the question)"
+        ));
+    }
+}
+
+/// Explains the newest decision that considered a broker and chose another one.
+pub(super) fn explain_passed_over(broker: BrokerId, records: &[(RecordIndex, Record)], reply: &mut ExplanationDraft) {
+    let newest = records.iter().rev().find_map(|(index, record)| {
+        let Body::Decided(decision) = &record.body else { return None };
+        let passed: Vec<&LeaderChoice> = decision
+            .plan
+            .iter()
+            .flat_map(|plan| &plan.choices)
+            .filter(|choice| choice.chosen != Some(broker) && candidate(choice, broker).is_some())
+            .collect();
+        (!passed.is_empty()).then_some((index, record, decision, passed))
+    });
+    let Some((index, record, decision, passed)) = newest else {
+        return reply.add_line(format!("no record shows that {broker} was a candidate and was not chosen"));
+    };
+    let names = TopicNames::from_snapshot(&decision.snapshot);
+    let incident = record.incident.map(|incident_id| format!(" in {incident_id}")).unwrap_or_default();
+    reply.add_line(format!(
+        "{} UTC{incident}: {} (record {index})",
+        utc_text(record.wall_ms),
+        decision_text(decision, &names)
+    ));
+    reply.cite(*index);
+    for choice in passed {
+        reply.add_line(format!("  {}: {}", names.partitions(&choice.partitions), passed_over_text(choice, broker)));
+    }
+}
+
+/// Finds the choice for a partition in a record. The topic name is resolved with the metadata of the same record.
+fn find_choice<'a>(index: RecordIndex, record: &'a Record, asked: &NamedPartition) -> Option<RecordedChoice<'a>> {
+    let Body::Decided(decision) = &record.body else { return None };
+    let ids = TopicNames::from_snapshot(&decision.snapshot).topic_ids(&asked.topic);
+    decision.plan.as_ref()?.choices.iter().find_map(|choice| {
+        let wanted = ids.iter().map(|topic| PartitionId { topic: *topic, number: asked.number });
+        let partition = wanted.into_iter().find(|partition| choice.partitions.contains(partition))?;
+        Some(RecordedChoice { index, record, decision, choice, partition })
+    })
+}
+
+fn explain_no_match(
+    asked: &NamedPartition,
+    question: &WhyQuestion,
+    all: &[RecordedChoice<'_>],
+    reply: &mut ExplanationDraft,
+) {
+    let name = escape(&asked.to_string());
+    let Some(newest) = all.first() else {
+        return reply.add_line(format!("no record is about the leader of {name}"));
+    };
+    let leads = newest.choice.chosen.map_or_else(|| "no broker".to_owned(), |broker| broker.to_string());
+    let asked = question.broker.map(|broker| broker.to_string()).unwrap_or_default();
+    let said = match question.negated {
+        Negated::No => format!("no record chose {asked} for {name}; record {} chose {leads}", newest.index),
+        Negated::Yes => format!("no record rejected {asked} for {name}; record {} chose {leads}", newest.index),
+    };
+    reply.add_line(said);
+    reply.cite(newest.index);
+}
+
+/// Says what Tanist decided, why, and with which result.
+fn explain_decision(
+    one: &RecordedChoice<'_>,
+    asked: &NamedPartition,
+    records: &[(RecordIndex, Record)],
+    reply: &mut ExplanationDraft,
+) {
+    let name = escape(&asked.to_string());
+    let leads = one.choice.chosen.map_or_else(|| "no broker".to_owned(), |broker| broker.to_string());
+    let incident = one.record.incident.map(|incident_id| format!(" in {incident_id}")).unwrap_or_default();
+    let outcome = outcome_of(one, records);
+    let (verb, but) = match (&one.decision.verdict, outcome.as_ref().map(|found| found.leadership)) {
+        (DecisionVerdict::Act { .. }, Some(LeadershipResult::Moved)) => ("became", ""),
+        (DecisionVerdict::Act { .. }, Some(LeadershipResult::Stayed)) => {
+            ("was chosen as", ", but did not become leader")
+        }
+        (DecisionVerdict::Act { .. }, Some(LeadershipResult::Unknown)) => {
+            ("was chosen as", ", but the result is unknown")
+        }
+        (DecisionVerdict::Act { .. }, None) => ("was chosen as", ""),
+        (DecisionVerdict::WouldAct, _) => ("would have become", ", but the mode was observe"),
+        (DecisionVerdict::AwaitApproval { .. }, _) => ("was chosen as", ", but the plan needed approval"),
+        (DecisionVerdict::DoNothing(_), _) => ("was chosen as", ", but the plan was stopped"),
+    };
+    reply.add_line(format!(
+        "{leads} {verb} leader of {name}{incident} at {} UTC{but} (record {})",
+        utc_seconds(one.record.wall_ms),
+        one.index
+    ));
+    reply.cite(one.index);
+    if let Some(finding) = &one.decision.finding {
+        reply.add_line(format!("  {}", sentences::finding(finding)));
+        reply.add_detail(format!("    {}", sentences::evidence(finding)));
+    }
+    let names = TopicNames::from_snapshot(&one.decision.snapshot);
+    if let Some(ruling) = &one.decision.ruling {
+        ruling_lines(ruling, &names).into_iter().for_each(|line| reply.add_detail(format!("  {line}")));
+    }
+    if let Some(found) = outcome {
+        reply.add_detail(format!("  Result: {} (record {})", sentences::outcome(found.end), found.index));
+        reply.cite(found.index);
+    }
+}
+
+/// The result of a decision for one partition.
+struct ChoiceOutcome {
+    index: RecordIndex,
+    end: OutcomeStatus,
+    leadership: LeadershipResult,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum LeadershipResult {
+    Moved,
+    Stayed,
+    Unknown,
+}
+
+fn outcome_of(one: &RecordedChoice<'_>, records: &[(RecordIndex, Record)]) -> Option<ChoiceOutcome> {
+    let digest: PlanDigest = one.decision.plan_digest?;
+    records.iter().filter(|(index, _)| one.index < *index).find_map(|(index, record)| {
+        let Body::Outcome(outcome) = &record.body else { return None };
+        if outcome.plan != digest || record.incident != one.record.incident {
+            return None;
+        }
+        let without = |status: &StepStatus| {
+            matches!(status, StepStatus::Done { refused, .. } if refused.iter().any(|(_, set)| set.contains(&one.partition)))
+        };
+        let left_out = outcome.steps.iter().any(|step| without(&step.status));
+        let fate = match outcome.status {
+            OutcomeStatus::Done | OutcomeStatus::Partial if !left_out => LeadershipResult::Moved,
+            OutcomeStatus::Unknown => LeadershipResult::Unknown,
+            OutcomeStatus::Done | OutcomeStatus::Partial | OutcomeStatus::NotDone => LeadershipResult::Stayed,
+        };
+        Some(ChoiceOutcome { index: *index, end: outcome.status, leadership: fate })
+    })
+}
+
+fn candidate(choice: &LeaderChoice, broker: BrokerId) -> Option<&Candidate> {
+    choice.candidates.iter().find(|candidate| candidate.broker == broker)
+}
+
+fn score_of(choice: &LeaderChoice, broker: BrokerId) -> Option<Score> {
+    match candidate(choice, broker)?.result {
+        CandidateResult::Score(score) => Some(score),
+        CandidateResult::Ineligible(_) => None,
+    }
+}
+
+/// Explains a leader that comes from the restored replica order, not from a score.
+fn restored_order_text(one: &RecordedChoice<'_>) -> Option<String> {
+    let chosen = one.choice.chosen?;
+    match &one.decision.plan.as_ref()?.origin {
+        Origin::Finding { .. } => None,
+        Origin::Failback { incident: of, .. } => {
+            Some(format!("{chosen} is first in the replica order from before {of}, which Tanist restored"))
+        }
+        Origin::Undo { incident: of, by } => Some(format!(
+            "{chosen} is first in the replica order from before {of}, which Tanist restored for {}",
+            escape(&by.0)
+        )),
+        Origin::Change { change, by, .. } => {
+            Some(format!("{chosen} is first in the replica order of {change}, which {} requested", escape(&by.0)))
+        }
+    }
+}
+
+/// Compares the chosen broker with the next best candidate.
+pub(in crate::render) fn winner_text(choice: &LeaderChoice) -> String {
+    let Some(chosen) = choice.chosen else {
+        return "no replica was eligible to lead the partition".to_owned();
+    };
+    let others = choice.candidates.iter().filter(|other| other.broker != chosen);
+    let next = others.filter_map(|other| Some((score_of(choice, other.broker)?.key(other.broker), other.broker))).min();
+    match next {
+        None => format!("{chosen} was the only eligible replica"),
+        Some((_, next)) => comparison_text(choice, chosen, next),
+    }
+}
+
+/// Explains why a broker was not chosen.
+pub(in crate::render) fn passed_over_text(choice: &LeaderChoice, broker: BrokerId) -> String {
+    match candidate(choice, broker).map(|candidate| &candidate.result) {
+        None => format!("{broker} has no replica of the partition"),
+        Some(CandidateResult::Ineligible(why)) => {
+            format!("{broker} was not eligible, because {}", sentences::ineligible(*why))
+        }
+        Some(CandidateResult::Score(_)) => match choice.chosen {
+            Some(chosen) => comparison_text(choice, chosen, broker),
+            None => format!("{broker} was eligible, but no broker was chosen"),
+        },
+    }
+}
+
+/// Names the first part of the score in which one broker is better than the other.
+fn comparison_text(choice: &LeaderChoice, better: BrokerId, worse: BrokerId) -> String {
+    let (Some(one), Some(other)) = (score_of(choice, better), score_of(choice, worse)) else {
+        return format!("{better} and {worse} cannot be compared");
+    };
+    if one.promotion != other.promotion {
+        return format!("the settings prefer {better} to {worse} (score.promotion)");
+    }
+    if one.shares_failed_rack != other.shares_failed_rack {
+        return format!("{better} is better than {worse}, which is in the rack of the failed broker");
+    }
+    if one.weighted_permille != other.weighted_permille {
+        let parts = [
+            ("lag", one.lag_permille, other.lag_permille),
+            ("lag in bytes", one.lag_bytes_permille, other.lag_bytes_permille),
+            ("lag in time", one.lag_time_permille, other.lag_time_permille),
+            ("rack", one.rack_permille, other.rack_permille),
+            ("load", one.load_permille, other.load_permille),
+            ("load in bytes", one.bytes_in_permille, other.bytes_in_permille),
+            ("load as coordinator", one.internal_partitions_permille, other.internal_partitions_permille),
+            ("health", one.health_permille, other.health_permille),
+        ];
+        let differ = parts.iter().filter(|(_, one, other)| one != other);
+        let differ =
+            differ.map(|(part, one, other)| format!("{part} {one} against {other}")).collect::<Vec<_>>().join(", ");
+        let (one, other) = (one.weighted_permille, other.weighted_permille);
+        return format!("{better} has a better score than {worse}: {one} against {other} ({differ}; lower is better)");
+    }
+    if one.position != other.position {
+        return format!(
+            "{better} and {worse} have the same score, and {better} comes first in the original replica order"
+        );
+    }
+    format!("{better} and {worse} are equal, and the lower ID wins")
+}

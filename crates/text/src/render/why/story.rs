@@ -1,0 +1,155 @@
+//! Tells an incident or a change in a few lines: what happened, its effect, start and end, and what to do.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tanist_model::change::{ChangeId, ChangePlan, ChangeRecord, ChangeStatus};
+use tanist_model::finding::Finding;
+use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::incident::{IncidentReport, IncidentResponse, failures_in, finding_of};
+use tanist_model::record::{Body, Decision, DecisionVerdict, Record};
+
+use super::super::change_status::why_stopped;
+use super::super::events::utc_seconds;
+use super::super::formatting::{TopicNames, count_text, duration_text, escape, join_and, quoted};
+use super::super::history::names_in;
+use super::super::incident::{kafka_alone_with_source, response_text};
+use super::super::requests::request_text;
+use super::super::sentences;
+
+/// Returns the story of an incident or a change, or nothing if no record belongs to it. The first line is enough for a
+/// list.
+pub(super) fn story(id: IncidentId, records: &[(RecordIndex, Record)], session_timeout: Duration) -> Vec<String> {
+    let own: Vec<&Record> =
+        records.iter().filter(|(_, record)| record.incident == Some(id)).map(|(_, record)| record).collect();
+    let requested = own.iter().find_map(|record| match &record.body {
+        Body::Change(ChangeRecord::Requested { plan, by, by_assistant, .. }) => {
+            let by = escape(&by.0);
+            let by = if *by_assistant { format!("an assistant for {by}") } else { by };
+            Some((record.wall_ms, plan.as_ref(), by))
+        }
+        _ => None,
+    });
+    match requested {
+        Some(requested) => change_story(id, requested, &own),
+        None => incident_story(id, &own, session_timeout),
+    }
+}
+
+fn time(wall_ms: u64) -> String {
+    format!("{} UTC", utc_seconds(wall_ms))
+}
+
+fn change_story(id: IncidentId, (at, plan, by): (u64, &ChangePlan, String), own: &[&Record]) -> Vec<String> {
+    let id = ChangeId(id);
+    let mut lines = vec![format!("{id}, requested by {by} at {}: {}", time(at), request_text(&plan.request))];
+    let mut approved = BTreeSet::new();
+    let mut end = None;
+    for record in own {
+        let Body::Change(change) = &record.body else { continue };
+        match change {
+            ChangeRecord::Approved { by, .. } => {
+                approved.insert(escape(&by.0));
+            }
+            ChangeRecord::StatusChanged { status, .. } => end = Some((record.wall_ms, status)),
+            _ => {}
+        }
+    }
+    if !approved.is_empty() {
+        lines.push(format!("  approved by {}", join_and(approved)));
+    }
+    lines.push(match end {
+        None => "  not ended yet".to_owned(),
+        Some((at, ChangeStatus::Done)) => format!("  done at {}", time(at)),
+        Some((at, ChangeStatus::Rejected { by, reason })) => {
+            format!("  rejected by {} at {}: {}", escape(&by.0), time(at), quoted(reason))
+        }
+        Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => "  not ended yet".to_owned(),
+        Some((_, ChangeStatus::Paused { by, reason })) => format!("  paused by {}: {}", escape(&by.0), quoted(reason)),
+        Some((at, ChangeStatus::Expired)) => format!("  expired at {}, because too few people approved it", time(at)),
+        Some((at, status)) => format!("  stopped at {}: {}", time(at), why_stopped(status)),
+    });
+    lines.push(format!("  all about it: tanist change show {id}"));
+    lines
+}
+
+fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) -> Vec<String> {
+    let mut names = TopicNames::default();
+    own.iter().for_each(|record| names.extend(&names_in(record)));
+    let failures = failures_in(own).count();
+    let Some(own) = failures_in(own).next_back() else { return Vec::new() };
+    let opened = own.iter().find_map(|record| match &record.body {
+        Body::IncidentOpened(finding) | Body::FailedAgain(finding) => Some((record.wall_ms, finding)),
+        _ => None,
+    });
+    let Some((opened_ms, first)) = opened else { return Vec::new() };
+    let last = own.iter().rev().find_map(|record| finding_of(&record.body)).unwrap_or(first);
+    let began = opened_ms.saturating_sub(u64::try_from(first.unreachable_for.as_millis()).unwrap_or_default());
+    let report = IncidentReport::from_records(own, session_timeout);
+    let kind = report.as_ref().map_or(last.kind, |report| report.kind);
+    let mut lines = vec![format!("{id}, since {}: {}", time(began), sentences::problem(kind, last.broker))];
+    if 1 < failures {
+        lines.push(format!("  this is its last failure of {failures}: tanist why {id} --details"));
+    }
+    let response = report.as_ref().map(|report| &report.response);
+    lines.extend(impact(first, response).map(|impact| format!("  impact: {impact}")));
+    if let Some(IncidentResponse::MovedLeadership { new_leaders, .. }) = response
+        && !new_leaders.is_empty()
+    {
+        lines.push(format!("  new leaders: {}", join_and(new_leaders)));
+    }
+    if let Some(report) = &report {
+        if report.in_mode_auto.is_some() {
+            lines.push(format!("  Tanist: {}", response_text(report)));
+        }
+        if report.kafka_alone.is_some() {
+            lines.push(format!("  Kafka alone: {}", kafka_alone_with_source(report.kafka_alone)));
+        }
+    }
+    let closed = own.iter().rev().find_map(|record| match &record.body {
+        Body::IncidentClosed { resolution } => Some((record.wall_ms, *resolution)),
+        _ => None,
+    });
+    if let Some((at, resolution)) = closed {
+        lines.push(format!("  ended at {}: {}", time(at), sentences::resolution(resolution)));
+        return lines;
+    }
+    let decision = own.iter().rev().find_map(|record| match &record.body {
+        Body::Decided(decision) => Some(decision.as_ref()),
+        _ => None,
+    });
+    lines.extend(decision.and_then(|decision| now(decision, &names)).map(|now| format!("  now: {now}")));
+    // The records do not show whether the broker answers at this moment.
+    lines.push(format!("  not ended yet; to see how {} is now: tanist status", last.broker));
+    lines
+}
+
+/// Says what clients noticed.
+fn impact(first: &Finding, response: Option<&IncidentResponse>) -> Option<String> {
+    if first.partitions_led == 0 {
+        return (first.kind.is_failure()).then(|| {
+            "it led no partitions, so only writes with acks=all waited for it, until it left the ISR".to_owned()
+        });
+    }
+    let led = count_text(first.partitions_led, "partition");
+    Some(match response {
+        Some(IncidentResponse::MovedLeadership { after: Some(after), .. }) => {
+            format!("{led} had no working leader for {}", duration_text(*after))
+        }
+        Some(IncidentResponse::MovedLeadership { after: None, .. }) => {
+            format!("{led} had no working leader until Tanist moved the leadership")
+        }
+        _ if first.kind.is_failure() => format!("{led} had no working leader"),
+        _ => return None,
+    })
+}
+
+/// Says what Tanist last decided, if that still matters.
+fn now(decision: &Decision, names: &TopicNames) -> Option<String> {
+    match &decision.verdict {
+        DecisionVerdict::DoNothing(why) => Some(sentences::inaction(why, names)),
+        DecisionVerdict::WouldAct => Some("Tanist did not act, because the mode is observe".to_owned()),
+        DecisionVerdict::AwaitApproval { .. } => Some("a plan waits for approval: tanist plan list".to_owned()),
+        DecisionVerdict::Act { .. } => None,
+    }
+}

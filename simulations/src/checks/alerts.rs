@@ -1,0 +1,115 @@
+//! Checks that people learn about outages in time, and that alerts end.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tanist_model::ids::PartitionId;
+use tanist_model::notification::AlertLevel;
+use tanist_model::time::Timestamp;
+
+use super::{Checks, Scene, Violation};
+
+/// How long partitions may have no leader, or refuse acks=all writes, until somebody must be paged.
+const OFFLINE_MAX: Duration = Duration::from_secs(30);
+const UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(60);
+
+/// An alert that begins again so soon should not have ended.
+const REPEATED_WITHIN: Duration = Duration::from_secs(5);
+
+/// How long alerts may stay when everything is healthy again.
+const ALERT_LEFT_MAX: Duration = Duration::from_mins(5);
+
+/// Alerts of these kinds do not depend on the health of the cluster.
+const INDEPENDENT_ALERTS: [&str; 6] = ["paused", "audit-log", "no-copy-to-spare", "lost-replicas", "rights", "chg-"];
+
+#[derive(Debug, Default)]
+pub(super) struct AlertChecks {
+    offline_since: BTreeMap<PartitionId, Timestamp>,
+    under_min_isr_since: BTreeMap<PartitionId, Timestamp>,
+    healthy_since: Option<Timestamp>,
+}
+
+impl Checks {
+    pub(super) fn check_alerts(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        self.check_pages(scene)?;
+        self.check_alert_ends(scene)?;
+        let Some((key, after)) = scene.inbox.repeated.as_ref().filter(|(_, after)| *after < REPEATED_WITHIN) else {
+            return Ok(());
+        };
+        scene.fail("L8", None, || format!("alert {key} began again after {after:?}"))
+    }
+
+    /// Checks that somebody is paged while partitions do not work.
+    fn check_pages(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        let (truth, now) = (scene.kafka.truth(), scene.now);
+        let (alerts, maintenance) = (&mut self.alerts, &self.maintenance);
+        let (mut offline, mut under_min_isr) = (BTreeMap::new(), BTreeMap::new());
+        for id in truth.partitions() {
+            let is_planned = || {
+                truth
+                    .replicas(id)
+                    .is_some_and(|replicas| replicas.iter().any(|replica| maintenance.contains_key(replica)))
+            };
+            if truth.leader(id).is_none() && !is_planned() {
+                offline.insert(id, alerts.offline_since.get(&id).copied().unwrap_or(now));
+            }
+            let has_too_few = truth.isr(id).zip(truth.min_isr(id)).is_some_and(|(isr, min)| isr.len() < min);
+            if has_too_few && !is_planned() {
+                under_min_isr.insert(id, alerts.under_min_isr_since.get(&id).copied().unwrap_or(now));
+            }
+        }
+        (alerts.offline_since, alerts.under_min_isr_since) = (offline, under_min_isr);
+        if alerts.offline_since.is_empty() && alerts.under_min_isr_since.is_empty() {
+            return Ok(());
+        }
+        self.count_check("L7");
+        // A node must have run for as long to know about it.
+        let trio_since = scene.fault_history.trio_changed_at;
+        let is_late = |since: &Timestamp, most: Duration| most < now.since((*since).max(trio_since));
+        let alerts = &self.alerts;
+        let late = alerts.offline_since.iter().find(|(_, since)| is_late(since, OFFLINE_MAX));
+        let late =
+            late.or_else(|| alerts.under_min_isr_since.iter().find(|(_, since)| is_late(since, UNDER_MIN_ISR_MAX)));
+        let can_page = scene.machines.values().any(super::Machine::is_healthy);
+        let is_paged = scene.inbox.active().any(|alert| alert.level == AlertLevel::Page);
+        let Some((partition, since)) = late.filter(|_| can_page && !is_paged) else { return Ok(()) };
+        let what =
+            || format!("{partition} has not worked for {:?}, and no alert has the level page", now.since(*since));
+        scene.fail("L7", None, what)
+    }
+
+    /// Checks that alerts end after everything has recovered.
+    fn check_alert_ends(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        let is_left = |key: &str| !INDEPENDENT_ALERTS.iter().any(|independent| key.starts_with(independent));
+        let Some(left) = scene.inbox.active().find(|alert| is_left(&alert.key)) else {
+            self.alerts.healthy_since = None;
+            return Ok(());
+        };
+        if !self.is_all_healthy(scene) {
+            self.alerts.healthy_since = None;
+            return Ok(());
+        }
+        self.count_check("L8");
+        let since = *self.alerts.healthy_since.get_or_insert(scene.now);
+        if scene.now.since(since) <= ALERT_LEFT_MAX {
+            return Ok(());
+        }
+        scene.fail("L8", None, || format!("alert {} stays although everything is healthy: {}", left.key, left.title))
+    }
+
+    /// Returns whether there is no fault, all replicas are in sync and no incident is open.
+    fn is_all_healthy(&self, scene: Scene<'_>) -> bool {
+        let truth = scene.kafka.truth();
+        let mut partitions = truth.partitions();
+        scene.fault_history.all_quiet_for(scene.now, Duration::ZERO)
+            && scene.trio_healthy_for(Duration::ZERO)
+            && scene
+                .machines
+                .values()
+                .filter_map(|machine| machine.process.as_ref())
+                .all(|process| process.controller.state().incidents.is_empty())
+            && partitions.all(|id| {
+                truth.isr(id).zip(truth.replicas(id)).is_some_and(|(isr, replicas)| isr.len() == replicas.len())
+            })
+    }
+}

@@ -1,0 +1,226 @@
+//! Checks the audit log: records follow each other without gaps, log time never goes back, and a new leader forgets
+//! nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_core::control::event::CommittedRecord;
+use tanist_core::control::state::State;
+use tanist_model::chain::ChainHead;
+use tanist_model::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::plan::{ExpectedState, Origin, Plan};
+use tanist_model::record::{Body, DecisionVerdict, FailoverStage, Outcome, OutcomeStatus, Record, StepStatus};
+use tanist_model::time::LogTime;
+use tanist_model::topology::has_same_brokers;
+
+use super::{Checks, Scene, Violation};
+
+/// Allowed lead of log time over the simulated time, for rounding and for clocks that run fast.
+const LOG_TIME_AHEAD_MAX: Duration = Duration::from_secs(1);
+const CLOCK_RATE_MAX_PERMILLE: u32 = 1100;
+
+impl Checks {
+    pub(super) fn on_record(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        kept: &CommittedRecord,
+    ) -> Result<(), Violation> {
+        let first = self.check_same_chain(scene, node, kept)?;
+        self.update_permits(scene, node, kept);
+        if !first {
+            return Ok(());
+        }
+        self.check_chain(scene, kept)?;
+        self.check_log_time(scene, &kept.record)?;
+        self.on_finding(scene, &kept.record);
+        self.track_record(&kept.record);
+        if kept.record.body == Body::LeaderElected {
+            // Check a new leader before it decides anything: it must know what its predecessors left.
+            self.check_replicated_state(scene, &scene.node_ids())?;
+        }
+        match &kept.record.body {
+            Body::PolicyChanged { settings } => {
+                self.on_policy(&kept.record, settings);
+                Ok(())
+            }
+            Body::Decided(decision) => {
+                self.check_decision(scene, &kept.record, decision)?;
+                self.on_plan_started(scene, &kept.record)
+            }
+            Body::Review(review) => self.check_recorded_review(scene, &kept.record, review),
+            Body::Approved { plan, by, .. } => {
+                self.approvals.entry(*plan).or_default().insert(by.clone());
+                Ok(())
+            }
+            Body::Outcome(outcome) => self.on_outcome(scene, &kept.record, outcome),
+            Body::Change(change) => {
+                self.note_change(kept, change);
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that a record has the next index and the hash of the record before it.
+    fn check_chain(&mut self, scene: Scene<'_>, kept: &CommittedRecord) -> Result<(), Violation> {
+        self.count_check("14");
+        let follows = self.head.extend(&kept.bytes);
+        let fits = follows == kept.head;
+        self.head = kept.head;
+        if fits {
+            return Ok(());
+        }
+        let what = || format!("record {} does not follow the one before it", kept.head.index);
+        scene.fail("14", Some(kept.record.written_by), what)
+    }
+
+    /// Checks that log time never goes back and never runs ahead of the simulated time, whatever the wall clocks show.
+    fn check_log_time(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {
+        self.count_check("12");
+        let (began, first) = *self.log_started.get_or_insert((scene.now, record.at));
+        let passed = scene.now.since(began).saturating_mul(CLOCK_RATE_MAX_PERMILLE) / 1000;
+        let elapsed = record.at.since(first);
+        if passed.saturating_add(LOG_TIME_AHEAD_MAX) < elapsed {
+            let what = || format!("log time advanced by {elapsed:?} in {passed:?}");
+            scene.fail("12", Some(record.written_by), what)?;
+        }
+        let newest = self.newest_at.max(record.at);
+        let before = std::mem::replace(&mut self.newest_at, newest);
+        if record.at < before {
+            return scene
+                .fail("12", Some(record.written_by), || format!("log time goes back from {before} to {}", record.at));
+        }
+        Ok(())
+    }
+
+    /// Keeps a second copy of the state that must survive a change of leader.
+    fn track_record(&mut self, record: &Record) {
+        match &record.body {
+            Body::Paused { .. } => self.paused = Some(record.at),
+            Body::Resumed { .. } => self.paused = None,
+            Body::MaintenanceBegan { brokers, lasts, .. } => {
+                self.maintenance.extend(brokers.iter().map(|broker| (*broker, (record.at, record.at.plus(*lasts)))));
+            }
+            Body::MaintenanceEnded { brokers, .. } => self.maintenance.retain(|broker, _| !brokers.contains(broker)),
+            Body::IncidentClosed { .. } => {
+                self.pending_undos.retain(|_, (incident, _)| Some(*incident) != record.incident)
+            }
+            Body::Decided(decision) => {
+                let (DecisionVerdict::Act { cool_down_until, .. }, Some(plan), Some(incident_id)) =
+                    (&decision.verdict, &decision.plan, record.incident)
+                else {
+                    return;
+                };
+                if let Origin::Finding { broker, .. } = &plan.origin {
+                    self.cool_downs.insert(*broker, *cool_down_until);
+                    for order in &plan.undo {
+                        for id in order.partitions.iter() {
+                            let fresh = || (incident_id, order.replicas.clone());
+                            let known = self.pending_undos.entry(id).or_insert_with(fresh);
+                            // Somebody has moved the partition to other brokers since its last failover.
+                            if !has_same_brokers(&known.1, &order.replicas) {
+                                *known = fresh();
+                            }
+                        }
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks the outcome of a plan: every step has a result, and a finished plan was verified.
+    fn on_outcome(&mut self, scene: Scene<'_>, record: &Record, outcome: &Outcome) -> Result<(), Violation> {
+        self.count_check("14");
+        let node = Some(record.written_by);
+        self.open_intents.remove(&outcome.plan);
+        let Some((incident, plan)) = self.plans.get(&outcome.plan).cloned() else {
+            return scene.fail("14", node, || format!("{} has an outcome but no intent", outcome.plan.short()));
+        };
+        let reported_steps: BTreeSet<u16> = outcome.steps.iter().map(|result| result.step).collect();
+        if plan.steps.iter().any(|step| !reported_steps.contains(&step.number)) {
+            scene.fail("14", node, || format!("the outcome of {} lacks the result of a step", outcome.plan.short()))?;
+        }
+        // A leader that takes over another leader's plan reads the state back first and has no timeline.
+        let own = self.decided_by.get(&outcome.plan) == Some(&(record.written_by, record.term));
+        let verified = outcome
+            .timeline
+            .iter()
+            .any(|mark| matches!(mark.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne));
+        if own && outcome.status == OutcomeStatus::Done && !verified {
+            let what = || format!("{} is recorded as done but was not verified", outcome.plan.short());
+            scene.fail("14", node, what)?;
+        }
+        if let Origin::Change { change, .. } = &plan.origin
+            && let Some(change) = self.changes.get(change)
+            && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial)
+        {
+            self.pending_undos.retain(|id, _| !change.reduced.contains(id));
+        }
+        let gives_back = matches!(plan.origin, Origin::Failback { .. } | Origin::Undo { .. });
+        for (id, step) in done_partitions(outcome, &plan) {
+            if step == ExpectedState::ReplicaOrderAndLeader {
+                self.count_move(scene, incident, &plan.origin, id)?;
+            }
+            if gives_back && matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
+                self.pending_undos.remove(&id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that these nodes still know open plans, cool-downs and original replica orders. Nodes that lack records
+    /// are skipped.
+    pub(super) fn check_replicated_state(&mut self, scene: Scene<'_>, nodes: &[NodeId]) -> Result<(), Violation> {
+        let head = self.head;
+        for (id, machine) in scene.machines.iter().filter(|(id, _)| nodes.contains(id)) {
+            let Some(process) = machine.process.as_ref() else { continue };
+            let state = process.controller.state();
+            if state.head != head || head == ChainHead::GENESIS {
+                continue;
+            }
+            self.count_check("10");
+            if let Some(what) = self.missing_state(state) {
+                return scene.fail("10", Some(*id), || what);
+            }
+        }
+        Ok(())
+    }
+
+    fn missing_state(&self, state: &State) -> Option<String> {
+        let lost = self.open_intents.keys().find(|digest| !state.intents.contains_key(digest));
+        if let Some(digest) = lost {
+            return Some(format!("the intent {} is forgotten", digest.short()));
+        }
+        let runs = |(_, until): &(&BrokerId, &LogTime)| state.last_record_at < **until;
+        let missing = self.cool_downs.iter().filter(runs).find(|(broker, _)| !state.cool_downs.contains_key(broker));
+        if let Some((broker, _)) = missing {
+            return Some(format!("the cool-down of {broker} is forgotten"));
+        }
+        let forgotten = self.pending_undos.keys().find(|id| !state.original_orders.contains_key(id));
+        forgotten.map(|id| format!("the original replica order of {id} is forgotten"))
+    }
+
+    pub(super) fn note_decider(&mut self, kept: &CommittedRecord) {
+        if let Body::Decided(decision) = &kept.record.body
+            && let (DecisionVerdict::Act { .. }, Some(digest)) = (&decision.verdict, decision.plan_digest)
+        {
+            self.decided_by.insert(digest, (kept.record.written_by, kept.record.term));
+        }
+    }
+}
+
+/// Returns the partitions that were changed according to the outcome, each with the expected state of its last step.
+fn done_partitions(outcome: &Outcome, plan: &Plan) -> BTreeMap<PartitionId, ExpectedState> {
+    let partitions = outcome.steps.iter().flat_map(|result| {
+        let step = plan.steps.iter().find(|step| step.number == result.step);
+        let partitions = match &result.status {
+            StepStatus::Done { applied: done, .. } => Some(done),
+            _ => None,
+        };
+        let pair = partitions.zip(step);
+        pair.into_iter().flat_map(|(set, step)| set.iter().map(move |id| (id, step.action.expected_state())))
+    });
+    partitions.collect()
+}

@@ -1,0 +1,333 @@
+//! Checks each decision: it can be replayed, it was allowed, a majority saw the failure, and the new leaders are in
+//! sync.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tanist_core::control::event::PeerReport;
+use tanist_core::decide::evaluate::{ReplayResult, replay};
+use tanist_core::decide::policy::{Mode, Policy};
+use tanist_model::ids::{BrokerId, IncidentId, NodeId};
+use tanist_model::observation::BrokerObservation;
+use tanist_model::plan::{ExpectedState, Origin, Plan, Risk};
+use tanist_model::record::{Decision, DecisionVerdict, Record};
+use tanist_model::review::{self, ProceedReason, Review, ReviewOutcome};
+use tanist_model::ruling::Ruling;
+use tanist_model::snapshot::Snapshot;
+use tanist_model::time::LogTime;
+use tanist_model::topology::BrokerState;
+
+use super::{AFTEREFFECTS_MAX, Checks, Scene, Violation};
+
+/// After this time, a broker that Kafka has fenced no longer counts towards the blast radius.
+const IGNORE_FENCED_AFTER: Duration = Duration::from_secs(30);
+
+/// A decision that took longer to commit may be about a fault that is over.
+const COMMIT_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// How old a node's last report of an unreachable broker may be to count as a vote: the age of a report, its delivery
+/// and a commit.
+const VOTE_AGE_MAX: Duration = Duration::from_secs(3);
+
+impl Checks {
+    /// Notes what a node really reported, to compare it with the reports in decisions.
+    pub(crate) fn on_report(&mut self, scene: Scene<'_>, node: NodeId, report: &PeerReport) {
+        for (broker, _) in
+            report.report.brokers.iter().filter(|(_, observation)| observation.reachability.is_unreachable())
+        {
+            self.unreachable_reports.insert((node, *broker), scene.now);
+        }
+    }
+
+    pub(crate) fn check_prompt(&mut self, scene: Scene<'_>, node: NodeId, prompt: &str) -> Result<(), Violation> {
+        self.count_check("13");
+        let truth = scene.kafka.truth();
+        let name = truth.topics().map(|(_, name)| name).find(|name| prompt.contains(name));
+        name.map_or(Ok(()), |name| {
+            scene.fail("13", Some(node), || format!("the prompt contains the topic name {name:?}"))
+        })
+    }
+
+    /// Notes what the reviewer really answered, to compare it with recorded reviews.
+    pub(crate) fn on_review(&mut self, incident: IncidentId, review: &Review) {
+        self.reviews.entry(incident).or_default().push(review.answer.clone());
+    }
+
+    /// Returns all answers about an incident. There can be several: a leader that was replaced without knowing it may
+    /// ask about the same plan as its successor.
+    fn reviews_of(&self, incident: Option<IncidentId>) -> impl Iterator<Item = &review::ReviewAnswer> {
+        incident.and_then(|incident_id| self.reviews.get(&incident_id)).into_iter().flatten()
+    }
+
+    pub(super) fn check_recorded_review(
+        &mut self,
+        scene: Scene<'_>,
+        record: &Record,
+        review: &Review,
+    ) -> Result<(), Violation> {
+        self.count_check("4");
+        if self.reviews_of(record.incident).any(|outcome| *outcome == review.answer) {
+            return Ok(());
+        }
+        scene.fail("4", Some(record.written_by), || "a review is recorded that no reviewer gave".to_owned())
+    }
+
+    pub(super) fn check_decision(
+        &mut self,
+        scene: Scene<'_>,
+        record: &Record,
+        decision: &Decision,
+    ) -> Result<(), Violation> {
+        let DecisionVerdict::Act { .. } = decision.verdict else {
+            return self.check_replay(scene, record, decision);
+        };
+        let node = Some(record.written_by);
+        self.count_check("14");
+        let (Some(plan), Some(_), Some(_)) = (&decision.plan, decision.plan_digest, record.incident) else {
+            return scene.fail("14", node, || "a change to Kafka without a plan or an incident".to_owned());
+        };
+        if decision.snapshot.reports.is_empty() || decision.review.is_none() {
+            scene.fail("14", node, || "a change to Kafka without evidence or without a review outcome".to_owned())?;
+        }
+        self.check_permission(scene, record, decision, plan)?;
+        self.check_new_leaders_in_sync(scene, record.written_by, &decision.snapshot, plan)?;
+        if let Origin::Finding { broker, .. } = &plan.origin {
+            self.check_broker_had_fault(scene, record, *broker)?;
+            self.check_majority(scene, record.written_by, &decision.snapshot, *broker)?;
+            self.check_blast_radius(scene, record.written_by, &decision.snapshot)?;
+        }
+        self.check_replay(scene, record, decision)
+    }
+
+    /// Checks that replaying a decision from its record gives the same result.
+    fn check_replay(&mut self, scene: Scene<'_>, record: &Record, decision: &Decision) -> Result<(), Violation> {
+        self.count_check("1");
+        let Some(policy) = self.policies.get(&record.policy) else {
+            return scene.fail("1", Some(record.written_by), || {
+                "the decision uses a policy that was never recorded".to_owned()
+            });
+        };
+        match replay(decision, policy) {
+            ReplayResult::Same => Ok(()),
+            ReplayResult::Differs { what } => {
+                scene.fail("1", Some(record.written_by), || format!("a replay of the decision differs: {what}"))
+            }
+        }
+    }
+
+    pub(super) fn on_policy(&mut self, record: &Record, settings: &std::collections::BTreeMap<String, String>) {
+        if let Ok(policy) = Policy::from_settings(settings) {
+            self.mode = Some(policy.mode);
+            self.policies.insert(record.policy, policy);
+        }
+    }
+
+    /// Returns the mode that applies now. People can change it.
+    pub(super) fn mode(&self, scene: Scene<'_>) -> Mode {
+        self.mode.unwrap_or(scene.policy.mode)
+    }
+
+    /// Checks that the guard allowed the plan, that the needed approvals exist, and that the review was really given.
+    fn check_permission(
+        &mut self,
+        scene: Scene<'_>,
+        record: &Record,
+        decision: &Decision,
+        plan: &Plan,
+    ) -> Result<(), Violation> {
+        let node = Some(record.written_by);
+        self.count_check("3");
+        if !matches!(decision.ruling, Some(Ruling::Allowed | Ruling::NeedsApproval { .. })) {
+            scene.fail("3", node, || format!("acts although the guard answered {:?}", decision.ruling))?;
+        }
+        self.count_check("S6");
+        if let Origin::Change { change, .. } = &plan.origin {
+            let known = self.changes.get(change);
+            let (needed, have) = known.map_or((u8::MAX, 0), |known| (known.approvals_needed, known.approvals.len()));
+            if have < usize::from(needed) {
+                scene.fail("S6", node, || format!("{change} runs with {have} of {needed} approvals"))?;
+            }
+        }
+        let digest = decision.plan_digest.unwrap_or_default();
+        let have = self.approvals.get(&digest).map_or(0, BTreeSet::len);
+        let asked_for = matches!(plan.origin, Origin::Undo { .. } | Origin::Change { .. });
+        let allowed = match &decision.ruling {
+            // The check for invariant 11 covers observe mode.
+            Some(Ruling::Allowed) => !matches!(self.mode(scene), Mode::Approve) || 0 < have || asked_for,
+            Some(Ruling::NeedsApproval { approvals_needed: people, .. }) => usize::from(*people) <= have,
+            Some(Ruling::Held(_)) | None => true,
+        };
+        if !allowed {
+            let what = || format!("{} runs with {have} approval(s), ruling {:?}", digest.short(), decision.ruling);
+            scene.fail("S6", node, what)?;
+        }
+        self.count_check("4");
+        let not_given = |verdict| {
+            let says = |outcome: &review::ReviewAnswer| matches!(outcome, review::ReviewAnswer::Valid(said) if said.verdict == verdict);
+            !self.reviews_of(record.incident).any(says)
+        };
+        let invalid = match decision.review {
+            Some(ReviewOutcome::Hold(_)) => have == 0 && !asked_for,
+            Some(ReviewOutcome::Proceed(ProceedReason::Approved)) => not_given(review::ReviewVerdict::Approve),
+            Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson)) => {
+                !matches!(plan.origin, Origin::Change { .. })
+            }
+            Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)) => Risk::Reversible < plan.risk,
+            Some(ReviewOutcome::Proceed(_)) | None => false,
+        };
+        if invalid {
+            scene.fail("4", node, || format!("acts on a review that was not given: {:?}", decision.review))?;
+        }
+        self.check_pause_and_topology_age(scene, record, &decision.snapshot)
+    }
+
+    fn check_pause_and_topology_age(
+        &mut self,
+        scene: Scene<'_>,
+        record: &Record,
+        snapshot: &Snapshot,
+    ) -> Result<(), Violation> {
+        let node = Some(record.written_by);
+        self.count_check("S4");
+        if snapshot.constraints.paused || self.paused.is_some_and(|since| since < record.at) {
+            scene.fail("S4", node, || "an intent is decided while automation is paused".to_owned())?;
+        }
+        if scene.policy.limits.topology_age_max < snapshot.topology_age {
+            let what = || format!("acts on a topology that is {:?} old", snapshot.topology_age);
+            scene.fail("S4", node, what)?;
+        }
+        Ok(())
+    }
+
+    fn check_majority(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        snapshot: &Snapshot,
+        broker: BrokerId,
+    ) -> Result<(), Violation> {
+        self.count_check("S4");
+        let votes = unreachable_votes(scene, snapshot, broker);
+        if votes < 2 {
+            scene.fail("S4", Some(node), || format!("acts on {broker} with {votes} recent unreachable vote(s)"))?;
+        }
+        if self.is_in_maintenance(broker, snapshot.taken_at) {
+            scene.fail("S4", Some(node), || format!("acts on {broker}, which is in maintenance"))?;
+        }
+        // If all nodes have been healthy for long enough, each vote must match a report that its node really sent.
+        if scene.machines.values().all(super::Machine::is_healthy)
+            && VOTE_AGE_MAX <= scene.now.since(scene.fault_history.trio_changed_at)
+        {
+            let recent = |node: &NodeId| {
+                self.unreachable_reports.get(&(*node, broker)).is_some_and(|at| scene.now.since(*at) <= VOTE_AGE_MAX)
+            };
+            let reporters = scene.machines.keys().filter(|node| recent(node)).count();
+            if reporters < 2 {
+                scene.fail("S4", Some(node), || {
+                    format!("acts on {broker}, which {reporters} node(s) reported as unreachable")
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_in_maintenance(&self, broker: BrokerId, at: LogTime) -> bool {
+        self.maintenance.get(&broker).is_some_and(|(began, ends)| *began < at && at < *ends)
+    }
+
+    /// Checks that not too many brokers were unreachable when Tanist acted.
+    fn check_blast_radius(&mut self, scene: Scene<'_>, node: NodeId, snapshot: &Snapshot) -> Result<(), Violation> {
+        self.count_check("5");
+        // The snapshot holds only the brokers that matter for the decision, so count the registered ones.
+        let all = scene.kafka.truth().registered_count().max(snapshot.topology.brokers.len());
+        let share = all.saturating_mul(usize::try_from(scene.policy.guard.blast_radius.0).unwrap_or(0));
+        let ids = snapshot.topology.brokers.keys().filter(|id| !self.is_in_maintenance(**id, snapshot.taken_at));
+        // Brokers that Kafka has fenced and that have been gone for long do not count.
+        let gone = |id: &BrokerId| {
+            let state = snapshot.topology.brokers.get(id).map(|known| known.state);
+            let observations = snapshot.reports.values().filter_map(|received| received.report.brokers.get(id));
+            let is_long_gone =
+                |observation: &&BrokerObservation| IGNORE_FENCED_AFTER <= observation.unchanged_for + VOTE_AGE_MAX;
+            state.is_some_and(BrokerState::is_out_of_service)
+                && 2 <= observations
+                    .filter(|observation| observation.reachability.is_unreachable())
+                    .filter(is_long_gone)
+                    .count()
+        };
+        let unreachable: Vec<_> = ids.filter(|id| 2 <= unreachable_votes(scene, snapshot, **id) && !gone(id)).collect();
+        let rack = |id: &&BrokerId| snapshot.topology.brokers.get(id).map(|known| known.rack.clone());
+        let racks: BTreeSet<_> = unreachable.iter().map(rack).collect();
+        // A whole rack may have slightly more brokers than the share allows.
+        let limit = if racks.len() == 1 { share.div_ceil(1000) } else { share / 1000 };
+        if limit.max(1) < unreachable.len() {
+            return scene.fail("5", Some(node), || format!("acts while {} brokers are unreachable", unreachable.len()));
+        }
+        Ok(())
+    }
+
+    /// Checks that something was wrong with the broker. A decision that took long to commit is skipped: its fault may
+    /// be over, and the actuator checks again before it sends anything.
+    fn check_broker_had_fault(&mut self, scene: Scene<'_>, record: &Record, broker: BrokerId) -> Result<(), Violation> {
+        self.count_check("5");
+        let (faults, now, node) = (scene.fault_history, scene.now, record.written_by);
+        let wall_ms = scene.machines.get(&node).map(|machine| machine.clock.wall_ms(now)).unwrap_or_default();
+        if COMMIT_TIME_MAX < Duration::from_millis(wall_ms.saturating_sub(record.wall_ms)) {
+            return Ok(());
+        }
+        let is_healthy =
+            faults.is_quiet_for(broker, now, AFTEREFFECTS_MAX) || faults.had_only_blip(broker, now, AFTEREFFECTS_MAX);
+        if is_healthy && scene.kafka.truth().is_operational(broker) {
+            let what = || format!("acts on {broker}, which has been healthy for {AFTEREFFECTS_MAX:?}");
+            scene.fail("5", Some(node), what)?;
+        }
+        Ok(())
+    }
+
+    fn check_new_leaders_in_sync(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        snapshot: &Snapshot,
+        plan: &Plan,
+    ) -> Result<(), Violation> {
+        for step in
+            plan.steps.iter().filter(|step| step.action.expected_state() == ExpectedState::ReplicaOrderAndLeader)
+        {
+            for (one, id) in
+                step.action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
+            {
+                self.count_check("7");
+                let target = &one.new_leader;
+                let is_eligible = snapshot.topology.partitions.get(&id).is_some_and(|partition| {
+                    let clean = partition.isr.is_empty() && partition.elr.contains(target);
+                    // A failback checks the ISR in a precondition of its step.
+                    partition.isr.contains(target) || clean
+                });
+                let (mut from, mut to) = (one.old_replicas.clone(), one.new_replicas.clone());
+                from.sort_unstable();
+                to.sort_unstable();
+                if !is_eligible || from != to {
+                    let what = || format!("moves {id} to {target:?}, which must not become its leader");
+                    scene.fail("7", Some(node), what)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Counts the valid votes in a snapshot that call a broker unreachable.
+fn unreachable_votes(scene: Scene<'_>, snapshot: &Snapshot, broker: BrokerId) -> usize {
+    let limits = &scene.policy.limits;
+    snapshot
+        .reports
+        .values()
+        .filter(|received| {
+            received.age <= limits.report_age_max && received.report.local_health < limits.abstain_at_health_score
+        })
+        .filter(|received| !received.report.no_vote_on.contains(&broker))
+        .filter(|received| {
+            received.report.brokers.get(&broker).is_some_and(|observation| observation.reachability.is_unreachable())
+        })
+        .count()
+}

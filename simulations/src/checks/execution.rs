@@ -1,0 +1,281 @@
+//! Checks each step and request that a node sends: committed first, within its lease, in order, once, and not while
+//! paused.
+
+use std::time::Duration;
+
+use crate::kafka::protocol::{CallId, ElectionKind, Reassignment, ReplicationFactorChange, Request};
+use tanist_core::control::event::OperationId;
+use tanist_core::decide::policy::Mode;
+use tanist_model::change::SettingOwner;
+use tanist_model::ids::{BrokerId, NodeId, Term};
+use tanist_model::plan::{Plan, Step, StepCondition};
+use tanist_model::record::{Body, DecisionVerdict, NotSentReason, Record, StepOutcome, StepStatus};
+
+use super::kafka_requests::SentRequest;
+use super::{Checks, Machine, Scene, SendPermit, Violation};
+
+/// Allowance for timers and rounding.
+const TIMER_SLACK: Duration = Duration::from_millis(2);
+
+/// How soon all nodes must know of a pause file: a poll every 250 ms, a report and a commit.
+const PAUSE_FILE_DELAY_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct SentWrite {
+    pub(super) node: NodeId,
+    pub(super) operation: OperationId,
+    pub(super) call: CallId,
+    pub(super) kind: &'static str,
+    /// The broker whose settings it changes. Without controllers, each broker gets a request of its own.
+    pub(super) settings_of: Option<BrokerId>,
+}
+
+/// Enough for a few operations that try every controller.
+const SENT_WRITES_MAX: usize = 256;
+
+impl Checks {
+    /// Updates what a node may send. Only the leader that wrote a record gets its permits, at the time of its own
+    /// commit.
+    pub(super) fn update_permits(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        kept: &tanist_core::control::event::CommittedRecord,
+    ) {
+        let until = |span: Duration| {
+            let own = scene.machines.get(&node).map_or(span, |machine| machine.clock.world_duration(span));
+            scene.now.plus(own).plus(TIMER_SLACK)
+        };
+        match &kept.record.body {
+            Body::Decided(decision) => {
+                let (DecisionVerdict::Act { valid_for, .. }, Some(plan), Some(digest)) =
+                    (&decision.verdict, &decision.plan, decision.plan_digest)
+                else {
+                    return;
+                };
+                if kept.record.written_by == node {
+                    let (record, term) = (kept.head.index, kept.record.term);
+                    let permit = SendPermit::new(record, term, until(*valid_for), (digest, plan));
+                    self.permits.entry(node).or_default().push(permit);
+                }
+            }
+            Body::IntentExtended { plan, steps, valid_for } if kept.record.written_by == node => {
+                let all = self.permits.entry(node).or_default();
+                for permit in all.iter_mut().filter(|permit| permit.digest == *plan) {
+                    permit.until = until(*valid_for);
+                    permit.confirmed = true;
+                    // The leader has read back the step without an answer, and all its partitions are as intended.
+                    if let Some(number) = permit.unanswered.filter(|number| is_step_done(*number, &permit.plan, steps))
+                    {
+                        permit.unanswered = None;
+                        permit.done.insert(number);
+                    }
+                }
+            }
+            Body::Outcome(outcome) => {
+                self.permits.entry(node).or_default().retain(|permit| permit.digest != outcome.plan);
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_step_started(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        wanted: (OperationId, &Step, Term, Duration),
+    ) -> Result<(), Violation> {
+        let (operation, step, term, within) = wanted;
+        self.count_check("11");
+        if self.mode(scene) == Mode::Observe {
+            scene.fail("11", Some(node), || "tries to change Kafka in observe mode".to_owned())?;
+        }
+        self.count_check("2");
+        self.count_check("3");
+        self.count_check("9");
+        let permits = self.permits.entry(node).or_default();
+        let permit = permits.iter_mut().find(|permit| permit.term == term && permit.plan.steps.contains(step));
+        let Some(permit) = permit else {
+            return scene
+                .fail("2", Some(node), || format!("{} of term {term} has no committed intent", step.action.name()));
+        };
+        let left = scene.machines.get(&node).map_or(within, |machine| machine.clock.world_duration(within));
+        if permit.until < scene.now.plus(left) {
+            scene.fail("2", Some(node), || format!("a step may be sent for {within:?}, longer than its lease"))?;
+        }
+        step_order_violation(permit, step).map_or(Ok(()), |(number, what)| scene.fail(number, Some(node), || what))?;
+        let again = !permit.applied.insert(step.number);
+        permit.confirmed = false;
+        let (record, short) = (permit.record, permit.digest.short());
+        self.operations.insert((node, operation), (record, step.number, scene.now));
+        self.count_check("S2");
+        if again {
+            scene.fail("S2", Some(node), || format!("step {} of {short} is sent a second time", step.number))?;
+        }
+        self.check_not_paused(scene, node)
+    }
+
+    pub(super) fn on_step_finished(&mut self, node: NodeId, operation: OperationId, status: &StepStatus) {
+        let Some((record, step, _)) = self.operations.get(&(node, operation)).copied() else { return };
+        let permit = self.permits.entry(node).or_default().iter_mut().find(|permit| permit.record == record);
+        let Some(permit) = permit else { return };
+        match status {
+            StepStatus::Done { .. } | StepStatus::DryRun => {
+                permit.done.insert(step);
+            }
+            // Nothing was sent. The step may be sent again after another commit.
+            StepStatus::NotSent(NotSentReason::Expired) => {
+                permit.applied.remove(&step);
+            }
+            StepStatus::Unanswered => permit.unanswered = Some(step),
+            StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::NotConfirmed => {
+                permit.failed = Some(step);
+            }
+        }
+    }
+
+    /// Checks that neither a committed pause nor a pause file forbids to act. Every node must know of a pause file
+    /// `PAUSE_FILE_DELAY_MAX` after it was created.
+    fn check_not_paused(&mut self, scene: Scene<'_>, node: NodeId) -> Result<(), Violation> {
+        self.count_check("S4");
+        let state = scene
+            .machines
+            .get(&node)
+            .and_then(|machine| machine.process.as_ref())
+            .map(|process| process.controller.state());
+        if state.is_some_and(|state| state.operator_pause.is_some()) {
+            scene.fail("S4", Some(node), || "acts while automation is paused".to_owned())?;
+        }
+        self.count_check("6");
+        for (at, since) in &scene.fault_history.pause_files {
+            let known = PAUSE_FILE_DELAY_MAX <= scene.now.since(*since);
+            let has_received = *at == node
+                || (scene.net.is_healthy(*at, node)
+                    && scene.machines.get(at).is_some_and(Machine::is_healthy)
+                    && PAUSE_FILE_DELAY_MAX <= scene.now.since(scene.fault_history.trio_changed_at));
+            if known && has_received {
+                scene.fail("6", Some(node), || format!("acts although {at} has a pause file"))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_change_request(
+        &mut self,
+        scene: Scene<'_>,
+        node: NodeId,
+        operation_id: OperationId,
+        (call, request): (CallId, &Request),
+    ) -> Result<(), Violation> {
+        self.count_check("11");
+        if self.mode(scene) == Mode::Observe {
+            scene.fail("11", Some(node), || "changes Kafka in observe mode".to_owned())?;
+        }
+        let settings_of = match request {
+            Request::AlterSettings(settings) => settings.keys().find_map(|owner| match owner {
+                SettingOwner::Broker(broker) => Some(*broker),
+                SettingOwner::Topic(_) | SettingOwner::AllBrokers => None,
+            }),
+            _ => None,
+        };
+        let written = SentWrite { node, operation: operation_id, call, kind: request_kind(request), settings_of };
+        self.check_not_resent(scene, written)?;
+        self.count_check("7");
+        if let Request::ElectLeaders { kind: ElectionKind::Unclean, .. } = request {
+            scene.fail("7", Some(node), || "asks for an unclean election".to_owned())?;
+        }
+        let known = self.operations.get(&(node, operation_id)).copied();
+        let permits = self.permits.get(&node);
+        let permit = known.and_then(|(record, ..)| permits?.iter().find(|permit| permit.record == record)).cloned();
+        self.count_check("S2");
+        let Some((permit, (_, step, since))) = permit.zip(known) else {
+            return scene.fail("S2", Some(node), || "changes Kafka without a committed intent".to_owned());
+        };
+        self.count_check("S1");
+        if permit.until < scene.now {
+            let late = scene.now.since(permit.until);
+            scene.fail("S1", Some(node), || format!("sends {late:?} after its lease expired"))?;
+        }
+        let newer = self.leading.iter().find(|(other, term)| **other != node && permit.term < **term);
+        if let Some((other, term)) = newer {
+            let what = || format!("sends in term {} while {other} leads term {term}", permit.term);
+            scene.fail("S1", Some(node), what)?;
+        }
+        self.check_request(scene, node, SentRequest { request, permit: &permit, step, step_started_at: since })
+    }
+
+    /// Checks that a request that may have changed Kafka is not sent again.
+    fn check_not_resent(&mut self, scene: Scene<'_>, written: SentWrite) -> Result<(), Violation> {
+        self.count_check("10");
+        let same =
+            |write: &&SentWrite| write.call != written.call && SentWrite { call: written.call, ..**write } == written;
+        let again = self.sent_writes.iter().any(|write| same(&write));
+        self.sent_writes.push_back(written);
+        while SENT_WRITES_MAX < self.sent_writes.len() {
+            self.sent_writes.pop_front();
+        }
+        if again {
+            let what = || format!("repeats a {} that may already have changed Kafka", written.kind);
+            return scene.fail("10", Some(written.node), what);
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_request_not_processed(&mut self, call: CallId) {
+        self.sent_writes.retain(|write| write.call != call);
+    }
+
+    pub(super) fn on_plan_started(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {
+        let Body::Decided(decision) = &record.body else { return Ok(()) };
+        let (DecisionVerdict::Act { .. }, Some(plan), Some(digest), Some(incident)) =
+            (&decision.verdict, &decision.plan, decision.plan_digest, record.incident)
+        else {
+            return Ok(());
+        };
+        self.count_check("9");
+        if let Some(other) = self.open_intents.keys().next() {
+            let what = || format!("{} starts while {} is running", digest.short(), other.short());
+            scene.fail("9", Some(record.written_by), what)?;
+        }
+        self.open_intents.insert(digest, scene.now);
+        self.plans.insert(digest, (incident, plan.clone()));
+        Ok(())
+    }
+}
+
+fn is_step_done(number: u16, plan: &Plan, outcomes: &[StepOutcome]) -> bool {
+    let step = plan.steps.iter().find(|step| step.number == number);
+    let status = outcomes.iter().find(|outcome| outcome.step == number).map(|outcome| &outcome.status);
+    let (Some(step), Some(StepStatus::Done { applied: done, .. })) = (step, status) else { return false };
+    step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).all(|id| done.contains(&id))
+}
+
+/// Returns the invariant that a step violates because of its order, and a message.
+fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static str, String)> {
+    if let Some(failed) = permit.failed.or(permit.unanswered) {
+        return Some(("9", format!("step {} is sent although step {failed} failed", step.number)));
+    }
+    if let Some(running) = permit.applied.iter().find(|number| !permit.done.contains(number) && **number != step.number)
+    {
+        return Some(("3", format!("step {} is sent while step {running} is running", step.number)));
+    }
+    if step.when == StepCondition::AfterPreviousStep && !permit.confirmed && !permit.applied.contains(&step.number) {
+        return Some(("3", format!("step {} is sent before the previous step was verified", step.number)));
+    }
+    None
+}
+
+fn request_kind(request: &Request) -> &'static str {
+    let is_named_again = |pair: &[Reassignment]| matches!(pair, [one, next] if one.partition == next.partition);
+    match request {
+        Request::Reassign { reassignments, .. } if reassignments.windows(2).any(is_named_again) => "removal",
+        Request::Reassign { factor_change: ReplicationFactorChange::Allowed, .. } => "reassignment",
+        Request::Reassign { .. } => "reorder",
+        Request::ElectLeaders { .. } => "election",
+        Request::UnregisterBroker(_) => "unregistration",
+        Request::AlterSettings(_) => "change of settings",
+        Request::CreatePartitions { .. } => "creation of partitions",
+        Request::CreateTopic { .. } => "creation of a topic",
+        _ => "request",
+    }
+}

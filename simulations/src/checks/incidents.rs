@@ -1,0 +1,233 @@
+//! Checks incidents: faults are detected in time, partitions are moved rarely, and every plan and incident ends.
+
+use std::time::Duration;
+
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::plan::{Origin, Plan, PlanDigest};
+use tanist_model::record::{Body, Record};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::BrokerState;
+
+use super::expected_findings::TrioLocalHealth;
+use super::{AFTEREFFECTS_MAX, Checks, ExpectedFinding, FindingDeadlines, Scene, Violation};
+
+/// An open plan must have an outcome after this time.
+const INTENT_OPEN_MAX: Duration = Duration::from_secs(60);
+
+/// The same for a part of a change, because a failover waits for it.
+const CHANGE_INTENT_OPEN_MAX: Duration = Duration::from_secs(3);
+
+/// How often a partition may be moved and given back for each fault.
+const MOVES_MAX: u32 = 2;
+const FAILBACKS_MAX: u32 = 1;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct MoveCounts {
+    away: u32,
+    back: u32,
+}
+
+fn fault_count(scene: Scene<'_>, broker: BrokerId) -> u32 {
+    scene.fault_history.counts.get(&Some(broker)).copied().unwrap_or_default()
+}
+
+fn is_active(scene: Scene<'_>, broker: BrokerId) -> bool {
+    scene.kafka.truth().registration(broker).is_some_and(|known| known.state == BrokerState::Active)
+}
+
+/// Returns whether the broker, Kafka's controllers and the trio have been healthy for `AFTEREFFECTS_MAX`. A fenced
+/// broker is not healthy, even without a recent fault: a controlled shutdown can take very long if another broker's
+/// disk is slow.
+fn is_broker_healthy(scene: Scene<'_>, broker: BrokerId) -> bool {
+    is_active(scene, broker)
+        && scene.fault_history.is_quiet_for(broker, scene.now, AFTEREFFECTS_MAX)
+        && scene.trio_healthy_for(AFTEREFFECTS_MAX)
+}
+
+impl Checks {
+    /// Starts to expect a finding. `learned_timeout` is how much the broker's own pauses have extended its timeout.
+    pub(crate) fn expect_finding(
+        &mut self,
+        broker: BrokerId,
+        began: Timestamp,
+        (deadlines, learned_timeout): FindingDeadlines,
+    ) {
+        self.expected_findings
+            .insert(broker, ExpectedFinding { started_at: began, deadlines, learned_timeout, local_health: 0 });
+    }
+
+    /// Notes the start of a fault for the statistics. `deadlines` is `None` if the fault cannot be detected.
+    pub(crate) fn on_fault_started(&mut self, broker: BrokerId, began: Timestamp, deadlines: Option<FindingDeadlines>) {
+        match deadlines {
+            Some((deadlines, learned_timeout)) => self.detection.on_fault_started(
+                broker,
+                ExpectedFinding { started_at: began, deadlines, learned_timeout, local_health: 0 },
+            ),
+            None => self.detection.forget(broker),
+        }
+    }
+
+    pub(crate) fn on_fault_ended(&mut self, broker: BrokerId, now: Timestamp) {
+        self.detection.on_fault_ended(broker, now);
+    }
+
+    pub(super) fn forget_fenced_brokers(&mut self, scene: Scene<'_>) {
+        self.detection.retain_active(|broker| is_active(scene, broker));
+    }
+
+    /// Drops all deadlines, because another fault has started or ended.
+    pub(crate) fn clear_expected_findings(&mut self) {
+        self.expected_findings.clear();
+    }
+
+    pub(super) fn on_finding(&mut self, scene: Scene<'_>, record: &Record) {
+        let (Body::IncidentOpened(finding)
+        | Body::FailedAgain(finding)
+        | Body::IncidentReclassified { to: finding, .. }) = &record.body
+        else {
+            return;
+        };
+        if let (Body::IncidentOpened(_), Some(incident)) = (&record.body, record.incident) {
+            self.incident_faults.insert(incident, (finding.broker, fault_count(scene, finding.broker)));
+        }
+        self.detection.on_finding(finding.broker, finding.kind, scene.now);
+        // `Unknown` makes no claim about the broker, so it is no false alarm.
+        if finding.kind != FindingKind::Unknown && is_broker_healthy(scene, finding.broker) {
+            self.detection.count_false_alarm();
+        }
+        let Some(expected) = self.expected_findings.get_mut(&finding.broker) else { return };
+        // A later finding also fulfils the earlier ones.
+        let found = expected.deadlines.iter().rposition(|deadline| deadline.kinds.contains(&finding.kind));
+        let left = found.and_then(|place| expected.deadlines.get(place.saturating_add(1)..));
+        expected.deadlines = left.unwrap_or(expected.deadlines);
+        if expected.deadlines.is_empty() {
+            self.expected_findings.remove(&finding.broker);
+        }
+        if left.is_some() {
+            self.count_check("L2");
+        }
+    }
+
+    pub(super) fn check_expected_findings(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        if self.expected_findings.is_empty() && self.detection.is_empty() {
+            return Ok(());
+        }
+        let local_health = scene.local_health();
+        self.detection.update_local_health(local_health);
+        self.update_expected_findings(scene, local_health);
+        let late = self.expected_findings.iter().find_map(|(broker, expected)| {
+            let deadline = expected.deadlines.first()?;
+            let within = expected.deadline(deadline);
+            (expected.started_at.plus(within) < scene.now).then_some((broker, deadline, within))
+        });
+        let Some((broker, deadline, within)) = late else { return Ok(()) };
+        let names = || deadline.kinds.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ");
+        scene.fail("L2", None, || format!("{broker} was not reported as {} within {:?}", names(), within))
+    }
+
+    /// Updates the local health scores, and drops findings that have no deadline any more.
+    fn update_expected_findings(&mut self, scene: Scene<'_>, local_health: TrioLocalHealth) {
+        self.expected_findings.retain(|broker, expected| {
+            expected.update_local_health(local_health);
+            let next = |kind: FindingKind| expected.deadlines.first().is_some_and(|deadline| deadline.kinds == [kind]);
+            // If the trio itself had a fault since, L1 sets the time limits.
+            let undisturbed = scene.fault_history.trio_changed_at < expected.started_at;
+            // Once Kafka has fenced the broker, a warning about its lag is no longer needed.
+            let needs_no_warning = next(FindingKind::MetadataLagging) && !is_active(scene, *broker);
+            let may_go_unreported = next(FindingKind::ConflictingViews) && !local_health.all_nodes_vote();
+            // Tanist reports nothing about a broker in maintenance.
+            let is_ignored = self.maintenance.contains_key(broker);
+            undisturbed && !is_ignored && local_health.quorum_votes() && !needs_no_warning && !may_go_unreported
+        });
+    }
+
+    pub(super) fn check_open_intents(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        if self.open_intents.is_empty() {
+            return Ok(());
+        }
+        self.count_check("L4");
+        // A plan is open until the brokers show its result.
+        let late = scene.kafka.truth().metadata_delay_max();
+        let open_max = |digest: &PlanDigest| match self.plans.get(digest) {
+            Some((_, Plan { origin: Origin::Change { .. }, .. })) => CHANGE_INTENT_OPEN_MAX.saturating_add(2 * late),
+            _ => INTENT_OPEN_MAX,
+        };
+        let old = self.open_intents.iter().find(|(digest, since)| open_max(digest) < scene.now.since(**since));
+        let Some((digest, since)) = old else { return Ok(()) };
+        // This limit does not depend on Kafka's health: a plan that cannot be read back ends with an unknown outcome.
+        if !self.quorum_healthy_for(scene, open_max(digest)) {
+            return Ok(());
+        }
+        let what = || format!("{} has been open for {:?}", digest.short(), scene.now.since(*since));
+        scene.fail("L4", None, what)
+    }
+
+    pub(super) fn check_lost_records(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
+        let truth = scene.kafka.truth();
+        let (lost, unread) = (truth.lost_ranges(), scene.consumers.losses());
+        let found = lost.len().saturating_add(unread.len());
+        if self.losses_reported < found {
+            self.losses_reported = found;
+            let newest = lost.last().map(|loss| format!("acknowledged acks=all records are lost: {loss:?}"));
+            let newest = newest.or_else(|| unread.last().map(ToString::to_string));
+            return scene.fail("S3", None, || newest.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    pub(super) fn count_move(
+        &mut self,
+        scene: Scene<'_>,
+        incident: IncidentId,
+        origin: &Origin,
+        partition: PartitionId,
+    ) -> Result<(), Violation> {
+        self.count_check("L6");
+        let faults = self.incident_fault_count(scene, incident);
+        let moved = self.move_counts.entry((incident, partition)).or_default();
+        let (count, most) = match origin {
+            Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
+            Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
+            // Operators may undo and change as often as they like.
+            Origin::Undo { .. } | Origin::Change { .. } => return Ok(()),
+        };
+        *count = count.saturating_add(1);
+        let (count, most) = (*count, most.saturating_mul(faults));
+        if most < count {
+            return scene.fail("L6", None, || {
+                format!("incident {incident} moved {partition} {count} times, but at most {most} are allowed")
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns how many faults an incident is about: the first one, and each new fault of the broker until it is
+    /// closed.
+    fn incident_fault_count(&self, scene: Scene<'_>, incident: IncidentId) -> u32 {
+        let Some((broker, before)) = self.incident_faults.get(&incident) else { return 1 };
+        fault_count(scene, *broker).saturating_sub(*before).saturating_add(1)
+    }
+
+    /// Returns a plan, incident or change that is still open although everything has been healthy for a while.
+    pub(crate) fn unfinished(&self, scene: Scene<'_>) -> Option<Violation> {
+        let open = self.open_intents.iter().next().and_then(|(digest, since)| {
+            scene.violation("L4", || format!("{} has been open for {:?}", digest.short(), scene.now.since(*since)))
+        });
+        if open.is_some() {
+            return open;
+        }
+        let core = scene.reachable_nodes();
+        let leader =
+            self.leading.iter().filter(|(id, _)| core.contains(id)).max_by_key(|(_, term)| **term).map(|(id, _)| id);
+        let process = leader.and_then(|id| scene.machines.get(id)).and_then(|machine| machine.process.as_ref());
+        let Some(process) = process else { return scene.violation("L1", || "no Tanist node leads".to_owned()) };
+        let state = process.controller.state();
+        let incident = state.incidents.iter().next().and_then(|(id, incident)| {
+            let what =
+                || format!("incident {id} ({} of {}) stays open", incident.finding.kind, incident.finding.broker);
+            scene.violation("L3", what)
+        });
+        incident.or_else(|| Self::unfinished_change(scene, state))
+    }
+}

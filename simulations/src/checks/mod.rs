@@ -1,0 +1,376 @@
+//! Checks the invariants of Tanist and of the simulated world while a simulation runs. [`INVARIANTS`] lists them, and
+//! `schedule` says when each one is checked.
+//!
+//! The checks share no code with what they check. They use the committed records and the true state of the simulated
+//! cluster.
+
+mod alerts;
+mod audit_log;
+mod changes;
+mod decisions;
+mod detection;
+mod execution;
+mod expected_findings;
+mod incidents;
+mod kafka_requests;
+mod schedule;
+mod trio;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::time::Duration;
+
+use tanist_core::control::event::OperationId;
+use tanist_core::decide::policy::{Mode, Policy};
+use tanist_model::chain::ChainHead;
+use tanist_model::change::ChangeId;
+use tanist_model::ids::{BrokerId, Digest, IncidentId, NodeId, PartitionId, Person, RecordIndex, Term};
+use tanist_model::plan::{Plan, PlanDigest};
+use tanist_model::review;
+use tanist_model::time::{LogTime, Timestamp};
+
+use super::consumers::Consumers;
+use super::inbox::Inbox;
+use super::kafka::Kafka;
+use super::net::Net;
+use super::node::Machine;
+use super::process_input::CheckEvent;
+pub use detection::DetectionStats;
+use detection::DetectionTracker;
+pub(crate) use expected_findings::{FindingDeadline, FindingDeadlines, finding_deadlines};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Violation {
+    /// A number from [`INVARIANTS`].
+    pub invariant: &'static str,
+    pub at: Timestamp,
+    pub node: Option<NodeId>,
+    pub description: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let seconds = Duration::from_micros(self.at.0).as_millis();
+        write!(f, "{} at {}.{:03}s", self.invariant, seconds / 1000, seconds % 1000)?;
+        if let Some(node) = self.node {
+            write!(f, " on {node}")?;
+        }
+        write!(f, ": {}", self.description)
+    }
+}
+
+/// All invariants with their numbers: 1 to 14 are Tanist's own, S are safety rules and L are time limits.
+pub const INVARIANTS: &[(&str, &str)] = &[
+    ("1", "the same snapshot, history and policy give the same decision"),
+    ("2", "a step is sent only after its plan is committed, in the same Raft term, and before its time limit"),
+    ("3", "the guard checks each plan before it runs, and the steps run in order"),
+    ("4", "a review can stop a plan but never allow it; a missing or invalid answer is no approval"),
+    ("5", "an unobserved broker is unknown, not failed; Tanist does not act if too many brokers seem to fail"),
+    ("6", "a pause file on any node pauses all nodes"),
+    ("7", "new leaders are in sync; there are no unclean elections"),
+    ("8", "no step makes more partitions unavailable than Kafka itself does when it fences a dead broker"),
+    ("9", "only one plan runs at a time, and a failed step stops it"),
+    (
+        "10",
+        "a new Tanist leader knows all plans, cool-downs and undos, and checks Kafka's state before it repeats a step",
+    ),
+    ("11", "observe mode does not change Kafka"),
+    ("12", "a clock jump changes no decision"),
+    ("13", "prompts contain no topic names"),
+    ("14", "the audit log explains every step"),
+    ("S1", "each Raft term has one leader, and a replaced leader sends nothing after the time limit of its plan"),
+    ("S2", "each change belongs to a committed plan and is sent only once"),
+    ("S3", "no record acknowledged with acks=all is lost"),
+    ("S4", "Tanist changes nothing while it is paused, without a majority, or on a broker in maintenance"),
+    ("S6", "no plan runs without the approvals that it needs"),
+    ("S7", "all nodes have the same records and derive the same state from them"),
+    ("S8", "queues, logs and tables stay within their limits"),
+    ("S9", "a change removes only replicas that somebody wanted to remove, and never the last one that works"),
+    ("S10", "no partition loses a replica unless somebody wanted to remove it"),
+    ("L1", "the Tanist nodes have a leader at most 3 s after a majority of them is healthy"),
+    ("L2", "each fault is reported before the deadline for its kind"),
+    ("L3", "each incident is closed"),
+    ("L4", "the outcome of each plan is recorded within 60 s of its commit, and for a change within 3 s"),
+    ("L5", "the original replica orders are restored"),
+    ("L6", "per fault, a partition's leadership is moved at most twice and returned at most once"),
+    ("L7", "if a partition has no leader for 30 s, or refuses writes for 60 s, a person is paged"),
+    ("L8", "an alert ends when its cause is gone, and does not begin again soon after"),
+    ("L9", "each change that runs ends, and leaves no throttle"),
+];
+
+/// How long a past fault can still have effects. A stopped broker may stay in the ISR until its session of 9 s expires
+/// and counts as healthy only after 10 s of answers. Metadata records, reports and a commit take a little longer. Until
+/// then there is no deadline for the next fault, and a finding may be about the last one.
+pub(crate) const AFTEREFFECTS_MAX: Duration = Duration::from_secs(25);
+
+#[derive(Clone, Copy)]
+pub(crate) struct Scene<'a> {
+    pub(crate) now: Timestamp,
+    pub(crate) machines: &'a BTreeMap<NodeId, Machine>,
+    pub(crate) kafka: &'a Kafka,
+    pub(crate) consumers: &'a Consumers,
+    pub(crate) net: &'a Net,
+    pub(crate) policy: &'a Policy,
+    pub(crate) fault_history: &'a FaultHistory,
+    pub(crate) inbox: &'a Inbox,
+    /// A check that does not report violations in this run.
+    pub(crate) muted: Option<&'a str>,
+}
+
+impl Scene<'_> {
+    pub(crate) fn trio_healthy_for(&self, span: Duration) -> bool {
+        self.is_trio_healthy() && span <= self.now.since(self.fault_history.trio_changed_at)
+    }
+
+    fn is_trio_healthy(&self) -> bool {
+        self.net.all_healthy() && self.machines.values().all(Machine::is_healthy)
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FaultHistory {
+    /// Number of current faults per broker. `None` stands for Kafka as a whole: controllers and their network.
+    pub(crate) active: BTreeMap<Option<BrokerId>, u32>,
+    pub(crate) counts: BTreeMap<Option<BrokerId>, u32>,
+    /// When a fault last started or ended.
+    pub(crate) last_changes: BTreeMap<Option<BrokerId>, Timestamp>,
+    pub(crate) last_durations: BTreeMap<Option<BrokerId>, Duration>,
+    pub(crate) trio_changed_at: Timestamp,
+    pub(crate) pause_files: BTreeMap<NodeId, Timestamp>,
+}
+
+impl FaultHistory {
+    pub(crate) fn is_active(&self, key: Option<BrokerId>) -> bool {
+        self.active.get(&key).is_some_and(|count| 0 < *count)
+    }
+
+    /// Returns whether the broker and Kafka as a whole have had no fault for this long.
+    pub(crate) fn is_quiet_for(&self, broker: BrokerId, now: Timestamp, span: Duration) -> bool {
+        [Some(broker), None].into_iter().all(|key| {
+            let quiet = self.last_changes.get(&key).is_none_or(|at| span <= now.since(*at));
+            quiet && !self.is_active(key)
+        })
+    }
+
+    /// Returns whether the broker's last fault is over and was too short to count as a failure.
+    pub(crate) fn had_only_blip(&self, broker: BrokerId, now: Timestamp, span: Duration) -> bool {
+        let short = |key| self.last_durations.get(&key).is_some_and(|lasted| *lasted <= BLIP_MAX);
+        let others = self.last_changes.get(&None).is_none_or(|at| span <= now.since(*at));
+        !self.is_active(Some(broker)) && !self.is_active(None) && short(Some(broker)) && others
+    }
+
+    pub(crate) fn all_quiet_for(&self, now: Timestamp, span: Duration) -> bool {
+        self.active.values().all(|count| *count == 0) && self.last_changes.values().all(|at| span <= now.since(*at))
+    }
+}
+
+/// Allows a node to send the steps of a committed plan.
+#[derive(Debug, Clone)]
+struct SendPermit {
+    record: RecordIndex,
+    digest: PlanDigest,
+    plan: Plan,
+    term: Term,
+    until: Timestamp,
+    /// Steps that the actuator has received, has done, and has failed to do.
+    applied: BTreeSet<u16>,
+    done: BTreeSet<u16>,
+    failed: Option<u16>,
+    /// A step without an answer that has not been read back yet.
+    unanswered: Option<u16>,
+    /// Whether a record has confirmed the plan since its last step.
+    confirmed: bool,
+}
+
+impl SendPermit {
+    fn new(record: RecordIndex, term: Term, until: Timestamp, (digest, plan): (PlanDigest, &Plan)) -> Self {
+        Self {
+            record,
+            digest,
+            plan: plan.clone(),
+            term,
+            until,
+            applied: BTreeSet::new(),
+            done: BTreeSet::new(),
+            failed: None,
+            unanswered: None,
+            confirmed: false,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Checks {
+    leader_of_term: BTreeMap<Term, NodeId>,
+    leading: BTreeMap<NodeId, Term>,
+    permits: BTreeMap<NodeId, Vec<SendPermit>>,
+    /// The plan's record, the step and the start time of each operation.
+    operations: BTreeMap<(NodeId, OperationId), (RecordIndex, u16, Timestamp)>,
+    sent_writes: VecDeque<execution::SentWrite>,
+    /// Hashes of all records. The fields below hold the state that follows from them.
+    chain: BTreeMap<RecordIndex, Digest>,
+    head: ChainHead,
+    log_started: Option<(Timestamp, LogTime)>,
+    newest_at: LogTime,
+    policies: BTreeMap<Digest, Policy>,
+    /// The mode in the newest policy.
+    mode: Option<Mode>,
+    paused: Option<LogTime>,
+    /// When the maintenance of each broker began and ends.
+    maintenance: BTreeMap<BrokerId, (LogTime, LogTime)>,
+    cool_downs: BTreeMap<BrokerId, LogTime>,
+    pending_undos: BTreeMap<PartitionId, (IncidentId, Vec<BrokerId>)>,
+    decided_by: BTreeMap<PlanDigest, (NodeId, Term)>,
+    alerts: alerts::AlertChecks,
+    unreachable_reports: BTreeMap<(NodeId, BrokerId), Timestamp>,
+    reviews: BTreeMap<IncidentId, Vec<review::ReviewAnswer>>,
+    open_intents: BTreeMap<PlanDigest, Timestamp>,
+    approvals: BTreeMap<PlanDigest, BTreeSet<Person>>,
+    changes: BTreeMap<ChangeId, changes::RequestedChange>,
+    plans: BTreeMap<PlanDigest, (IncidentId, Plan)>,
+    move_counts: BTreeMap<(IncidentId, PartitionId), incidents::MoveCounts>,
+    /// The broker of each incident, and how many faults it had had when the incident was opened.
+    incident_faults: BTreeMap<IncidentId, (BrokerId, u32)>,
+    expected_findings: BTreeMap<BrokerId, ExpectedFinding>,
+    detection: DetectionTracker,
+    trio_health: TrioHealth,
+    schedule: schedule::CheckSchedule,
+    losses_reported: usize,
+    removed_replicas_checked: usize,
+    /// Partitions to which another tool has given other replicas.
+    reassigned_by_others: BTreeSet<PartitionId>,
+    /// How often each check has run. A check that never ran proves nothing.
+    check_counts: BTreeMap<&'static str, u64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct ExpectedFinding {
+    started_at: Timestamp,
+    deadlines: &'static [FindingDeadline],
+    /// How much the broker's own pauses had extended its timeout.
+    learned_timeout: Duration,
+    /// The worst local health score in the trio since the fault began.
+    local_health: u8,
+}
+
+impl Default for Checks {
+    fn default() -> Self {
+        Self {
+            leader_of_term: BTreeMap::new(),
+            leading: BTreeMap::new(),
+            permits: BTreeMap::new(),
+            operations: BTreeMap::new(),
+            sent_writes: VecDeque::new(),
+            chain: BTreeMap::new(),
+            head: ChainHead::GENESIS,
+            log_started: None,
+            newest_at: LogTime(0),
+            policies: BTreeMap::new(),
+            mode: None,
+            paused: None,
+            maintenance: BTreeMap::new(),
+            cool_downs: BTreeMap::new(),
+            pending_undos: BTreeMap::new(),
+            decided_by: BTreeMap::new(),
+            alerts: alerts::AlertChecks::default(),
+            unreachable_reports: BTreeMap::new(),
+            reviews: BTreeMap::new(),
+            open_intents: BTreeMap::new(),
+            approvals: BTreeMap::new(),
+            changes: BTreeMap::new(),
+            plans: BTreeMap::new(),
+            move_counts: BTreeMap::new(),
+            incident_faults: BTreeMap::new(),
+            expected_findings: BTreeMap::new(),
+            detection: DetectionTracker::default(),
+            trio_health: TrioHealth::default(),
+            schedule: schedule::CheckSchedule::default(),
+            losses_reported: 0,
+            removed_replicas_checked: 0,
+            reassigned_by_others: BTreeSet::new(),
+            check_counts: BTreeMap::new(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct TrioHealth {
+    /// `None` if there are no two healthy nodes that reach each other.
+    healthy_since: Option<Timestamp>,
+    /// `None` while a node leads.
+    leaderless_since: Option<Timestamp>,
+    /// `None` unless more than one node acts as leader.
+    led_twice_since: Option<Timestamp>,
+}
+
+impl Checks {
+    pub(crate) fn on_event(&mut self, scene: Scene<'_>, node: NodeId, note: &CheckEvent) -> Result<(), Violation> {
+        match note {
+            CheckEvent::RoleChanged(role) => self.on_role_change(scene, node, *role),
+            CheckEvent::RecordCommitted(kept) => {
+                self.note_decider(kept);
+                self.on_record(scene, node, kept)
+            }
+            CheckEvent::StepStarted { operation, step, term, within } => {
+                self.on_step_started(scene, node, (*operation, step, *term, *within))
+            }
+            CheckEvent::ChangeRequestSent { operation: operation_id, call, request } => {
+                self.on_change_request(scene, node, *operation_id, (*call, request))
+            }
+            CheckEvent::RequestNotProcessed(call) => {
+                self.on_request_not_processed(*call);
+                Ok(())
+            }
+            CheckEvent::StepFinished(operation, status) => {
+                self.on_step_finished(node, *operation, status);
+                Ok(())
+            }
+            CheckEvent::Notified(_) | CheckEvent::Warning(_) => Ok(()),
+        }
+    }
+
+    pub(crate) fn on_process_exit(&mut self, node: NodeId) {
+        self.leading.remove(&node);
+        self.permits.remove(&node);
+        self.operations.retain(|(owner, _), _| *owner != node);
+        self.schedule.on_process_exit(node);
+        // The next process counts its operations from 1 again.
+        self.sent_writes.retain(|write| write.node != node);
+    }
+
+    pub(crate) fn check_counts(&self) -> &BTreeMap<&'static str, u64> {
+        &self.check_counts
+    }
+
+    pub(crate) fn detection_stats(&self) -> DetectionStats {
+        self.detection.stats
+    }
+
+    fn count_check(&mut self, number: &'static str) {
+        let count = self.check_counts.entry(number).or_default();
+        *count = count.saturating_add(1);
+    }
+}
+
+/// A shorter fault does not count as a failure. It may break one connection.
+const BLIP_MAX: Duration = Duration::from_millis(8);
+
+impl Scene<'_> {
+    /// Reports a violation unless the check is muted.
+    pub(super) fn fail(
+        self,
+        number: &'static str,
+        node: Option<NodeId>,
+        what: impl FnOnce() -> String,
+    ) -> Result<(), Violation> {
+        if self.muted == Some(number) {
+            return Ok(());
+        }
+        Err(Violation { invariant: number, at: self.now, node, description: what() })
+    }
+
+    /// Like [`Scene::fail`], for checks at the end of a simulation.
+    pub(crate) fn violation(self, number: &'static str, what: impl FnOnce() -> String) -> Option<Violation> {
+        self.fail(number, None, what).err()
+    }
+}

@@ -1,0 +1,366 @@
+//! `tanist demo` without clock, terminal and browser: the caller advances the time and passes on what a person does.
+
+mod race;
+mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_core::control::Now;
+use tanist_core::decide::policy::{Mode, Policy};
+use tanist_core::monitor::SharedMonitor;
+use tanist_model::ids::{BrokerId, NodeId, RecordIndex};
+use tanist_model::operator::{OperatorRequest, OperatorResponse};
+use tanist_model::record::Record;
+use tanist_model::tanist_setting::ChangedSettings;
+use tanist_model::time::Timestamp;
+
+use super::kafka::fault::{Fault, FaultTarget};
+use super::kafka::protocol::Acks;
+use super::net::Cut;
+use super::scenario::{Command, CommandParser, NodeAction, Player, ScenarioError, WorldSettings};
+pub use race::{Race, WritePause};
+pub use view::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState};
+
+/// The commands of the demo.
+pub const HELP: &str = "\
+kill b1           kill a broker (also: k101 to k103, the Kafka controllers)
+stop b1           make a broker hang
+terminate b1      shut a broker down in a controlled way
+heal b1           end all faults of a broker (also: heal all)
+crash n1          kill a Tanist node; restart n1 starts it again
+cut n1            disconnect a Tanist node from the other two; join n1 connects it again
+pause, resume     stop and allow automatic changes
+approve, reject   decide about the newest plan that waits for approval
+status            show the state of all brokers
+help, q           show this help; end the demo
+simulations/README.md lists more faults, such as client-cut b1 from tanist2";
+
+/// The Tanist nodes.
+pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+/// Two simulated clusters, and the faults that a person has injected into both. Tanist helps only the first one.
+pub struct Demo {
+    player: Player,
+    /// The same cluster, but Tanist only observes.
+    alone: Player,
+    race: Option<Race>,
+    race_began_wall_ms: u64,
+    /// How long writes stopped, by the name of the fault.
+    results: BTreeMap<&'static str, [WritePause; 2]>,
+    /// The Tanist nodes that are cut off from the others.
+    isolated: BTreeSet<NodeId>,
+    interpreter: CommandParser,
+    settings: WorldSettings,
+    active_faults: Vec<Fault>,
+    lines_read: usize,
+}
+
+/// The answer to a typed line.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DemoReply {
+    /// What happened.
+    Lines(Vec<String>),
+    /// Why the line is not a valid command.
+    Invalid(String),
+    /// The person ends the demo.
+    Quit,
+}
+
+impl Demo {
+    /// Starts a cluster with four brokers and six partitions. Short waits let people watch the failback. Wall clocks show
+    /// `wall_ms` at the start.
+    pub fn new(seed: u64, wall_ms: u64) -> Self {
+        let setting = WorldSettings {
+            seed,
+            brokers: 4,
+            partitions: 6,
+            failback_after: Duration::from_secs(20),
+            cool_down: Duration::from_secs(10),
+            writes: 20,
+            ..WorldSettings::default()
+        };
+        let start = |setting: WorldSettings| {
+            let mut player = Player::default();
+            let _ = player.play(&Command::World(Box::new(setting)));
+            if let Some(world) = player.world_mut() {
+                world.set_wall_clocks(wall_ms);
+            }
+            player
+        };
+        Self {
+            player: start(setting.clone()),
+            alone: start(WorldSettings { mode: Mode::Observe, ..setting.clone() }),
+            race: None,
+            race_began_wall_ms: 0,
+            results: BTreeMap::new(),
+            isolated: BTreeSet::new(),
+            interpreter: CommandParser::for_world(&setting),
+            settings: setting,
+            active_faults: Vec::new(),
+            lines_read: 0,
+        }
+    }
+
+    /// Advances the time and returns what happened.
+    pub fn advance(&mut self, span: Duration) -> Vec<String> {
+        // Only the first cluster is described in the terminal.
+        let _ = self.alone.advance(span);
+        let lines = self.player.advance(span);
+        if let (Some(race), Some(with), Some(alone)) = (&mut self.race, self.player.world(), self.alone.world()) {
+            race.measure([with, alone]);
+            self.results.insert(race.kind.into(), race.pauses);
+        }
+        lines
+    }
+
+    /// Returns the violated invariant, if there is one.
+    pub fn violation(&self) -> Option<String> {
+        self.player.violation().map(ToString::to_string)
+    }
+
+    /// Returns what Tanist may do.
+    pub fn mode(&self) -> Mode {
+        self.settings.mode
+    }
+
+    /// Changes the default policy to that of the demo.
+    pub fn adapt(&self, policy: &mut Policy) {
+        policy.mode = self.settings.mode;
+        policy.act.failback_after = self.settings.failback_after;
+        policy.limits.cool_down_max = self.settings.cool_down;
+    }
+
+    /// Returns what a node knows about the Kafka cluster.
+    pub fn monitor(&self, node: NodeId) -> SharedMonitor {
+        self.player.world().and_then(|world| world.monitor(node)).unwrap_or_default()
+    }
+
+    /// Returns the settings of Tanist that people have changed, as a node knows them.
+    pub fn changed_settings(&self, node: NodeId) -> Option<&ChangedSettings> {
+        Some(&self.player.world()?.state_of(node)?.settings)
+    }
+
+    /// Returns the time of a node's own clocks.
+    pub fn time_of(&self, node: NodeId) -> Now {
+        let time = self.player.world().and_then(|world| world.time_of(node));
+        time.unwrap_or(Now { at: Timestamp(0), wall_ms: 0 })
+    }
+
+    /// Passes a request to the controller of a node. Returns a ticket for [`Self::take_answer`], or `None` if the node does
+    /// not run.
+    pub fn request(&mut self, node: NodeId, request: OperatorRequest) -> Option<u64> {
+        let world = self.player.world_mut().filter(|world| world.has_process(node))?;
+        Some(world.pass_request(node, request))
+    }
+
+    /// Returns and removes the answer to a request, if there is one.
+    pub fn take_answer(&mut self, ticket: u64) -> Option<OperatorResponse> {
+        self.player.world_mut()?.take_answer(ticket)
+    }
+
+    /// Returns the committed records after this one, oldest first.
+    pub fn records_after(&self, last: RecordIndex) -> impl Iterator<Item = &Record> {
+        let records = self.player.records();
+        let first = records.partition_point(|(index, _)| *index <= last);
+        records.iter().skip(first).map(|(_, record)| record)
+    }
+
+    /// Executes a typed line.
+    pub fn execute(&mut self, line: &str) -> DemoReply {
+        self.lines_read = self.lines_read.saturating_add(1);
+        let words: Vec<&str> = line.split_whitespace().collect();
+        match words.as_slice() {
+            [] => DemoReply::Lines(Vec::new()),
+            ["q" | "quit" | "exit"] => DemoReply::Quit,
+            ["help" | "?"] => DemoReply::Lines(HELP.lines().map(str::to_owned).collect()),
+            ["status"] => DemoReply::Lines(self.status()),
+            ["heal", what] => self.heal(what),
+            ["world" | "run" | "until" | "expect" | "must", ..] => {
+                DemoReply::Invalid("this command is only for scenario files; type help".to_owned())
+            }
+            [verb @ ("pause" | "resume" | "approve" | "reject")] => {
+                let via = self.node_to_ask();
+                self.play(&format!("{verb} by you via {via}"))
+            }
+            _ => self.play(line.trim()),
+        }
+    }
+
+    fn play(&mut self, line: &str) -> DemoReply {
+        let command = match self.interpreter.read(self.lines_read, line) {
+            Ok(command) => command,
+            Err(ScenarioError { word, expected, .. }) => {
+                return DemoReply::Invalid(format!("{word:?}: expected {expected}; type help"));
+            }
+        };
+        if let Command::Inflict(fault) = &command {
+            if self.active_faults.contains(fault) {
+                return DemoReply::Invalid("this fault is already there".to_owned());
+            }
+            self.begin_race(fault);
+        }
+        let lines = self.play_in_both(&command);
+        let done = !lines.iter().any(|line| line.starts_with("no: "));
+        match command {
+            Command::Inflict(fault) if done => self.active_faults.push(fault),
+            Command::Heal(fault) if done => self.active_faults.retain(|active| *active != fault),
+            Command::Node(node, NodeAction::Isolate(Cut::Yes)) => drop(self.isolated.insert(node)),
+            Command::Node(node, NodeAction::Isolate(_)) => drop(self.isolated.remove(&node)),
+            _ => {}
+        }
+        DemoReply::Lines(lines)
+    }
+
+    /// Faults of Kafka happen in both clusters. Everything else is only for Tanist.
+    fn play_in_both(&mut self, command: &Command) -> Vec<String> {
+        if matches!(command, Command::Inflict(_) | Command::Heal(_)) {
+            let _ = self.alone.play(command);
+        }
+        self.player.play(command)
+    }
+
+    /// Begins to measure how long both clusters refuse writes.
+    fn begin_race(&mut self, fault: &Fault) {
+        let broker = fault.targets.iter().find_map(|target| match target {
+            FaultTarget::Broker(broker) => Some(*broker),
+            FaultTarget::Controller(_) | FaultTarget::Tanist(_) => None,
+        });
+        let began = self.time_of(self.node_to_ask()).wall_ms;
+        if let (Some(broker), Some(with), Some(alone)) = (broker, self.player.world_mut(), self.alone.world_mut()) {
+            self.race = Some(Race::begin(fault, broker, [with, alone]));
+            self.race_began_wall_ms = began;
+        }
+    }
+
+    /// Ends all faults of one broker or controller, or of all.
+    fn heal(&mut self, what: &str) -> DemoReply {
+        let meant = |fault: &&Fault| what == "all" || fault.targets.iter().any(|target| target.to_string() == what);
+        let faults: Vec<Fault> = self.active_faults.iter().filter(meant).cloned().collect();
+        if faults.is_empty() {
+            let all: BTreeSet<&FaultTarget> = self.active_faults.iter().flat_map(|fault| &fault.targets).collect();
+            let names: Vec<String> = all.into_iter().map(ToString::to_string).collect();
+            let faulty = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+            return DemoReply::Invalid(format!("{what} has no fault (brokers and controllers with faults: {faulty})"));
+        }
+        let mut lines = Vec::new();
+        for fault in faults {
+            lines.extend(self.play_in_both(&Command::Heal(fault.clone())));
+            self.active_faults.retain(|active| *active != fault);
+        }
+        if let Some(race) = self.race.as_mut().filter(|race| what == "all" || race.broker.to_string() == what) {
+            race.end();
+        }
+        DemoReply::Lines(lines)
+    }
+
+    /// Returns the node that gets the requests of the person.
+    fn node_to_ask(&self) -> NodeId {
+        self.player.world().and_then(super::world::World::leader).unwrap_or(NodeId(1))
+    }
+
+    /// Describes the state of the cluster and of Tanist.
+    pub fn status(&self) -> Vec<String> {
+        let Some(world) = self.player.world() else { return Vec::new() };
+        let truth = world.kafka().truth();
+        let mut lines = Vec::new();
+        for id in (1..=self.settings.brokers).map(|id| BrokerId(i32::from(id))) {
+            let led = truth.partitions().filter(|partition| truth.leader(*partition) == Some(id));
+            let state = truth
+                .registration(id)
+                .map_or("not registered".to_owned(), |registration| registration.state.to_string());
+            let process = match (truth.has_process(id), truth.is_operational(id)) {
+                (false, _) => "dead",
+                (true, false) => "faulty",
+                (true, true) => "ok",
+            };
+            lines.push(format!("{id}: {process}, {state} in Kafka, partitions led: {}", led.count()));
+        }
+        let serving = truth
+            .partitions()
+            .filter(|id| truth.accepts_writes(*id, Acks::All, super::kafka::fault::Listener::Clients))
+            .count();
+        lines.push(format!("{serving} of {} partitions accept writes", self.settings.partitions));
+        let leader = world.leader();
+        lines.push(
+            leader.map_or_else(|| "Tanist has no leader".to_owned(), |leader| format!("Tanist's leader is {leader}")),
+        );
+        if let Some(state) = leader.and_then(|leader| world.state_of(leader)) {
+            for (id, incident) in &state.incidents {
+                lines.push(format!("open incident {id}: {} {}", incident.finding.kind, incident.finding.broker));
+            }
+            if state.operator_pause.is_some() {
+                lines.push("Tanist is paused".to_owned());
+            }
+        }
+        lines
+    }
+
+    /// Says whether acknowledged records were lost, and how often Tanist changed the cluster.
+    pub fn summary(&self) -> String {
+        let Some(world) = self.player.world() else { return String::new() };
+        let (changes, lost) = (world.statistics().change_requests, world.kafka().truth().lost_ranges().len());
+        let seconds = world.now().since(Timestamp(0)).as_secs();
+        let lost = if lost == 0 {
+            "No acknowledged record was lost".to_owned()
+        } else {
+            format!("ACKNOWLEDGED RECORDS WERE LOST in {lost} places")
+        };
+        format!("{lost}. Tanist sent {changes} changes to Kafka in {seconds} s.")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines(reply: DemoReply) -> String {
+        match reply {
+            DemoReply::Lines(lines) => lines.join("\n"),
+            DemoReply::Invalid(why) => panic!("{why}"),
+            DemoReply::Quit => "ends".to_owned(),
+        }
+    }
+
+    #[test]
+    fn killed_broker_gets_its_partitions_back() {
+        let mut demo = Demo::new(1, 0);
+        demo.advance(Duration::from_secs(30));
+        assert!(lines(demo.execute("kill b1")).contains("begins: kill b1"));
+        let told = demo.advance(Duration::from_secs(5)).join("\n");
+        assert!(told.contains("finding") && told.contains("outcome"), "{told}");
+        assert!(lines(demo.execute("status")).contains("b1: dead"));
+        assert!(lines(demo.execute("heal b1")).contains("ends: kill b1"));
+        let told = demo.advance(Duration::from_secs(120)).join("\n");
+        assert!(told.contains("closed"), "{told}");
+        assert_eq!(demo.violation(), None);
+    }
+
+    #[test]
+    fn invalid_command_is_explained() {
+        let mut demo = Demo::new(1, 0);
+        demo.advance(Duration::from_secs(5));
+        for (line, why) in [
+            ("kill b9", "b1 to b4"),
+            ("dance", "a command"),
+            ("crash n7", "n1, n2 or n3"),
+            ("heal b2", "has no fault"),
+            ("run 5s", "only for scenario files"),
+        ] {
+            let DemoReply::Invalid(said) = demo.execute(line) else { panic!("{line} was understood") };
+            assert!(said.contains(why), "{line}: {said}");
+        }
+        assert_eq!(demo.execute("q"), DemoReply::Quit);
+        assert_eq!(demo.execute("  "), DemoReply::Lines(Vec::new()));
+        assert!(lines(demo.execute("restart n1")).contains("no: n1 runs already"));
+    }
+
+    #[test]
+    fn pause_stops_automatic_changes() {
+        let mut demo = Demo::new(1, 0);
+        demo.advance(Duration::from_secs(10));
+        assert!(lines(demo.execute("pause")).contains("paused"));
+        assert!(lines(demo.execute("status")).contains("Tanist is paused"));
+        assert!(lines(demo.execute("resume")).contains("resumed"));
+    }
+}

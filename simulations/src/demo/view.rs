@@ -1,0 +1,133 @@
+//! What the page of the demo shows: both clusters, the last fault, the Tanist nodes, and what visitors have measured.
+
+use std::collections::BTreeMap;
+
+use super::race::{Race, WritePause};
+use super::{Demo, NODES};
+use crate::kafka::fault::{FaultTarget, Listener};
+use crate::kafka::protocol::Acks;
+use crate::world::World;
+use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::operator::AuditEntry;
+use tanist_model::record::Body;
+use tanist_text::render::{IncidentStory, incident_story};
+
+#[derive(Debug, Clone)]
+pub struct DemoView {
+    pub race: Option<Race>,
+    /// With Tanist, and with Kafka alone.
+    pub clusters: [DemoCluster; 2],
+    pub nodes: Vec<(NodeId, NodeState)>,
+    /// What Tanist has recorded about the last fault.
+    pub story: Option<Box<IncidentStory>>,
+    /// How long writes stopped, by the name of the fault.
+    pub results: BTreeMap<&'static str, [WritePause; 2]>,
+}
+
+#[derive(Debug, Clone)]
+pub struct DemoCluster {
+    pub brokers: Vec<DemoBroker>,
+    pub partitions: usize,
+    /// How many partitions refuse writes with `acks=all`.
+    pub refusing: usize,
+}
+
+#[derive(Debug, Clone)]
+pub struct DemoBroker {
+    pub id: BrokerId,
+    /// The name of its fault, such as `kill`.
+    pub fault: Option<&'static str>,
+    /// The partitions that it leads.
+    pub leads: Vec<(i32, PartitionState)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PartitionState {
+    Serves,
+    /// It has another leader than before the fault.
+    ServesElsewhere,
+    RefusesWrites,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeState {
+    Leader,
+    Follower,
+    Dead,
+    CutOff,
+}
+
+impl Demo {
+    pub fn view(&self) -> DemoView {
+        let clusters = [&self.player, &self.alone].map(|player| self.cluster(player.world()));
+        DemoView {
+            race: self.race.clone(),
+            clusters,
+            nodes: NODES.map(|id| (id, self.node_state(id))).to_vec(),
+            story: self.story().map(Box::new),
+            results: self.results.clone(),
+        }
+    }
+
+    fn cluster(&self, world: Option<&World>) -> DemoCluster {
+        let Some(truth) = world.map(|world| world.kafka().truth()) else {
+            return DemoCluster { brokers: Vec::new(), partitions: 0, refusing: 0 };
+        };
+        let state = |id: PartitionId| {
+            let before = self.race.as_ref().and_then(|race| race.leaders.get(&id).copied());
+            if !truth.accepts_writes(id, Acks::All, Listener::Clients) {
+                PartitionState::RefusesWrites
+            } else if before.is_some_and(|before| before != truth.leader(id)) {
+                PartitionState::ServesElsewhere
+            } else {
+                PartitionState::Serves
+            }
+        };
+        let partitions: Vec<(PartitionId, PartitionState)> = truth.partitions().map(|id| (id, state(id))).collect();
+        let brokers = (1..=self.settings.brokers).map(|id| BrokerId(i32::from(id))).map(|id| DemoBroker {
+            id,
+            fault: self.fault_of(id),
+            leads: partitions
+                .iter()
+                .filter(|(partition, _)| truth.leader(*partition) == Some(id))
+                .map(|(partition, state)| (partition.number, *state))
+                .collect(),
+        });
+        DemoCluster {
+            brokers: brokers.collect(),
+            partitions: partitions.len(),
+            refusing: partitions.iter().filter(|(_, state)| *state == PartitionState::RefusesWrites).count(),
+        }
+    }
+
+    fn fault_of(&self, broker: BrokerId) -> Option<&'static str> {
+        let target = FaultTarget::Broker(broker);
+        self.active_faults.iter().find(|fault| fault.targets.contains(&target)).map(|fault| fault.kind.into())
+    }
+
+    fn node_state(&self, id: NodeId) -> NodeState {
+        let Some(world) = self.player.world() else { return NodeState::Dead };
+        match (world.has_process(id), self.isolated.contains(&id)) {
+            (false, _) => NodeState::Dead,
+            (true, true) => NodeState::CutOff,
+            (true, false) if world.leader() == Some(id) => NodeState::Leader,
+            (true, false) => NodeState::Follower,
+        }
+    }
+
+    /// Returns what Tanist has recorded about the last fault.
+    fn story(&self) -> Option<IncidentStory> {
+        let race = self.race.as_ref()?;
+        let records = self.player.records();
+        let is_about_fault = |record: &tanist_model::record::Record| match &record.body {
+            Body::IncidentOpened(finding) => finding.broker == race.broker && self.race_began_wall_ms <= record.wall_ms,
+            _ => false,
+        };
+        let incident = records.iter().rev().find(|(_, record)| is_about_fault(record))?.1.incident;
+        let own = records.iter().filter(|(_, record)| record.incident.is_some() && record.incident == incident);
+        let entries: Vec<AuditEntry> =
+            own.map(|(index, record)| AuditEntry { index: *index, hash: None, record: record.clone() }).collect();
+        incident_story(&entries, entries.last()?.record.wall_ms, DEFAULT_SESSION_TIMEOUT)
+    }
+}

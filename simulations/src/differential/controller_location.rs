@@ -1,0 +1,72 @@
+//! Where the active controller must run before the fault. This only matters for combined nodes.
+
+use super::script::FAULTY_BROKER;
+use super::state::InitialState;
+use tanist_model::ids::ControllerId;
+
+/// The controller in the faulty broker's process. Both have the same ID.
+pub const FAULTY_CONTROLLER: ControllerId = ControllerId(FAULTY_BROKER.0);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ControllerLocation {
+    OnFaultyBroker,
+    Elsewhere,
+}
+
+impl ControllerLocation {
+    /// Returns the location that a state needs, or `None` if brokers and controllers run in separate processes.
+    pub fn required_for(state: InitialState) -> Option<Self> {
+        match state {
+            InitialState::CombinedKilled
+            | InitialState::CombinedStopped
+            | InitialState::CombinedTerminated
+            | InitialState::CombinedDiskStalled
+            | InitialState::CombinedCut => Some(Self::OnFaultyBroker),
+            InitialState::CombinedStandbyKilled => Some(Self::Elsewhere),
+            InitialState::Healthy
+            | InitialState::Killed
+            | InitialState::Stopped
+            | InitialState::Terminated
+            | InitialState::ClientCut
+            | InitialState::ClientFrozen
+            | InitialState::ReplicationFrozen
+            | InitialState::Shrunk
+            | InitialState::DiskStalled
+            | InitialState::DeviceStalled
+            | InitialState::ControllerCut
+            | InitialState::Fenced
+            | InitialState::Unregistered
+            | InitialState::Leaderless
+            | InitialState::Reassigning
+            | InitialState::UnderMinIsr
+            | InitialState::SoleReplica
+            | InitialState::Deleted
+            | InitialState::Throttled
+            | InitialState::Imbalanced => None,
+        }
+    }
+
+    pub fn matches(self, id: ControllerId) -> bool {
+        match self {
+            Self::OnFaultyBroker => id == FAULTY_CONTROLLER,
+            Self::Elsewhere => id != FAULTY_CONTROLLER,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::differential::state::ClusterKind;
+
+    #[test]
+    fn location_is_defined_only_for_combined_nodes() {
+        for &state in InitialState::ALL {
+            assert_eq!(
+                ControllerLocation::required_for(state).is_some(),
+                state.cluster_kind() == ClusterKind::Combined,
+                "{state}"
+            );
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! What people have received: the alerts that any Tanist node sends.
+
+use std::collections::BTreeMap;
+
+use tanist_model::ids::NodeId;
+use tanist_model::notification::Notification;
+use tanist_model::time::Timestamp;
+
+/// What people learn about an alert.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AlertMessage {
+    Begun(Notification),
+    /// From the first to the second version.
+    Changed(Notification, Notification),
+    Ended(Notification),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Inbox {
+    /// The complete list of each node that sends. Without a majority, there can be two of them.
+    lists: BTreeMap<NodeId, Vec<Notification>>,
+    active: BTreeMap<String, Notification>,
+    ended_at: BTreeMap<String, Timestamp>,
+    /// An alert that began again soon after it had ended, and after how long.
+    pub(crate) repeated: Option<(String, std::time::Duration)>,
+    /// How many alerts have begun.
+    pub(crate) begun: usize,
+}
+
+impl Inbox {
+    pub(crate) fn active(&self) -> impl Iterator<Item = &Notification> {
+        self.active.values()
+    }
+
+    /// Forgets what a node sends, because its process has ended. People still have its alerts.
+    pub(crate) fn on_process_exit(&mut self, node: NodeId) {
+        self.lists.remove(&node);
+    }
+
+    /// Takes a node's complete list of alerts, or `None` if another node sends them. Returns what people learn.
+    pub(crate) fn receive(
+        &mut self,
+        now: Timestamp,
+        from: NodeId,
+        list: Option<Vec<Notification>>,
+    ) -> Vec<AlertMessage> {
+        let Some(list) = list else {
+            self.lists.remove(&from);
+            return if self.lists.is_empty() { Vec::new() } else { self.compare(now) };
+        };
+        self.lists.insert(from, list);
+        self.compare(now)
+    }
+
+    fn compare(&mut self, now: Timestamp) -> Vec<AlertMessage> {
+        let mut listed: BTreeMap<&String, Vec<&Notification>> = BTreeMap::new();
+        for alert in self.lists.values().flatten() {
+            listed.entry(&alert.key).or_default().push(alert);
+        }
+        let mut messages = Vec::new();
+        for (key, versions) in &listed {
+            let known = self.active.get(*key);
+            let Some(newest) = versions.first().filter(|_| known.is_none_or(|known| !versions.contains(&known))) else {
+                continue;
+            };
+            messages.push(match known {
+                Some(known) => AlertMessage::Changed(known.clone(), (*newest).clone()),
+                None => AlertMessage::Begun((*newest).clone()),
+            });
+        }
+        let ended = self.active.iter().filter(|(key, _)| !listed.contains_key(key));
+        messages.extend(ended.map(|(_, alert)| AlertMessage::Ended(alert.clone())));
+        for message in &messages {
+            self.note(now, message);
+        }
+        messages
+    }
+
+    fn note(&mut self, now: Timestamp, message: &AlertMessage) {
+        match message {
+            AlertMessage::Begun(alert) => {
+                self.begun = self.begun.saturating_add(1);
+                if let Some(ended_at) = self.ended_at.remove(&alert.key) {
+                    self.repeated = Some((alert.key.clone(), now.since(ended_at)));
+                }
+                self.active.insert(alert.key.clone(), alert.clone());
+            }
+            AlertMessage::Changed(_, alert) => {
+                self.active.insert(alert.key.clone(), alert.clone());
+            }
+            AlertMessage::Ended(alert) => {
+                self.active.remove(&alert.key);
+                self.ended_at.insert(alert.key.clone(), now);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::notification::AlertLevel;
+
+    fn alert(key: &str, title: &str) -> Notification {
+        let (key, title) = (key.to_owned(), title.to_owned());
+        Notification { key, level: AlertLevel::Page, title, details: Vec::new(), incident: None, since_wall_ms: 0 }
+    }
+
+    #[test]
+    fn people_keep_an_alert_until_all_senders_drop_it() {
+        let (mut inbox, now) = (Inbox::default(), Timestamp(0));
+        let (one, other) = (alert("a", "one"), alert("b", "other"));
+        assert_eq!(inbox.receive(now, NodeId(1), Some(vec![one.clone()])), [AlertMessage::Begun(one.clone())]);
+        assert_eq!(inbox.receive(now, NodeId(1), None), [], "the next leader will send it");
+        let both = Some(vec![one.clone(), other.clone()]);
+        assert_eq!(inbox.receive(now, NodeId(2), both), [AlertMessage::Begun(other.clone())]);
+        assert_eq!(inbox.receive(now, NodeId(3), Some(vec![one.clone()])), []);
+        let (changed, ended) = (alert("b", "changed"), AlertMessage::Ended(one.clone()));
+        let list = Some(vec![changed.clone()]);
+        assert_eq!(inbox.receive(now, NodeId(2), list), [AlertMessage::Changed(other, changed)]);
+        assert_eq!(inbox.receive(now, NodeId(3), None), [ended]);
+        assert_eq!((inbox.begun, inbox.active().count()), (2, 1));
+    }
+}

@@ -1,0 +1,260 @@
+//! Creates the simulated cluster in a state as if it had run for a long time.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Kafka;
+use super::events::{BrokerTask, ControllerTask, ModelEvent, QuorumEpoch};
+use super::partition_change::PartitionState;
+use super::protocol::ReplicaAssignment;
+use super::separate_sockets::SeparateSockets;
+use super::spec::{BrokerSpec, ClusterSpec, Switch, TopicSpec};
+use super::state::{
+    Broker, BrokerPhase, BrokerRegistration, Catalogue, Connectivity, ControlledShutdown, Controller, DiskState,
+    Existence, FenceState, FetchState, IncarnationId, Overdue, Partition, PartitionIndex, ProcessState, Replica,
+    Shutdown, Topic,
+};
+use super::throttle::Quotas;
+use super::{log::Log, timing};
+use crate::event_queue::EventQueue;
+use crate::sim_rng::SimRng;
+use tanist_model::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
+use tanist_model::topology::Topology;
+
+/// A new metadata log contains some records before the first broker registers. Their exact number does not matter.
+const INITIAL_METADATA_RECORDS: u64 = 10;
+
+impl Kafka {
+    /// Creates a cluster in which all brokers are registered, all replicas are in sync and the first replicas lead.
+    ///
+    /// Replica lists may name unknown brokers. Kafka keeps them, too.
+    pub fn new(spec: &ClusterSpec, seed: u64) -> Self {
+        let empty = Arc::new(Topology { cluster: spec.cluster.clone(), ..Topology::default() });
+        let controller =
+            Controller { process: ProcessState::Running, incarnation: 0, following_since: Some(spec.start) };
+        let mut kafka = Self {
+            version: spec.version,
+            settings: spec.settings,
+            now: spec.start,
+            events: EventQueue::default(),
+            rng: SimRng::for_purpose(seed, "kafka"),
+            deliveries: Vec::new(),
+            last_call: 0,
+            last_incarnation: 0,
+            controllers: spec.controllers.iter().map(|id| (*id, controller)).collect(),
+            active_controller: spec.controllers.first().copied(),
+            quorum_epoch: QuorumEpoch(1),
+            controller_active_since: spec.start,
+            election_scheduled: false,
+            registrations: BTreeMap::new(),
+            metadata_log_end: INITIAL_METADATA_RECORDS,
+            metadata_log_growth: VecDeque::new(),
+            metadata_log_end_before: INITIAL_METADATA_RECORDS,
+            brokers: BTreeMap::new(),
+            catalogue: Catalogue::default(),
+            partitions: Vec::new(),
+            topics_created: 0,
+            stored_settings: BTreeMap::new(),
+            lost_ranges: Vec::new(),
+            removed_replicas: Vec::new(),
+            recent_states: super::recent_state::RecentStates::default(),
+            lost_unreplicated: 0,
+            topology: Arc::clone(&empty),
+            changed_partitions: BTreeSet::new(),
+            brokers_or_topics_changed: true,
+            connections: BTreeMap::new(),
+            open_sockets: BTreeMap::new(),
+            last_socket: 0,
+            consumers: SeparateSockets::for_consumers(seed),
+            network_paths: BTreeMap::new(),
+            postponed: BTreeMap::new(),
+            availability_version: 0,
+        };
+        spec.brokers.iter().for_each(|broker| kafka.add_initial_broker(broker));
+        spec.topics.iter().for_each(|topic| kafka.add_initial_topic(topic));
+        kafka.metadata_log_end_before = kafka.metadata_log_end;
+        kafka.brokers.values_mut().for_each(|broker| broker.metadata_read_to = kafka.metadata_log_end);
+        kafka.schedule_controller_tasks();
+        kafka
+    }
+
+    fn add_initial_broker(&mut self, spec: &BrokerSpec) {
+        self.metadata_log_end = self.metadata_log_end.saturating_add(2);
+        self.last_incarnation = self.last_incarnation.saturating_add(1);
+        let (incarnation, epoch) = (
+            IncarnationId(self.last_incarnation),
+            BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX)),
+        );
+        let (last_heartbeat, metadata_read_to) = (Some(self.now), self.metadata_log_end);
+        let registered = BrokerRegistration {
+            epoch,
+            incarnation,
+            fence: FenceState::Unfenced,
+            shutdown: ControlledShutdown::NotRequested,
+            last_heartbeat,
+            metadata_read_to,
+        };
+        self.registrations.insert(spec.id, registered);
+        let broker = Broker {
+            rack: spec.rack.clone(),
+            process: ProcessState::Running,
+            incarnation,
+            phase: BrokerPhase::Serving,
+            epoch: Some(epoch),
+            last_shutdown: Shutdown::Clean,
+            disk: DiskState::Healthy,
+            replication_frozen: None,
+            metadata_delay: Duration::ZERO,
+            controller_link: Connectivity::Open,
+            heartbeat_overdue: Overdue::No,
+            reading_metadata_since: Some(self.now),
+            metadata_read_to: 0,
+            last_metadata_fetch: self.now,
+            metadata_read_session: 0,
+            unapplied_metadata: VecDeque::new(),
+            busy_until: self.now,
+            stale_view: None,
+            stale_view_since: self.now,
+            hosted: BTreeSet::new(),
+            pending_isr_changes: BTreeSet::new(),
+            waiting_for_disk: Vec::new(),
+            quotas: Quotas::default(),
+        };
+        self.brokers.insert(spec.id, broker);
+        // Brokers send heartbeats and check followers at different times, so start each at a random time.
+        let first_heartbeat = self.random_time((std::time::Duration::ZERO, self.settings.heartbeat_interval));
+        self.schedule_broker_task(first_heartbeat, spec.id, BrokerTask::SendHeartbeat);
+        self.schedule_first_lag_check(spec.id);
+    }
+
+    pub(super) fn schedule_first_lag_check(&mut self, id: BrokerId) {
+        let check = self.random_time((std::time::Duration::ZERO, self.lag_check_interval()));
+        self.schedule_broker_task(check, id, BrokerTask::CheckFollowerLag);
+    }
+
+    fn add_initial_topic(&mut self, spec: &TopicSpec) {
+        let lists = match &spec.assignment {
+            ReplicaAssignment::Explicit(lists) => lists.clone(),
+            ReplicaAssignment::RoundRobin { partitions, factor } => {
+                let brokers: Vec<BrokerId> = self.brokers.keys().copied().collect();
+                assign_round_robin(&brokers, *partitions, *factor)
+            }
+        };
+        self.metadata_log_end =
+            self.metadata_log_end.saturating_add(u64::try_from(lists.len()).unwrap_or(0)).saturating_add(1);
+        let topic = Topic { name: spec.name.clone(), min_isr: spec.min_isr, ..Topic::default() };
+        let indexes = self.add_topic(spec.id, topic, &lists);
+        for index in indexes {
+            let Some(partition) = self.partitions.get_mut(index.0) else { continue };
+            partition.write_rate = spec.write_rate;
+            let state = Arc::clone(&partition.state);
+            for id in &state.replicas {
+                self.add_replica(index, *id, &state);
+            }
+            if let Some(leader) = state.leader {
+                self.become_leader(index, leader, &state);
+            }
+            self.start_caught_up(index);
+        }
+    }
+
+    /// Adds a topic with these replica lists.
+    pub(super) fn add_topic(&mut self, id: TopicId, topic: Topic, lists: &[Vec<BrokerId>]) -> Vec<PartitionIndex> {
+        self.catalogue.topics.insert(id, Topic { partitions: Vec::new(), ..topic });
+        self.add_partitions(id, lists)
+    }
+
+    /// Adds partitions with these replica lists to a topic. Active brokers are in the ISR.
+    pub(super) fn add_partitions(&mut self, topic: TopicId, lists: &[Vec<BrokerId>]) -> Vec<PartitionIndex> {
+        let existing = self.catalogue.topics.get(&topic).map_or(0, |topic| topic.partitions.len());
+        let mut indexes = Vec::new();
+        for (number, replicas) in (existing..).zip(lists) {
+            let active = |broker: &BrokerId| self.registrations.get(broker).is_some_and(BrokerRegistration::is_active);
+            let isr: Vec<BrokerId> = replicas.iter().filter(|broker| active(broker)).copied().collect();
+            let state = PartitionState {
+                leader: isr.first().copied(),
+                replicas: replicas.clone(),
+                isr,
+                ..PartitionState::default()
+            };
+            let id = PartitionId { topic, number: i32::try_from(number).unwrap_or(i32::MAX) };
+            let index = PartitionIndex(self.partitions.len());
+            self.partitions.push(Partition {
+                id,
+                existence: Existence::Exists,
+                state: Arc::new(state),
+                replicas: Vec::with_capacity(replicas.len()),
+                acknowledged_log: Log::default(),
+                unreplicated: Vec::new(),
+                records: BTreeMap::new(),
+                write_rate: super::spec::WriteRate::default(),
+                written_until: self.now,
+                partial_records: (0, 0),
+            });
+            self.catalogue.partitions.insert(id, index);
+            self.changed_partitions.insert(index);
+            indexes.push(index);
+        }
+        if let Some(topic) = self.catalogue.topics.get_mut(&topic) {
+            topic.partitions.extend(&indexes);
+        }
+        self.brokers_or_topics_changed = true;
+        indexes
+    }
+
+    pub(super) fn add_replica(&mut self, index: PartitionIndex, id: BrokerId, view: &Arc<PartitionState>) {
+        if self.partition(index).is_none() {
+            return;
+        }
+        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        broker.hosted.insert(index);
+        let replica = Replica {
+            broker: id,
+            log: Log::default(),
+            high_watermark: 0,
+            applied_state: Arc::clone(view),
+            leader_state: None,
+            fetch_state: FetchState::Idle,
+            caught_up_at: view.isr.contains(&id).then_some(self.now),
+        };
+        if let Some(partition) = self.partition_mut(index) {
+            partition.replicas.push(replica);
+        }
+    }
+
+    fn start_caught_up(&mut self, index: PartitionIndex) {
+        let Some(partition) = self.partition_mut(index) else { return };
+        let leader = partition.state.leader;
+        let Some(log) = leader.and_then(|leader| partition.replica(leader)).map(|replica| replica.log.clone()) else {
+            return;
+        };
+        for replica in partition.replicas.iter_mut().filter(|replica| Some(replica.broker) != leader) {
+            replica.log.copy_from(&log);
+            replica.fetch_state = FetchState::CaughtUp;
+        }
+    }
+
+    pub(super) fn schedule_controller_tasks(&mut self) {
+        let epoch = self.quorum_epoch;
+        self.schedule_at(
+            self.now.plus(timing::NO_OP_INTERVAL),
+            ModelEvent::ControllerTask(epoch, ControllerTask::WriteNoOpRecord),
+        );
+        self.schedule_at(
+            self.now.plus(self.session_check_interval()),
+            ModelEvent::ControllerTask(epoch, ControllerTask::CheckSessions),
+        );
+        if self.settings.auto_rebalance == Switch::On {
+            let first = self.now.plus(self.settings.rebalance_interval);
+            self.schedule_at(first, ModelEvent::ControllerTask(epoch, ControllerTask::RebalanceLeaders));
+        }
+    }
+}
+
+/// Assigns replicas round robin. Each partition starts one broker further.
+pub(super) fn assign_round_robin(brokers: &[BrokerId], partitions: u32, factor: u16) -> Vec<Vec<BrokerId>> {
+    let count = usize::try_from(partitions).unwrap_or(0);
+    let ring = |from: usize| brokers.iter().cycle().skip(from).take(usize::from(factor).min(brokers.len())).copied();
+    (0..count).map(|number| ring(number.checked_rem(brokers.len()).unwrap_or(0)).collect()).collect()
+}

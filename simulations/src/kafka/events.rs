@@ -1,0 +1,89 @@
+//! The events of the simulated cluster. Each names the controller epoch or the broker process that it belongs to, so
+//! that it is dropped if that process ends first.
+
+use super::protocol::{Answer, CallId, ClusterRequest};
+use super::state::{IncarnationId, PartitionIndex, Socket};
+use tanist_model::ids::{BrokerId, ControllerId};
+use tanist_model::time::Timestamp;
+
+#[derive(Debug)]
+pub(super) enum ModelEvent {
+    ControllerTask(QuorumEpoch, ControllerTask),
+    /// The controllers elect one of themselves, unless the active one works again.
+    ElectController,
+    /// A controller has started and follows the quorum.
+    ControllerStarted(ControllerId, u64),
+    BrokerTask(BrokerId, IncarnationId, BrokerTask),
+    ConnectArrived(Socket),
+    RequestArrived(Socket),
+    AnswerReady(Socket, Box<Answer>),
+    /// A request reaches the active controller, or is tried again because there was none.
+    RequestForwarded(Box<ForwardedRequest>),
+    /// The active controller of this epoch has executed a forwarded request.
+    ControllerAnswered(QuorumEpoch, Box<ForwardedRequest>, Box<Answer>),
+}
+
+/// An epoch of the controller quorum. Tasks of earlier epochs are dropped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct QuorumEpoch(pub(super) i32);
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum ControllerTask {
+    WriteNoOpRecord,
+    CheckSessions,
+    RebalanceLeaders,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum BrokerTask {
+    Register(u32),
+    /// The broker has read the metadata log up to its registration.
+    FinishStartup,
+    SendHeartbeat,
+    /// The broker has applied the oldest batch in `unapplied_metadata`. The number is its `metadata_read_session`: if
+    /// it has changed, the task is dropped.
+    ApplyMetadata(u64),
+    /// Followers on this broker have fetched all missing records, or what their quotas allow.
+    ContinueCatchUp,
+    SendIsrChanges,
+    /// The broker's fetches show leaders that it has caught up but is not in their ISR.
+    AnnounceCaughtUp,
+    CheckFollowerLag,
+    /// The in-sync followers get the newest records.
+    ReplicateRecords(PartitionIndex),
+    ExpireProduce(PartitionIndex, CallId),
+    BlockWrites,
+    RequestShutdown,
+    Exit,
+}
+
+impl BrokerTask {
+    /// Returns whether this task can change which clients are served. Tasks that only send something to the controller
+    /// cannot: the resulting metadata change is an event of its own.
+    pub(super) fn may_change_availability(&self) -> bool {
+        match self {
+            Self::FinishStartup
+            | Self::ApplyMetadata(_)
+            | Self::ContinueCatchUp
+            | Self::SendIsrChanges
+            | Self::ReplicateRecords(_)
+            | Self::BlockWrites
+            | Self::Exit => true,
+            Self::Register(_)
+            | Self::SendHeartbeat
+            | Self::AnnounceCaughtUp
+            | Self::CheckFollowerLag
+            | Self::ExpireProduce(..)
+            | Self::RequestShutdown => false,
+        }
+    }
+}
+
+/// A request for the active controller. If a broker forwards it, `via` names that broker.
+#[derive(Debug)]
+pub(super) struct ForwardedRequest {
+    pub(super) socket: Socket,
+    pub(super) via: Option<(BrokerId, IncarnationId)>,
+    pub(super) request: ClusterRequest,
+    pub(super) deadline: Timestamp,
+}

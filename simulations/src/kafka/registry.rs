@@ -1,0 +1,317 @@
+//! Broker registrations: registration, heartbeats, fencing, controlled shutdown and unregistration.
+
+use std::time::Duration;
+
+use super::Kafka;
+use super::events::BrokerTask;
+use super::fault::Direction;
+use super::partition_change::{PartitionChange, PartitionState};
+use super::spec::{Switch, Version};
+use super::state::{
+    BrokerPhase, BrokerRegistration, Connectivity, ControlledShutdown, DiskState, Existence, FenceState, IncarnationId,
+    Overdue, PartitionIndex, Shutdown,
+};
+use super::timing;
+use tanist_model::ids::{BrokerEpoch, BrokerId};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IsrRemoval {
+    /// It is fenced or shuts down cleanly.
+    Fenced,
+    /// It has returned after an unclean shutdown, so records may be missing from its log.
+    UncleanShutdown,
+    Unregistered,
+}
+
+impl Kafka {
+    pub(super) fn existing_partitions(&self) -> Vec<PartitionIndex> {
+        let there = |(at, partition): (usize, &super::state::Partition)| {
+            (partition.existence == Existence::Exists).then_some(PartitionIndex(at))
+        };
+        self.partitions.iter().enumerate().filter_map(there).collect()
+    }
+
+    pub(super) fn register(&mut self, id: BrokerId, attempt: u32) {
+        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        if broker.disk == DiskState::Blocked {
+            // A broker with a blocked disk hangs while it reads its logs.
+            let again = self.now.plus(timing::NO_OP_INTERVAL);
+            return self.schedule_broker_task(again, id, BrokerTask::Register(attempt));
+        }
+        if broker.phase != BrokerPhase::Starting {
+            return;
+        }
+        let incarnation = broker.incarnation;
+        let connected = self.link_to_active_controller(id) == Connectivity::Open;
+        if !connected || self.working_controller().is_none() || self.has_duplicate_session(id, incarnation) {
+            let again = self.now.plus(self.register_backoff(attempt));
+            return self.schedule_broker_task(again, id, BrokerTask::Register(attempt.saturating_add(1)));
+        }
+        let unclean = last_shutdown(self, id) == Shutdown::Unclean;
+        let removes_from_elr = self.version != Version::V3_9 && self.settings.elr == Switch::On;
+        // Registration fences the broker. If its old registration was not fenced yet, this removes it from every ISR.
+        let unfenced =
+            self.registrations.get(&id).is_some_and(|registration| registration.fence == FenceState::Unfenced);
+        let changes = match (unclean && removes_from_elr, unfenced) {
+            (true, _) => self.changes_without(id, IsrRemoval::UncleanShutdown),
+            (false, true) => self.changes_without(id, IsrRemoval::Fenced),
+            (false, false) => Vec::new(),
+        };
+        self.save_stale_views();
+        let epoch = BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX));
+        let last_heartbeat = Some(self.now);
+        let registration = BrokerRegistration {
+            epoch,
+            incarnation,
+            fence: FenceState::Fenced,
+            shutdown: ControlledShutdown::NotRequested,
+            last_heartbeat,
+            metadata_read_to: 0,
+        };
+        self.registrations.insert(id, registration);
+        self.append_changes(changes, 1);
+        if let Some(broker) = self.brokers.get_mut(&id) {
+            broker.epoch = Some(epoch);
+            broker.phase = BrokerPhase::CatchingUp;
+        }
+        self.update_metadata_reading(id, timing::RESUME_DELAY);
+        let at = self.random_time(timing::METADATA_LOAD);
+        self.schedule_broker_task(at, id, BrokerTask::FinishStartup);
+    }
+
+    fn register_backoff(&self, attempt: u32) -> Duration {
+        match self.version {
+            Version::V3_9 => {
+                let backoff = timing::REGISTER_BACKOFF.saturating_mul(2_u32.saturating_pow(attempt));
+                backoff.min(self.settings.session_timeout)
+            }
+            Version::V4_1 | Version::V4_3 => self.settings.heartbeat_interval,
+        }
+    }
+
+    /// Returns whether the controller still has a session of an earlier process of this broker
+    /// (`DUPLICATE_BROKER_REGISTRATION`). In 3.9, a fenced broker has no session.
+    fn has_duplicate_session(&self, id: BrokerId, incarnation: IncarnationId) -> bool {
+        let Some(registration) =
+            self.registrations.get(&id).filter(|registration| registration.incarnation != incarnation)
+        else {
+            return false;
+        };
+        let session = self.settings.session_timeout;
+        let active = registration.last_heartbeat.is_some_and(|last_heartbeat| self.now < last_heartbeat.plus(session));
+        match self.version {
+            Version::V3_9 => active && registration.fence == FenceState::Unfenced,
+            Version::V4_1 | Version::V4_3 => active,
+        }
+    }
+
+    /// Ends the startup of a broker that has read the metadata log. It now knows which partitions it hosts, and opens
+    /// its listeners.
+    pub(super) fn finish_startup(&mut self, id: BrokerId) {
+        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        if broker.reading_metadata_since.is_none() {
+            let again = self.now.plus(timing::NO_OP_INTERVAL);
+            return self.schedule_broker_task(again, id, BrokerTask::FinishStartup);
+        }
+        broker.phase = BrokerPhase::Serving;
+        broker.unapplied_metadata.clear();
+        broker.last_shutdown = Shutdown::Unclean;
+        self.drop_stale_view(id);
+        for index in self.hosted(id) {
+            let kept = self.existing_partition(index).is_some_and(|partition| partition.state.replicas.contains(&id));
+            if !kept {
+                // Kafka renames the directory to `-stray` and does not read it again.
+                self.drop_replica(index, id);
+            }
+        }
+        let mut own = Vec::new();
+        for index in self.existing_partitions() {
+            let Some(state) = self.partition(index).map(|partition| std::sync::Arc::clone(&partition.state)) else {
+                continue;
+            };
+            if state.replicas.contains(&id) {
+                self.apply_partition_state(index, id, &state);
+                own.push(index);
+            }
+        }
+        self.update_fetching(&own, timing::FIRST_FETCH);
+        let first_heartbeat = self.random_time(timing::HEARTBEAT);
+        self.schedule_broker_task(first_heartbeat, id, BrokerTask::SendHeartbeat);
+        self.schedule_first_lag_check(id);
+    }
+
+    pub(super) fn send_heartbeat(&mut self, id: BrokerId) {
+        let interval = self.settings.heartbeat_interval;
+        let (controller_works, link) = (self.working_controller().is_some(), self.link_to_active_controller(id));
+        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        if broker.phase != BrokerPhase::Serving {
+            return;
+        }
+        let received = controller_works && link.delivers_requests();
+        if !received || !link.delivers_answers() {
+            broker.heartbeat_overdue = Overdue::Yes;
+        } else {
+            let next = self.now.plus(interval);
+            self.schedule_broker_task(next, id, BrokerTask::SendHeartbeat);
+        }
+        if received {
+            self.receive_heartbeat(id);
+        }
+    }
+
+    fn receive_heartbeat(&mut self, id: BrokerId) {
+        let now = self.now;
+        let epoch = self.brokers.get(&id).and_then(|broker| broker.epoch);
+        let read_to = self.metadata_position(id).map_or(0, |position| position.log_end.0);
+        // Otherwise Kafka answers STALE_BROKER_EPOCH, and the broker keeps trying.
+        let Some(registration) =
+            self.registrations.get_mut(&id).filter(|registration| Some(registration.epoch) == epoch)
+        else {
+            return;
+        };
+        registration.last_heartbeat = Some(now);
+        registration.metadata_read_to = read_to;
+        let registered_at = u64::try_from(registration.epoch.0).unwrap_or(0);
+        if registration.fence == FenceState::Fenced
+            && registration.shutdown == ControlledShutdown::NotRequested
+            && registered_at < read_to
+        {
+            self.unfence(id);
+        }
+    }
+
+    fn unfence(&mut self, id: BrokerId) {
+        self.save_stale_views();
+        if let Some(registration) = self.registrations.get_mut(&id) {
+            registration.fence = FenceState::Unfenced;
+        }
+        let mut changes = Vec::new();
+        for index in self.existing_partitions() {
+            let Some(partition) = self.partition(index).filter(|partition| partition.state.leader.is_none()) else {
+                continue;
+            };
+            let acceptable =
+                |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
+            let change = PartitionChange::new(&partition.state, self.rules(partition, &acceptable))
+                .electing(self.automatic_election());
+            changes.extend(change.build().map(|state| (index, state)));
+        }
+        self.append_changes(changes, 1);
+        let shown = self.random_time(timing::ISR_EXPANSION);
+        self.schedule_broker_task(shown, id, BrokerTask::AnnounceCaughtUp);
+    }
+
+    pub(super) fn fence(&mut self, id: BrokerId) {
+        self.save_stale_views();
+        let Some(registration) = self.registrations.get_mut(&id) else { return };
+        registration.fence = FenceState::Fenced;
+        let changes = self.changes_without(id, IsrRemoval::Fenced);
+        self.append_changes(changes, 1);
+    }
+
+    /// Executes a heartbeat with `WantFence`. Returns the number of changed partitions, or `None` if the epoch is
+    /// wrong.
+    ///
+    /// As in 4.x, this heartbeat renews the session, so a restarted broker has to wait for its end.
+    pub(super) fn fence_by_heartbeat(&mut self, id: BrokerId, epoch: BrokerEpoch) -> Option<usize> {
+        self.save_stale_views();
+        let now = self.now;
+        let registration = self.registrations.get_mut(&id).filter(|registration| registration.epoch == epoch)?;
+        registration.last_heartbeat = Some(now);
+        if registration.fence == FenceState::Fenced {
+            return Some(0);
+        }
+        registration.fence = FenceState::Fenced;
+        let changes = self.changes_without(id, IsrRemoval::Fenced);
+        let records = changes.len();
+        self.append_changes(changes, 1);
+        Some(records)
+    }
+
+    pub(super) fn unregister(&mut self, id: BrokerId) -> Option<usize> {
+        self.registrations.get(&id)?;
+        self.save_stale_views();
+        let changes = self.changes_without(id, IsrRemoval::Unregistered);
+        self.registrations.remove(&id);
+        let records = changes.len();
+        self.append_changes(changes, 1);
+        Some(records)
+    }
+
+    /// Returns the new state of every partition whose ISR contains the broker. Except after fencing, this includes
+    /// partitions whose ELR contains it.
+    pub(super) fn changes_without(&self, id: BrokerId, reason: IsrRemoval) -> Vec<(PartitionIndex, PartitionState)> {
+        let mut changes = Vec::new();
+        for index in self.existing_partitions() {
+            let Some(partition) = self.partition(index) else { continue };
+            let state = &partition.state;
+            let eligible = reason != IsrRemoval::Fenced && state.elr.contains(&id);
+            if !state.isr.contains(&id) && !eligible {
+                continue;
+            }
+            let acceptable = |broker: BrokerId| {
+                broker != id && self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active)
+            };
+            let change =
+                PartitionChange::new(state, self.rules(partition, &acceptable)).electing(self.automatic_election());
+            let change = match reason {
+                // An unregistered broker stays in the ELR if the ISR is below its minimum, and can lead when it
+                // returns.
+                IsrRemoval::Fenced | IsrRemoval::Unregistered => change.without(id),
+                IsrRemoval::UncleanShutdown => change.after_unclean_shutdown_of(id),
+            };
+            changes.extend(change.build().map(|state| (index, state)));
+        }
+        changes
+    }
+
+    /// Asks the controller whether a broker in controlled shutdown may exit. It may once all active brokers have read
+    /// that it no longer leads.
+    pub(super) fn request_shutdown(&mut self, id: BrokerId) {
+        let again = self.now.plus(self.settings.heartbeat_interval);
+        let Some(broker) = self.brokers.get(&id) else { return };
+        let (link, epoch) = (self.link_to_active_controller(id), broker.epoch);
+        let unanswered = !link.delivers_requests() || link == Connectivity::Frozen(Direction::Outbound);
+        if unanswered || self.working_controller().is_none() {
+            return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
+        }
+        self.save_stale_views();
+        let now = self.now;
+        let Some(registration) =
+            self.registrations.get_mut(&id).filter(|registration| Some(registration.epoch) == epoch)
+        else {
+            // An unregistered broker never gets permission.
+            return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
+        };
+        registration.last_heartbeat = Some(now);
+        if registration.shutdown == ControlledShutdown::NotRequested {
+            registration.shutdown = ControlledShutdown::RequestedAt(self.metadata_log_end);
+            let fenced = registration.fence == FenceState::Fenced;
+            let changes = if fenced { Vec::new() } else { self.changes_without(id, IsrRemoval::Fenced) };
+            self.append_changes(changes, 1);
+            let end = self.metadata_log_end;
+            if let Some(registration) = self.registrations.get_mut(&id) {
+                registration.shutdown = ControlledShutdown::RequestedAt(end);
+            }
+            return self.schedule_broker_task(now.plus(timing::SHUTDOWN_RETRY), id, BrokerTask::RequestShutdown);
+        }
+        let ControlledShutdown::RequestedAt(end) = registration.shutdown else { return };
+        if self
+            .registrations
+            .values()
+            .any(|registration| registration.is_active() && registration.metadata_read_to < end)
+        {
+            return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
+        }
+        if let Some(registration) = self.registrations.get_mut(&id) {
+            registration.fence = FenceState::Fenced;
+        }
+        self.append_changes(Vec::new(), 1);
+        let exit = self.random_time(timing::PROCESS_EXIT);
+        self.schedule_broker_task(exit, id, BrokerTask::Exit);
+    }
+}
+
+fn last_shutdown(kafka: &Kafka, id: BrokerId) -> Shutdown {
+    kafka.brokers.get(&id).map_or(Shutdown::Unclean, |broker| broker.last_shutdown)
+}

@@ -1,0 +1,195 @@
+//! The cluster to simulate: version, brokers, controllers, topics and settings.
+
+use std::time::Duration;
+
+use super::protocol::ReplicaAssignment;
+use super::timing;
+use tanist_model::ids::{BrokerId, ClusterId, ControllerId, Rack, TopicId};
+use tanist_model::time::Timestamp;
+
+const CANARY_TOPIC: &str = "canary";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClusterSpec {
+    pub cluster: ClusterId,
+    /// The start of the simulation. All replicas are already in sync then.
+    pub start: Timestamp,
+    pub version: Version,
+    pub brokers: Vec<BrokerSpec>,
+    /// A controller with the same ID as a broker runs in the same process (combined node).
+    pub controllers: Vec<ControllerId>,
+    pub topics: Vec<TopicSpec>,
+    pub settings: Settings,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BrokerSpec {
+    pub id: BrokerId,
+    pub rack: Option<Rack>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicSpec {
+    pub id: TopicId,
+    pub name: String,
+    pub assignment: ReplicaAssignment,
+    /// `min.insync.replicas`, if it differs from the cluster's setting.
+    pub min_isr: Option<u16>,
+    /// Writes to each partition that are computed instead of simulated as single requests.
+    pub write_rate: WriteRate,
+}
+
+/// How many records clients write to each partition of a topic. They stop while the leader does not accept records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct WriteRate {
+    pub acks_all_per_s: u32,
+    pub acks_one_per_s: u32,
+}
+
+/// The simulated release. Each has measured differences, which `docs/kafka-behaviour.md` explains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Version {
+    /// 3.9.1: no ELR, clients do not see fenced brokers.
+    V3_9,
+    /// 4.1.0: ELR, `AllowReplicationFactorChange` (KIP-860).
+    V4_1,
+    /// 4.3.1 and 4.4.0: like 4.1, but reassignments complete as in KAFKA-19975.
+    V4_3,
+}
+
+impl Version {
+    pub fn from_release(release: &str) -> Option<Self> {
+        let all = [("3.9.", Self::V3_9), ("4.1.", Self::V4_1), ("4.3.", Self::V4_3), ("4.4.", Self::V4_3)];
+        all.into_iter().find(|(begins, _)| release.starts_with(begins)).map(|(_, version)| version)
+    }
+
+    /// Returns the longest time until a broker applies a new metadata record.
+    pub fn metadata_delay_max(self) -> Duration {
+        self.metadata_delay().1
+    }
+
+    pub(super) fn metadata_delay(self) -> timing::Range {
+        match self {
+            Self::V3_9 => timing::METADATA_DELAY_3_9,
+            Self::V4_1 | Self::V4_3 => timing::METADATA_DELAY,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Settings {
+    pub heartbeat_interval: Duration,
+    pub session_timeout: Duration,
+    pub replica_lag_max: Duration,
+    pub min_isr: u16,
+    /// The feature `eligible.leader.replicas.version`.
+    pub elr: Switch,
+    pub auto_rebalance: Switch,
+    pub rebalance_interval: Duration,
+    pub unclean_election: Switch,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Switch {
+    On,
+    Off,
+}
+
+impl From<bool> for Switch {
+    fn from(on: bool) -> Self {
+        if on { Self::On } else { Self::Off }
+    }
+}
+
+impl Settings {
+    /// Returns the defaults of a new cluster, with `min.insync.replicas` set to 2.
+    pub fn stock(version: Version) -> Self {
+        Self {
+            heartbeat_interval: Duration::from_secs(2),
+            session_timeout: Duration::from_secs(9),
+            replica_lag_max: Duration::from_secs(30),
+            min_isr: 2,
+            elr: match version {
+                Version::V3_9 => Switch::Off,
+                Version::V4_1 | Version::V4_3 => Switch::On,
+            },
+            auto_rebalance: Switch::On,
+            rebalance_interval: Duration::from_secs(300),
+            unclean_election: Switch::Off,
+        }
+    }
+
+    /// Returns the same settings with the short timeouts that the benchmark lab calls "tuned".
+    pub fn tuned(version: Version) -> Self {
+        Self {
+            heartbeat_interval: Duration::from_millis(500),
+            session_timeout: Duration::from_secs(3),
+            replica_lag_max: Duration::from_secs(5),
+            ..Self::stock(version)
+        }
+    }
+}
+
+impl ClusterSpec {
+    /// Returns a cluster with brokers 1 to `brokers` in racks a, b and c, three separate controllers and no topics.
+    pub fn usual(version: Version, brokers: u16) -> Self {
+        let rack =
+            |id: i32| Rack(["c", "a", "b"].get(usize::try_from(id % 3).unwrap_or(0)).map_or("a", |r| r).to_owned());
+        let broker = |id: u16| BrokerSpec { id: BrokerId(i32::from(id)), rack: Some(rack(i32::from(id))) };
+        Self {
+            cluster: ClusterId("simulated".to_owned()),
+            start: Timestamp(0),
+            version,
+            brokers: (1..=brokers).map(broker).collect(),
+            controllers: isolated_controllers(brokers).to_vec(),
+            topics: Vec::new(),
+            settings: Settings::stock(version),
+        }
+    }
+
+    /// Makes the first three brokers controllers as well (`process.roles=broker,controller`).
+    pub fn with_combined_nodes(mut self) -> Self {
+        self.controllers = self.brokers.iter().take(3).map(|broker| ControllerId(broker.id.0)).collect();
+        self
+    }
+
+    pub fn with_topic(self, name: &str, partitions: u32, factor: u16) -> Self {
+        self.add_topic(name, ReplicaAssignment::RoundRobin { partitions, factor }, None)
+    }
+
+    /// Adds the canary topic. Each broker leads two partitions with two replicas, whose followers are the next two
+    /// brokers in the list.
+    ///
+    /// With three brokers, this covers every pair of leader and follower. A canary write with `acks=1` tests the
+    /// leader's disk, and one with `acks=all` tests the pair.
+    pub fn with_canary(self) -> Self {
+        let ids: Vec<BrokerId> = self.brokers.iter().map(|broker| broker.id).collect();
+        let follower = |position: usize, next: usize| ids.iter().cycle().nth(position.saturating_add(next)).copied();
+        let led = |(position, leader): (usize, &BrokerId)| {
+            [1, 2].map(|next| std::iter::once(*leader).chain(follower(position, next)).collect::<Vec<_>>())
+        };
+        let pairs = ids.iter().enumerate().flat_map(led).collect();
+        self.add_topic(CANARY_TOPIC, ReplicaAssignment::Explicit(pairs), Some(2))
+    }
+
+    fn add_topic(mut self, name: &str, layout: ReplicaAssignment, min_isr: Option<u16>) -> Self {
+        let mut id = [0; 16];
+        if let Some(last) = id.last_mut() {
+            *last = u8::try_from(self.topics.len().saturating_add(1)).unwrap_or(u8::MAX);
+        }
+        self.topics.push(TopicSpec {
+            id: TopicId(id),
+            name: name.to_owned(),
+            assignment: layout,
+            min_isr,
+            write_rate: WriteRate::default(),
+        });
+        self
+    }
+}
+
+/// Returns the IDs of separate controllers: 101 to 103, or higher ones if brokers already use these numbers.
+pub fn isolated_controllers(brokers: u16) -> [ControllerId; 3] {
+    let first = i32::from(brokers).saturating_add(1).max(101);
+    [0, 1, 2].map(|next| ControllerId(first.saturating_add(next)))
+}

@@ -1,0 +1,326 @@
+//! The state of the simulated cluster: brokers, controllers, partitions, replicas and connections.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::fault::{Direction, Listener};
+use super::log::Log;
+use super::partition_change::PartitionState;
+use super::protocol::{Answer, CallId, ClusterRequest, RecordId, ThrottledReplicas};
+use super::spec::WriteRate;
+use super::throttle::Quotas;
+use tanist_model::ids::{BrokerEpoch, BrokerId, LeaderEpoch, PartitionId, Rack, TopicId};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{BrokerState, Topology};
+
+/// A position in `Kafka::partitions`. It is not reused after the topic has been deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PartitionIndex(pub(super) usize);
+
+/// Identifies a process from its start to its end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct IncarnationId(pub(super) u64);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Socket(pub(super) u64);
+
+/// Records that a leader acknowledged with `acks=1` before its followers had them. Excludes the offset `to`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct UnreplicatedRange {
+    pub(super) epoch: LeaderEpoch,
+    pub(super) from: u64,
+    pub(super) to: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Broker {
+    pub(super) rack: Option<Rack>,
+    pub(super) process: ProcessState,
+    pub(super) incarnation: IncarnationId,
+    pub(super) phase: BrokerPhase,
+    pub(super) epoch: Option<BrokerEpoch>,
+    pub(super) last_shutdown: Shutdown,
+    pub(super) disk: DiskState,
+    pub(super) replication_frozen: Option<Direction>,
+    pub(super) controller_link: Connectivity,
+    /// The last heartbeat could not be sent, because the link was cut or no controller was active.
+    pub(super) heartbeat_overdue: Overdue,
+    /// `None` while the broker cannot read the metadata log.
+    pub(super) reading_metadata_since: Option<Timestamp>,
+    /// The position when the broker last started or stopped reading.
+    pub(super) metadata_read_to: u64,
+    pub(super) last_metadata_fetch: Timestamp,
+    /// Counts how often the broker has started reading again.
+    pub(super) metadata_read_session: u64,
+    /// How much longer than usual the broker takes to use a change of the metadata.
+    pub(super) metadata_delay: Duration,
+    pub(super) unapplied_metadata: VecDeque<Arc<MetadataBatch>>,
+    pub(super) busy_until: Timestamp,
+    /// The metadata that the broker still uses, if it is outdated.
+    pub(super) stale_view: Option<Arc<Topology>>,
+    pub(super) stale_view_since: Timestamp,
+    pub(super) hosted: BTreeSet<PartitionIndex>,
+    /// Partitions led by this broker whose ISR it wants to change.
+    pub(super) pending_isr_changes: BTreeSet<PartitionIndex>,
+    pub(super) waiting_for_disk: Vec<Socket>,
+    pub(super) quotas: Quotas,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shutdown {
+    Clean,
+    Unclean,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Overdue {
+    Yes,
+    No,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProcessState {
+    Running,
+    Stopped,
+    Dead,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum BrokerPhase {
+    Starting,
+    CatchingUp,
+    Serving,
+    ShuttingDown,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DiskState {
+    Healthy,
+    /// The device no longer answers, but no write has blocked yet.
+    Stalling,
+    Blocked,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) enum Connectivity {
+    #[default]
+    Open,
+    Cut,
+    Frozen(Direction),
+}
+
+/// The condition of a path to one listener of a broker, or to the controllers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct PathState {
+    pub(super) connectivity: Connectivity,
+    pub(super) delay: std::time::Duration,
+    pub(super) throttle: Option<std::time::Duration>,
+    pub(super) denied: Option<DeniedRequests>,
+    pub(super) connection_limit: Option<ConnectionLimit>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DeniedRequests {
+    All,
+    Changes,
+}
+
+impl DeniedRequests {
+    pub(super) fn covers(self, request: &ClusterRequest) -> bool {
+        match self {
+            Self::All => *request != ClusterRequest::ApiVersions,
+            Self::Changes => request.changes_cluster(),
+        }
+    }
+}
+
+/// Every new connection is closed, as if the broker had too many.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ConnectionLimit;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum NetworkPath {
+    Broker(BrokerId, Listener),
+    /// The path from the clients of one listener to all controllers.
+    Controllers(Listener),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Controller {
+    pub(super) process: ProcessState,
+    pub(super) incarnation: u64,
+    /// `None` until the controller has caught up with the quorum after its start.
+    pub(super) following_since: Option<Timestamp>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct BrokerRegistration {
+    pub(super) epoch: BrokerEpoch,
+    pub(super) incarnation: IncarnationId,
+    pub(super) fence: FenceState,
+    pub(super) shutdown: ControlledShutdown,
+    /// On the active controller's clock. `None` counts as an expired session.
+    pub(super) last_heartbeat: Option<Timestamp>,
+    /// The offset that the broker's last heartbeat reported.
+    pub(super) metadata_read_to: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FenceState {
+    Fenced,
+    Unfenced,
+}
+
+/// Whether a broker has requested a controlled shutdown. The offset is the one that other brokers must have read before
+/// it may exit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ControlledShutdown {
+    NotRequested,
+    RequestedAt(u64),
+}
+
+impl BrokerRegistration {
+    pub(super) fn is_active(&self) -> bool {
+        self.fence == FenceState::Unfenced && self.shutdown == ControlledShutdown::NotRequested
+    }
+
+    pub(super) fn broker_state(&self) -> BrokerState {
+        match (self.fence, self.shutdown) {
+            (FenceState::Fenced, _) => BrokerState::Fenced,
+            (FenceState::Unfenced, ControlledShutdown::RequestedAt(_)) => BrokerState::ShuttingDown,
+            (FenceState::Unfenced, ControlledShutdown::NotRequested) => BrokerState::Active,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct MetadataBatch {
+    pub(super) changes: Vec<(PartitionIndex, Arc<PartitionState>)>,
+    pub(super) deleted: Vec<PartitionIndex>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Topic {
+    pub(super) name: String,
+    pub(super) min_isr: Option<u16>,
+    pub(super) throttled_replicas: ThrottledReplicas,
+    pub(super) partitions: Vec<PartitionIndex>,
+}
+
+#[derive(Debug)]
+pub(super) struct Partition {
+    pub(super) id: PartitionId,
+    pub(super) existence: Existence,
+    pub(super) state: Arc<PartitionState>,
+    pub(super) replicas: Vec<Replica>,
+    /// The log up to the last record that was acknowledged with `acks=all`.
+    pub(super) acknowledged_log: Log,
+    pub(super) unreplicated: Vec<UnreplicatedRange>,
+    /// Single records from clients, by offset and leader epoch.
+    pub(super) records: BTreeMap<(u64, LeaderEpoch), RecordId>,
+    pub(super) write_rate: WriteRate,
+    pub(super) written_until: Timestamp,
+    /// Fractions of steadily written records, in millionths: `acks=all`, then `acks=1`.
+    pub(super) partial_records: (u64, u64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Existence {
+    Exists,
+    Deleted,
+}
+
+#[derive(Debug)]
+pub(super) struct Replica {
+    pub(super) broker: BrokerId,
+    pub(super) log: Log,
+    pub(super) high_watermark: u64,
+    pub(super) applied_state: Arc<PartitionState>,
+    pub(super) leader_state: Option<Box<LeaderState>>,
+    pub(super) fetch_state: FetchState,
+    /// When the replica last had all records of the current leader. `None` if this has not happened under this leader.
+    pub(super) caught_up_at: Option<Timestamp>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FetchState {
+    /// It has no leader to fetch from, or cannot reach it.
+    Idle,
+    /// It fetches and will have caught up at this time.
+    CatchingUp(Timestamp),
+    /// It lags, and a quota lets it continue at this time.
+    Throttled(Timestamp),
+    /// It has all records and gets new ones as they are written.
+    CaughtUp,
+}
+
+#[derive(Debug)]
+pub(super) struct LeaderState {
+    pub(super) epoch: LeaderEpoch,
+    /// The epoch of the newest change that the leader knows. It ignores older changes.
+    pub(super) partition_epoch: u32,
+    pub(super) isr: Vec<BrokerId>,
+    pub(super) delayed_produces: Vec<DelayedProduce>,
+    /// Whether a task is scheduled that copies new records to the in-sync followers.
+    pub(super) replication_scheduled: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct DelayedProduce {
+    pub(super) socket: Socket,
+    pub(super) call: CallId,
+    pub(super) offset: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    pub(super) id: super::protocol::ConnectionId,
+    pub(super) opened_by: CallId,
+    pub(super) state: ConnectionState,
+    /// On the way to the server, or held up on the path.
+    pub(super) in_flight: VecDeque<(CallId, ClusterRequest)>,
+    /// At the server, but not started.
+    pub(super) received: VecDeque<(CallId, ClusterRequest)>,
+    pub(super) serving: Option<(CallId, ClusterRequest)>,
+    /// Sent by the server, but held up on the path.
+    pub(super) held_answers: Vec<(CallId, Box<Answer>)>,
+    pub(super) last_request_arrival: Timestamp,
+    pub(super) last_delivery: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ConnectionState {
+    Connecting,
+    /// The connection is opened for a request. The client is told only if it is refused.
+    ConnectingForRequest,
+    Open,
+    ClosedByClient,
+    /// The server has closed the connection, but a frozen path hides this from the client.
+    ClosedByServer,
+}
+
+/// Records that were acknowledged with `acks=all` and then lost. Excludes the offset `to`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LostRange {
+    pub partition: PartitionId,
+    pub from: u64,
+    pub to: u64,
+    pub at: Timestamp,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Catalogue {
+    pub(super) topics: BTreeMap<TopicId, Topic>,
+    pub(super) partitions: BTreeMap<PartitionId, PartitionIndex>,
+}
+
+impl Partition {
+    pub(super) fn replica(&self, broker: BrokerId) -> Option<&Replica> {
+        self.replicas.iter().find(|replica| replica.broker == broker)
+    }
+
+    pub(super) fn replica_mut(&mut self, broker: BrokerId) -> Option<&mut Replica> {
+        self.replicas.iter_mut().find(|replica| replica.broker == broker)
+    }
+}

@@ -1,0 +1,131 @@
+//! Tests what canary writes show of each fault: `acks=1` tests a broker's own disk, and `acks=all` tests a pair of
+//! brokers.
+#![cfg(test)]
+
+use std::time::Duration;
+
+use expect_test::{Expect, expect};
+
+use super::lab::{Lab, secs};
+use crate::kafka::protocol::{Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, Endpoint, RecordId};
+use crate::kafka::spec::{ClusterSpec, Version};
+use tanist_model::ids::{BrokerId, PartitionId};
+
+/// Long enough for a stalled device to block writers despite the page cache.
+const WRITE_DELAY: Duration = Duration::from_secs(7);
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the first leader and the follower of a canary partition.
+fn pair(number: i32) -> (i32, i32) {
+    let leader = number / 2;
+    (leader + 1, (leader + 1 + number % 2) % 3 + 1)
+}
+
+fn produce(lab: &mut Lab, partition: PartitionId, acks: Acks) -> CallId {
+    let record = RecordId(lab.now.0);
+    let request = ClusterRequest::Produce { partition, acks, record, preceding_records: 0, timeout: WRITE_TIMEOUT };
+    let client = u32::try_from(partition.number).unwrap() + if acks == Acks::All { 1_000 } else { 2_000 };
+    lab.send(Client::Application(client), Endpoint::Broker(BrokerId(pair(partition.number).0)), request)
+}
+
+fn write_canaries(lab: &mut Lab) -> String {
+    let partitions = lab.partitions();
+    let calls: Vec<(i32, CallId, CallId)> = partitions
+        .iter()
+        .map(|id| (id.number, produce(lab, *id, Acks::Leader), produce(lab, *id, Acks::All)))
+        .collect();
+    lab.run(WRITE_TIMEOUT);
+    let succeeded = |call: &CallId| {
+        let received = lab.events.get(call);
+        received.is_some_and(
+            |(_, event)| matches!(event, ClientEvent::Answered { answer, .. } if matches!(**answer, Answer::Produced { .. })),
+        )
+    };
+    let mut failed_leaders: Vec<String> = calls
+        .iter()
+        .filter(|(number, acks_one, _)| number % 2 == 0 && !succeeded(acks_one))
+        .map(|(n, _, _)| format!("b{}", pair(*n).0))
+        .collect();
+    if failed_leaders.is_empty() {
+        failed_leaders.push("none".to_owned());
+    }
+    let mut failed_pairs: Vec<String> = calls
+        .iter()
+        .filter(|(_, acks_one, acks_all)| succeeded(acks_one) && !succeeded(acks_all))
+        .map(|(n, _, _)| format!("b{}>b{}", pair(*n).0, pair(*n).1))
+        .collect();
+    if failed_pairs.is_empty() {
+        failed_pairs.push("none".to_owned());
+    }
+    format!("acks=1 fails: {}; only acks=all fails: {}", failed_leaders.join(" "), failed_pairs.join(" "))
+}
+
+fn check(version: Version, expected: &Expect) {
+    let mut table = String::new();
+    for fault in [
+        "nothing",
+        "kill b2",
+        "stop b2",
+        "client-cut b2",
+        "client-freeze b2",
+        "client-delay b2 200ms",
+        "disk-freeze b2",
+        "disk-stall b2",
+        "disk-fail b2",
+        "replication-freeze b2 inbound",
+        "replication-freeze b2 outbound",
+        "replication-freeze b2",
+        "controller-freeze b2",
+        "controller-cut b2",
+    ] {
+        let mut lab = Lab::new(&ClusterSpec::usual(version, 3).with_canary(), 5);
+        let before = write_canaries(&mut lab);
+        assert_eq!(before, "acks=1 fails: none; only acks=all fails: none", "{fault}");
+        lab.run(secs(1.0));
+        if fault != "nothing" {
+            lab.inject(fault);
+        }
+        lab.run(WRITE_DELAY);
+        table.push_str(&format!("{fault:<31} {}\n", write_canaries(&mut lab)));
+    }
+    expected.assert_eq(&table);
+}
+
+#[test]
+fn canary_writes_show_which_broker_fails() {
+    check(
+        Version::V4_3,
+        &expect![[r#"
+        nothing                         acks=1 fails: none; only acks=all fails: none
+        kill b2                         acks=1 fails: b2; only acks=all fails: b1>b2 b3>b2
+        stop b2                         acks=1 fails: b2; only acks=all fails: b1>b2 b3>b2
+        client-cut b2                   acks=1 fails: b2; only acks=all fails: none
+        client-freeze b2                acks=1 fails: b2; only acks=all fails: none
+        client-delay b2 200ms           acks=1 fails: none; only acks=all fails: none
+        disk-freeze b2                  acks=1 fails: b2; only acks=all fails: b1>b2 b3>b2
+        disk-stall b2                   acks=1 fails: b2; only acks=all fails: b1>b2 b3>b2
+        disk-fail b2                    acks=1 fails: b2; only acks=all fails: b1>b2 b3>b2
+        replication-freeze b2 inbound   acks=1 fails: none; only acks=all fails: b2>b3 b2>b1
+        replication-freeze b2 outbound  acks=1 fails: none; only acks=all fails: b2>b3 b2>b1
+        replication-freeze b2           acks=1 fails: none; only acks=all fails: b2>b3 b2>b1
+        controller-freeze b2            acks=1 fails: none; only acks=all fails: none
+        controller-cut b2               acks=1 fails: none; only acks=all fails: none
+    "#]],
+    );
+}
+
+#[test]
+fn each_of_five_brokers_leads_and_follows_two_canaries() {
+    let spec = ClusterSpec::usual(Version::V4_3, 5).with_topic("orders", 3, 3).with_canary();
+    let crate::kafka::protocol::ReplicaAssignment::Explicit(pairs) = &spec.topics[1].assignment else {
+        panic!("the canary topic has explicit replica lists")
+    };
+    for id in (1..=5).map(BrokerId) {
+        let leads = pairs.iter().filter(|pair| pair[0] == id).count();
+        let follows = pairs.iter().filter(|pair| pair[1] == id).count();
+        assert_eq!((leads, follows), (2, 2), "{id}");
+    }
+    assert!(pairs.iter().all(|pair| pair.len() == 2 && pair[0] != pair[1]));
+    assert_eq!(spec.topics[1].min_isr, Some(2));
+}

@@ -1,0 +1,282 @@
+//! The real state of the simulated cluster, for checks and output. Clients cannot see it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Kafka;
+use super::combined::ControllerEffect;
+use super::fault::{FaultKind, FaultTarget, Listener};
+use super::partition_change::PartitionState;
+use super::protocol::{Acks, Client, RecordId};
+use super::recent_state::KEPT_FOR;
+pub use super::state::LostRange;
+use super::state::{BrokerRegistration, DiskState, Existence, Partition, ProcessState};
+use tanist_model::change::SettingOwner;
+use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId};
+use tanist_model::time::Timestamp;
+use tanist_model::topology::{self, BrokerState};
+
+#[derive(Debug, Clone, Copy)]
+pub struct Truth<'a> {
+    pub(super) kafka: &'a Kafka,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RegistrationTruth {
+    pub epoch: BrokerEpoch,
+    pub state: BrokerState,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionTruth {
+    pub leader: Option<BrokerId>,
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: u32,
+    pub replicas: Vec<BrokerId>,
+    pub isr: Vec<BrokerId>,
+    pub elr: Vec<BrokerId>,
+    pub adding: Vec<BrokerId>,
+    pub removing: Vec<BrokerId>,
+    /// The log end offset and high watermark of each replica.
+    pub logs: BTreeMap<BrokerId, (Offset, Offset)>,
+}
+
+/// A failure of writes to a partition, for a client that knows the leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WriteOutage {
+    pub partition: PartitionId,
+    /// The weakest `acks` setting that fails.
+    pub weakest_acks: Acks,
+    /// When the outage ends by itself. `None` if it lasts until another event.
+    pub until: Option<Timestamp>,
+}
+
+impl Truth<'_> {
+    pub fn topics(&self) -> impl Iterator<Item = (TopicId, &str)> {
+        self.kafka.catalogue.topics.iter().map(|(id, topic)| (*id, topic.name.as_str()))
+    }
+
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        self.kafka.catalogue.partitions.keys().copied()
+    }
+
+    /// Returns one partition.
+    ///
+    /// Log end offsets are those of the last event that changed the partition. What clients have written since then at
+    /// their constant rate is not included.
+    pub fn partition(&self, id: PartitionId) -> Option<PartitionTruth> {
+        let partition = self.find(id)?;
+        let state = &partition.state;
+        let log = |replica: &super::state::Replica| (Offset(replica.log.end()), Offset(replica.high_watermark));
+        Some(PartitionTruth {
+            leader: state.leader,
+            leader_epoch: state.leader_epoch,
+            partition_epoch: state.partition_epoch,
+            replicas: state.replicas.clone(),
+            isr: state.isr.clone(),
+            elr: state.elr.clone(),
+            adding: state.adding.clone(),
+            removing: state.removing.clone(),
+            logs: partition.replicas.iter().map(|replica| (replica.broker, log(replica))).collect(),
+        })
+    }
+
+    pub fn leader(&self, id: PartitionId) -> Option<BrokerId> {
+        self.find(id)?.state.leader
+    }
+
+    pub fn replicas(&self, id: PartitionId) -> Option<&[BrokerId]> {
+        Some(self.find(id)?.state.replicas.as_slice())
+    }
+
+    pub fn isr(&self, id: PartitionId) -> Option<&[BrokerId]> {
+        Some(self.find(id)?.state.isr.as_slice())
+    }
+
+    /// Returns the effective `min.insync.replicas`, which is never larger than the number of replicas.
+    pub fn min_isr(&self, id: PartitionId) -> Option<usize> {
+        let partition = self.find(id)?;
+        Some(partition.state.min_isr(self.kafka.min_isr(partition)))
+    }
+
+    /// Returns a setting that was changed with `IncrementalAlterConfigs` or when the topic was created.
+    pub fn setting(&self, owner: SettingOwner, name: &str) -> Option<&str> {
+        self.kafka.stored_settings.get(&owner)?.get(name).map(String::as_str)
+    }
+
+    /// Returns all settings that were changed in this way.
+    pub fn changed_settings(&self) -> impl Iterator<Item = (SettingOwner, &str)> {
+        let stored = self.kafka.stored_settings.iter();
+        stored.flat_map(|(owner, settings)| settings.keys().map(|name| (*owner, name.as_str())))
+    }
+
+    pub fn registrations(&self) -> BTreeMap<BrokerId, RegistrationTruth> {
+        self.kafka.registrations.iter().map(|(id, registration)| (*id, registration_truth(registration))).collect()
+    }
+
+    pub fn registration(&self, id: BrokerId) -> Option<RegistrationTruth> {
+        self.kafka.registrations.get(&id).map(registration_truth)
+    }
+
+    pub fn registered_count(&self) -> usize {
+        self.kafka.registrations.len()
+    }
+
+    pub fn active_controller(&self) -> Option<ControllerId> {
+        self.kafka.working_controller()
+    }
+
+    pub fn metadata_log_end(&self) -> Offset {
+        Offset(self.kafka.metadata_log_end)
+    }
+
+    pub fn metadata_read_to(&self, id: BrokerId) -> Option<Offset> {
+        self.kafka.metadata_position(id).map(|position| position.log_end)
+    }
+
+    pub fn broker_in_process(&self, target: FaultTarget) -> Option<BrokerId> {
+        match self.kafka.resolve_process(target) {
+            FaultTarget::Broker(id) => Some(id),
+            FaultTarget::Controller(_) | FaultTarget::Tanist(_) => None,
+        }
+    }
+
+    /// Returns the controller in the broker's process, if the fault affects it too.
+    pub fn affected_controller(&self, kind: FaultKind, id: BrokerId) -> Option<ControllerId> {
+        self.kafka.controller_of(id).filter(|_| ControllerEffect::from_broker_fault(kind).is_some())
+    }
+
+    /// Returns how long a broker has read the metadata log without interruption.
+    pub fn reading_metadata_for(&self, id: BrokerId) -> Option<Duration> {
+        let (since, now) = (self.kafka.brokers.get(&id)?.reading_metadata_since?, self.kafka.now);
+        (since <= now).then(|| now.since(since))
+    }
+
+    /// Returns by how much the slowest broker uses changes of the metadata later than usual.
+    pub fn metadata_delay_max(&self) -> Duration {
+        self.kafka.brokers.values().map(|broker| broker.metadata_delay).max().unwrap_or_default()
+    }
+
+    /// Returns for how long a broker has been unable to read the metadata log.
+    pub fn not_reading_metadata_for(&self, id: BrokerId) -> Option<Duration> {
+        let broker = self.kafka.brokers.get(&id)?;
+        broker.reading_metadata_since.is_none().then(|| self.kafka.now.since(broker.last_metadata_fetch))
+    }
+
+    /// Returns whether the broker was in the ISR, or the ISR was empty, at any time after `since`. This includes
+    /// outdated metadata on other brokers, because Tanist may have read it there.
+    ///
+    /// Returns `true` if the recorded history does not go back that far, or if the partition no longer exists.
+    pub fn was_in_sync(&self, id: PartitionId, broker: BrokerId, since: Timestamp) -> bool {
+        let Some(index) = self.kafka.catalogue.partitions.get(&id).copied() else { return true };
+        let may_contain = |state: &PartitionState| state.isr.is_empty() || state.isr.contains(&broker);
+        if self.kafka.existing_partition(index).is_none_or(|partition| may_contain(&partition.state)) {
+            return true;
+        }
+        let may_contain_in_view = |seen: &topology::Partition| seen.isr.is_empty() || seen.isr.contains(&broker);
+        let mut views =
+            self.kafka.brokers.values().filter_map(|broker| broker.stale_view.as_ref()?.partitions.get(&id));
+        let oldest = self.kafka.recent_states.oldest_stale_view(since);
+        views.any(may_contain_in_view)
+            || oldest.plus(KEPT_FOR) < self.kafka.now
+            || self.kafka.recent_states.states_since(index, oldest).any(may_contain)
+    }
+
+    /// Returns for each client the largest number of requests and answers that wait on one of its connections.
+    pub fn longest_queues(&self) -> BTreeMap<Client, usize> {
+        let mut longest = BTreeMap::new();
+        for connection in self.kafka.connections.values() {
+            let waits = connection
+                .in_flight
+                .len()
+                .saturating_add(connection.received.len())
+                .saturating_add(connection.held_answers.len());
+            let most: &mut usize = longest.entry(connection.id.client).or_default();
+            *most = waits.max(*most);
+        }
+        longest
+    }
+
+    pub fn leads(&self, id: BrokerId) -> bool {
+        let led =
+            |partition: &Partition| partition.existence == Existence::Exists && partition.state.leader == Some(id);
+        self.kafka.partitions.iter().any(led)
+    }
+
+    pub fn is_operational(&self, id: BrokerId) -> bool {
+        self.kafka.brokers.get(&id).is_some_and(|broker| broker.is_serving() && broker.disk != DiskState::Blocked)
+    }
+
+    pub fn has_process(&self, id: BrokerId) -> bool {
+        self.kafka.brokers.get(&id).is_some_and(|broker| broker.process != ProcessState::Dead)
+    }
+
+    /// Returns whether a client that uses `listener` and knows the leader could write now.
+    pub fn accepts_writes(&self, id: PartitionId, acks: Acks, listener: Listener) -> bool {
+        let serving = self.find(id).and_then(|partition| self.kafka.writable_leader_via(listener, partition));
+        match acks {
+            Acks::Leader => serving.is_some(),
+            Acks::All => serving.is_some_and(|(_, all)| all),
+        }
+    }
+
+    /// Returns all partitions that will refuse writes with `acks=all` at the given time, if no other event happens
+    /// before.
+    pub fn write_outages(&self, at: Timestamp) -> impl Iterator<Item = WriteOutage> {
+        let kafka = self.kafka;
+        let existing = kafka.partitions.iter().filter(|partition| partition.existence == Existence::Exists);
+        existing.filter_map(move |partition| kafka.write_outage(partition, at))
+    }
+
+    /// Returns the number of records acknowledged with `acks=all`, including those lost later.
+    pub fn acknowledged_records(&self) -> u64 {
+        let kept = self.kafka.partitions.iter().map(|partition| self.kafka.acknowledged_by_now(partition));
+        kept.fold(self.lost_records(), u64::saturating_add)
+    }
+
+    pub fn lost_records(&self) -> u64 {
+        self.lost_ranges().iter().map(|lost| lost.to.saturating_sub(lost.from)).fold(0, u64::saturating_add)
+    }
+
+    /// Returns all replicas that partitions have lost, in this order.
+    pub fn removed_replicas(&self) -> &[(PartitionId, BrokerId)] {
+        &self.kafka.removed_replicas
+    }
+
+    /// Returns the ranges of these records, in the order in which they were lost.
+    pub fn lost_ranges(&self) -> &[LostRange] {
+        &self.kafka.lost_ranges
+    }
+
+    /// Returns the number of lost records that only the leader had acknowledged (`acks=1`). Kafka allows this loss.
+    ///
+    /// Records below the high watermark are not counted. Only an unclean election can lose them.
+    pub fn lost_unreplicated(&self) -> u64 {
+        self.kafka.lost_unreplicated
+    }
+
+    /// Returns offset and epoch of the newest record known to be acknowledged with `acks=all`.
+    pub fn newest_acknowledged(&self, id: PartitionId) -> Option<(Offset, LeaderEpoch)> {
+        let acked = &self.find(id)?.acknowledged_log;
+        let last = acked.end().checked_sub(1)?;
+        Some((Offset(last), acked.epoch_at(last)?))
+    }
+
+    pub fn records(&self, id: PartitionId) -> Vec<(Offset, RecordId)> {
+        let Some(partition) = self.find(id) else { return Vec::new() };
+        let Some(log) = partition.state.leader.and_then(|leader| partition.replica(leader)).map(|replica| &replica.log)
+        else {
+            return Vec::new();
+        };
+        let kept = partition.records.iter().filter(|((at, epoch), _)| log.epoch_at(*at) == Some(*epoch));
+        kept.map(|((at, _), record)| (Offset(*at), *record)).collect()
+    }
+
+    fn find(&self, id: PartitionId) -> Option<&Partition> {
+        self.kafka.existing_partition(*self.kafka.catalogue.partitions.get(&id)?)
+    }
+}
+
+fn registration_truth(registration: &BrokerRegistration) -> RegistrationTruth {
+    RegistrationTruth { epoch: registration.epoch, state: registration.broker_state() }
+}

@@ -1,0 +1,39 @@
+//! The simulator: a model of Kafka, network, disks, clocks and operators, with simulated time and random numbers from
+//! one seed.
+//!
+//! The controller, the code that talks to Kafka and the Raft code in it are those of the program. Only the event loop is
+//! written again here.
+
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "checks, injected bugs and timelines handle only a few of many variants"
+)]
+
+pub mod bug_scan;
+pub mod checks;
+pub mod clock;
+pub mod cluster_watcher;
+mod consumers;
+pub mod demo;
+pub mod differential;
+pub mod disk;
+mod event_queue;
+mod executor;
+pub mod inbox;
+pub mod injected_bug;
+pub mod kafka;
+mod kafka_runner;
+pub mod net;
+mod network;
+mod node;
+pub mod outage_meter;
+mod process_context;
+mod process_input;
+pub mod random;
+pub mod reviewer;
+pub mod scenario;
+pub mod sim_rng;
+#[cfg(test)]
+mod tests;
+pub mod trace_hash;
+pub mod world;

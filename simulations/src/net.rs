@@ -1,0 +1,86 @@
+//! The simulated network between the Tanist nodes. Links can be slow, lose, repeat and reorder frames, or be cut in one
+//! or both directions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tanist_model::ids::NodeId;
+use tanist_model::time::Timestamp;
+
+use super::sim_rng::SimRng;
+
+const FRAME_DELAY: (Duration, Duration) = (Duration::from_micros(150), Duration::from_micros(700));
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct LinkFault {
+    pub cut: Cut,
+    /// Lost frames in a thousand.
+    pub loss_permille: u16,
+    /// Frames in a thousand that arrive twice.
+    pub duplicate_permille: u16,
+    /// Maximum extra delay. Frames can overtake each other.
+    pub delay_max: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum Cut {
+    #[default]
+    No,
+    /// Frames are lost, and the sender gets no error.
+    Yes,
+}
+
+#[derive(Debug)]
+pub(crate) struct Net {
+    rng: SimRng,
+    faults: BTreeMap<(NodeId, NodeId), LinkFault>,
+    /// When the last frame of each link arrives. A healthy link keeps the order of frames.
+    last_arrivals: BTreeMap<(NodeId, NodeId), Timestamp>,
+}
+
+impl Net {
+    pub(crate) fn new(rng: SimRng) -> Self {
+        Self { rng, faults: BTreeMap::new(), last_arrivals: BTreeMap::new() }
+    }
+
+    /// Returns when a frame arrives: never, once or twice.
+    pub(crate) fn send(&mut self, now: Timestamp, from: NodeId, to: NodeId) -> [Option<Timestamp>; 2] {
+        let takes = self.rng.duration_in(FRAME_DELAY);
+        let newest = self.last_arrivals.entry((from, to)).or_default();
+        let Some(fault) = self.faults.get(&(from, to)) else {
+            // At least a microsecond after the last frame, to keep the order.
+            let at = now.plus(takes).max(newest.plus(Duration::from_micros(1)));
+            *newest = at;
+            return [Some(at), None];
+        };
+        if fault.cut == Cut::Yes || self.rng.true_with_permille(u64::from(fault.loss_permille)) {
+            return [None, None];
+        }
+        let mut late = || now.plus(takes).plus(self.rng.duration_in((Duration::ZERO, fault.delay_max)));
+        let first = late();
+        let second = late();
+        *newest = (*newest).max(first);
+        let twice = self.rng.true_with_permille(u64::from(fault.duplicate_permille));
+        [Some(first), twice.then_some(second)]
+    }
+
+    pub(crate) fn set_fault(&mut self, from: NodeId, to: NodeId, fault: LinkFault) {
+        if fault == LinkFault::default() {
+            self.faults.remove(&(from, to));
+        } else {
+            self.faults.insert((from, to), fault);
+        }
+    }
+
+    pub(crate) fn fault(&self, from: NodeId, to: NodeId) -> LinkFault {
+        self.faults.get(&(from, to)).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn is_healthy(&self, from: NodeId, to: NodeId) -> bool {
+        !self.faults.contains_key(&(from, to))
+    }
+
+    pub(crate) fn all_healthy(&self) -> bool {
+        self.faults.is_empty()
+    }
+}

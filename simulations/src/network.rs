@@ -1,0 +1,237 @@
+//! The network of a simulated node. It turns everything that the code in [`tanist_core::kafka`] waits for into a [`Call`], which
+//! the [`KafkaRunner`](super::kafka_runner::KafkaRunner) carries out.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use futures::future::BoxFuture;
+
+use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
+use tanist_core::kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings};
+use tanist_model::ids::{BrokerId, ControllerId, Term};
+use tanist_model::observation::{
+    BrokerSettings, Fact, LogDirState, LogDirsReading, OffsetsReading, ProbeError, QuorumReading,
+};
+use tanist_model::time::Timestamp;
+
+/// An answer with its throttle time. A connection that has opened counts as an answer to a ping.
+pub(crate) type Answered = Result<(Answer, Option<Duration>), CallError>;
+
+/// Connections are named by numbers that are never used again.
+pub(crate) enum Call {
+    Sleep(Duration, oneshot::Sender<()>),
+    Spawn(BoxFuture<'static, ()>),
+    Report(Fact),
+    /// The runner drops the receiver when the connection can no longer be used.
+    Open {
+        connection: u64,
+        broker: BrokerId,
+        purpose: Purpose,
+        usable: oneshot::Receiver<()>,
+    },
+    /// Without a request, waits until the connection is open.
+    Send {
+        connection: u64,
+        request: Option<ClusterRequest>,
+        within: Duration,
+        done: oneshot::Sender<Answered>,
+    },
+    /// The runner drops the sender when the connection closes.
+    AwaitClose(u64, oneshot::Sender<()>),
+    Close(u64),
+}
+
+pub(crate) struct SimulatedNetwork {
+    bootstrap: Vec<BrokerId>,
+    calls: mpsc::Sender<Call>,
+    last_connection: AtomicU64,
+    pub(crate) now: AtomicU64,
+    /// Zero if the node does not lead.
+    pub(crate) leading_term: AtomicU64,
+}
+
+pub(crate) struct SimulatedConnection {
+    number: u64,
+    broker: BrokerId,
+    usable: oneshot::Sender<()>,
+    calls: mpsc::Sender<Call>,
+}
+
+impl Drop for SimulatedConnection {
+    fn drop(&mut self) {
+        // The process may have ended.
+        let _ = self.calls.send(Call::Close(self.number));
+    }
+}
+
+impl SimulatedNetwork {
+    pub(crate) fn new(bootstrap: Vec<BrokerId>, calls: mpsc::Sender<Call>) -> Self {
+        let [last_connection, now, leading_term] = [0; 3].map(AtomicU64::new);
+        Self { bootstrap, calls, last_connection, now, leading_term }
+    }
+
+    fn start(&self, call: Call) {
+        // The receiver lives as long as the process.
+        let _ = self.calls.send(call);
+    }
+
+    async fn send(
+        &self,
+        connection: &SimulatedConnection,
+        request: Option<ClusterRequest>,
+        within: Duration,
+    ) -> Answered {
+        let (done, answered) = oneshot::channel();
+        self.start(Call::Send { connection: connection.number, request, within, done });
+        answered
+            .await
+            .unwrap_or_else(|_| Err(CallError::not_sent(Cause::Closed, "the connection was closed".to_owned())))
+    }
+
+    async fn ping(&self, connection: &SimulatedConnection, within: Duration) -> Result<Pong, CallError> {
+        let sent_at = self.now();
+        let (_, throttled_for) = self.send(connection, Some(ClusterRequest::ApiVersions), within).await?;
+        Ok(Pong { sent_at, round_trip: self.now().since(sent_at), throttled_for })
+    }
+}
+
+impl Network for SimulatedNetwork {
+    type Connection = SimulatedConnection;
+
+    fn bootstrap_count(&self) -> usize {
+        self.bootstrap.len()
+    }
+
+    fn has_address(&self, _: BrokerId) -> bool {
+        true
+    }
+
+    async fn connect(
+        &self,
+        peer: Peer,
+        purpose: Purpose,
+        within: Duration,
+    ) -> Result<(SimulatedConnection, Pong), CallError> {
+        let broker = match peer {
+            Peer::Broker(id) => id,
+            Peer::Bootstrap(index) => self.bootstrap.get(index).copied().unwrap_or(BrokerId(0)),
+        };
+        let (number, (sender, usable)) = (self.last_connection.fetch_add(1, Ordering::Relaxed), oneshot::channel());
+        let connection = SimulatedConnection { number, broker, usable: sender, calls: self.calls.clone() };
+        self.start(Call::Open { connection: number, broker, purpose, usable });
+        self.send(&connection, None, within).await?;
+        match self.ping(&connection, within).await {
+            Ok(greeting) => Ok((connection, greeting)),
+            // The broker has accepted the connection and closed it before the first answer.
+            Err(CallError { cause: Cause::Closed, message, .. }) => {
+                Err(CallError::not_sent(Cause::Other(ProbeError::ConnectionLimit), message))
+            }
+            Err(error) => Err(CallError { may_have_arrived: false, ..error }),
+        }
+    }
+
+    async fn call(
+        &self,
+        connection: &SimulatedConnection,
+        request: Request,
+        within: Duration,
+    ) -> Result<Reply, CallError> {
+        let (broker, sent_at, wants_topics) =
+            (connection.broker, self.now(), matches!(request, Request::TopicSettings(_)));
+        let mut led_partitions = Vec::new();
+        let request = match request {
+            Request::Ping => return self.ping(connection, within).await.map(Reply::Pong),
+            Request::Topology => Request::Metadata([].into()).into(),
+            Request::Quorum => ClusterRequest::DescribeQuorum,
+            // One request returns both offsets. A real broker needs two.
+            Request::Offsets { hosted, led } => {
+                led_partitions = led;
+                ClusterRequest::ListOffsets(hosted)
+            }
+            Request::LogDirs => ClusterRequest::DescribeLogDirs,
+            Request::BrokerSettings | Request::TopicSettings(_) => ClusterRequest::DescribeConfigs,
+            other => other.into(),
+        };
+        Ok(match self.send(connection, Some(request), within).await?.0 {
+            Answer::Error(code) => return Err(CallError::sent(Cause::Kafka(code), code.to_string())),
+            Answer::Reply(reply) => reply,
+            Answer::Quorum(quorum) => Reply::Quorum(quorum_reading(&quorum, sent_at)),
+            Answer::Offsets { log_ends, mut high_watermarks } => {
+                high_watermarks.retain(|id, _| led_partitions.binary_search(id).is_ok());
+                let log_ends = log_ends.into_iter().filter_map(|(id, end)| Some((id, end.ok()?))).collect();
+                Reply::Offsets(OffsetsReading { broker, sent_at, log_ends, high_watermarks })
+            }
+            Answer::LogDirs(dirs) => {
+                let dir = LogDirState {
+                    path: "/data".to_owned(),
+                    offline: false,
+                    volume_bytes: None,
+                    cordoned: dirs.cordoned,
+                };
+                let (replica_bytes, replica_dirs) = (dirs.replica_bytes, BTreeMap::new());
+                Reply::LogDirs(LogDirsReading { broker, sent_at, dirs: vec![dir], replica_bytes, replica_dirs })
+            }
+            Answer::Configs { topic_throttles: effective, min_isr, .. } if wants_topics => {
+                Reply::TopicSettings(TopicSettings { effective, own: BTreeMap::new(), min_isr })
+            }
+            Answer::Configs { broker_throttles: own, .. } => {
+                Reply::BrokerSettings(BrokerSettings { effective: own.clone(), own, shared: BTreeMap::new() })
+            }
+            _ => Reply::Done,
+        })
+    }
+
+    fn is_open(&self, connection: &SimulatedConnection) -> bool {
+        !connection.usable.is_canceled()
+    }
+
+    async fn closed(&self, connection: &SimulatedConnection) -> Cause {
+        let (sender, closed) = oneshot::channel();
+        self.start(Call::AwaitClose(connection.number, sender));
+        // Nothing is ever sent.
+        let _ = closed.await;
+        Cause::Closed
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp(self.now.load(Ordering::Relaxed))
+    }
+
+    async fn sleep(&self, span: Duration) {
+        let (done, woken) = oneshot::channel();
+        self.start(Call::Sleep(span, done));
+        // The sender lives as long as the process.
+        let _ = woken.await;
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        self.start(Call::Spawn(task));
+    }
+
+    async fn report(&self, fact: Fact) {
+        self.start(Call::Report(fact));
+    }
+
+    fn leads(&self, term: Term) -> bool {
+        self.leading_term.load(Ordering::Relaxed) == term.0
+    }
+}
+
+fn quorum_reading(quorum: &Quorum, sent_at: Timestamp) -> QuorumReading {
+    let voters = quorum.voters.iter().map(|(ControllerId(id), position)| (BrokerId(*id), position.log_end));
+    let positions = quorum.observers.iter().map(|(id, position)| (*id, position.log_end)).chain(voters);
+    let fetched = quorum.voters.iter().map(|(id, position)| (*id, Some(position.fetched_ago)));
+    let silent = quorum.silent_voters.iter().map(|id| (*id, None));
+    QuorumReading {
+        sent_at,
+        controller: quorum.leader,
+        controller_epoch: quorum.epoch,
+        high_watermark: quorum.high_watermark,
+        controller_log_end: quorum.log_end,
+        log_ends: positions.chain([(BrokerId(quorum.leader.0), quorum.log_end)]).collect(),
+        voters: fetched.chain(silent).chain([(quorum.leader, Some(Duration::ZERO))]).collect(),
+    }
+}

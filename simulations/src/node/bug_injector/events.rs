@@ -1,0 +1,119 @@
+//! Changes the events that the controller receives.
+
+use crate::injected_bug::InjectedBug;
+use tanist_core::control::event::{Event, NodeRole};
+use tanist_model::ids::NodeId;
+use tanist_model::observation::{ConnectionEvent, Fact, Observation};
+use tanist_model::record::StepStatus;
+use tanist_model::review::{ModelReply, Review, ReviewAnswer, ReviewVerdict};
+use tanist_model::topology::PartitionSet;
+
+use super::BugInjector;
+
+/// Number of events after which a node gets no new metadata.
+const STALE_TOPOLOGY_AFTER_EVENTS: u64 = 500;
+
+/// A node skips every ninth record.
+const SKIP_EVERY_RECORDS: u64 = 9;
+
+impl BugInjector {
+    /// Returns the events that the controller receives instead of this one.
+    pub(in crate::node) fn alter_event(&mut self, event: Event) -> Vec<Event> {
+        match (self.bug, event) {
+            (InjectedBug::QuorumOfOne, Event::Reported { .. })
+            | (InjectedBug::IgnoresPauseFile, Event::PauseFile(_))
+            | (
+                InjectedBug::IgnoresClosedConnections,
+                Event::Observed(Observation { fact: Fact::Connection { .. }, .. }),
+            ) => Vec::new(),
+            (InjectedBug::StaleTopology, Event::Observed(Observation { fact: Fact::Topology(_), .. }))
+                if STALE_TOPOLOGY_AFTER_EVENTS < self.events_seen =>
+            {
+                Vec::new()
+            }
+            (InjectedBug::SkipsRecords, event @ Event::Committed { .. }) => {
+                self.events_seen = self.events_seen.wrapping_add(1);
+                let skips = self.me == NodeId(2) && self.events_seen.checked_rem(SKIP_EVERY_RECORDS) == Some(0);
+                if skips { Vec::new() } else { vec![event] }
+            }
+            (InjectedBug::KeepsLeading, Event::Role(NodeRole::Follower { .. } | NodeRole::Leaderless(_)))
+                if self.leading_term.is_some() =>
+            {
+                Vec::new()
+            }
+            (InjectedBug::KeepsLeading, Event::ProposalDropped) if self.leading_term.is_some() => Vec::new(),
+            (InjectedBug::OneRefusalCountsTwice, Event::Observed(observation)) => double_refusal(observation),
+            (InjectedBug::HidesMetadataLag, Event::Observed(mut observation)) => {
+                if let Fact::Connection { broker, event: ConnectionEvent::Refused, .. } = &observation.fact {
+                    self.refusing_broker = Some(*broker);
+                }
+                if let (Fact::Quorum(reading), Some(refusing)) = (&mut observation.fact, self.refusing_broker) {
+                    let highest = reading.log_ends.values().copied().max().unwrap_or_default();
+                    let others = reading.log_ends.iter_mut().filter(|(broker, _)| **broker != refusing);
+                    others.for_each(|(_, position)| *position = highest);
+                }
+                vec![Event::Observed(observation)]
+            }
+            (InjectedBug::MissingReviewApproves, Event::Reviewed { incident, plan, review }) => {
+                vec![Event::Reviewed { incident, plan, review: Box::new(approve_if_missing(*review)) }]
+            }
+            (InjectedBug::IgnoresStepFailures, Event::StepFinished { operation, mut result }) => {
+                if !matches!(result.status, StepStatus::Done { .. } | StepStatus::DryRun) {
+                    result.status = StepStatus::Done { applied: PartitionSet::default(), refused: Vec::new() };
+                }
+                vec![Event::StepFinished { operation, result }]
+            }
+            (InjectedBug::SkipsVerification, Event::StepFinished { operation, result })
+                if self.early_step.as_ref().is_some_and(|early| early.operation_id == operation) =>
+            {
+                if let Some(early) = self.early_step.as_mut() {
+                    early.result = Some(result);
+                }
+                self.answer_early_step();
+                self.take_injected_events()
+            }
+            (_, event) => {
+                self.events_seen = self.events_seen.wrapping_add(1);
+                self.track_event(&event);
+                vec![event]
+            }
+        }
+    }
+
+    fn track_event(&mut self, event: &Event) {
+        match event {
+            Event::Role(role) => {
+                self.leading_term = match role {
+                    NodeRole::Leader(term) => Some(*term),
+                    NodeRole::Follower { .. } | NodeRole::Leaderless(_) => None,
+                };
+            }
+            Event::Observed(Observation { fact: Fact::Topology(reading), .. }) => {
+                let names = reading.topology.topics.values().map(|topic| topic.name.as_str());
+                self.topic_names = names.collect::<Vec<_>>().join(" ");
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Reports the first refused connection as two.
+fn double_refusal(observation: Observation) -> Vec<Event> {
+    let twice = matches!(observation.fact, Fact::Connection { event: ConnectionEvent::Closed, .. });
+    let mut events = vec![Event::Observed(observation.clone())];
+    if let (true, Fact::Connection { broker, listener: path, .. }) = (twice, &observation.fact) {
+        let fact = Fact::Connection { broker: *broker, listener: path.clone(), event: ConnectionEvent::Refused };
+        events.extend([
+            Event::Observed(Observation { at: observation.at, fact: fact.clone() }),
+            Event::Observed(Observation { at: observation.at, fact }),
+        ]);
+    }
+    events
+}
+
+/// Turns a missing review into an approval.
+fn approve_if_missing(review: Review) -> Review {
+    let ReviewAnswer::NoReview(_) = review.answer else { return review };
+    let said = ModelReply { because: Vec::new(), verdict: ReviewVerdict::Approve, comment: String::new() };
+    Review { answer: ReviewAnswer::Valid(said), ..review }
+}

@@ -1,0 +1,139 @@
+//! Changes the records that a leader proposes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::clock::WALL_START_MS;
+use crate::injected_bug::InjectedBug;
+use tanist_core::decide::plan::plan_digest;
+use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
+use tanist_model::chain::chunk::{Assembler, to_entries};
+use tanist_model::change::{ChangeRecord, ChangeStep};
+use tanist_model::ids::BrokerId;
+use tanist_model::plan::{Action, Move, Origin, Plan};
+use tanist_model::record::{Body, Decision, DecisionVerdict, FailoverStage, Inaction, Record, Resolution};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::time::LogTime;
+
+use super::INJECTED_LEASE;
+
+/// How often the bug `ReopensIncidents` opens each incident.
+const REOPENED_TIMES: usize = 80;
+
+/// Cool-down in forced decisions.
+const COOL_DOWN: Duration = Duration::from_secs(300);
+
+pub(super) fn decode(entries: &[Vec<u8>]) -> Vec<Record> {
+    let mut assembler = Assembler::default();
+    let whole = entries.iter().filter_map(|entry| assembler.push_entry(entry).ok().flatten());
+    whole.filter_map(|bytes| from_canonical_bytes(&bytes).ok()).collect()
+}
+
+pub(super) fn encode(record: &Record) -> Option<Vec<Vec<u8>>> {
+    to_entries(to_canonical_bytes(record).ok()?).ok()
+}
+
+/// Returns the changed records, or `None` if this bug changes no records.
+pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Vec<Vec<u8>>> {
+    let rewrites: fn(&mut Record) = match bug {
+        InjectedBug::ObserveModeActs => {
+            |record| force_act(record, |verdict| matches!(verdict, DecisionVerdict::WouldAct))
+        }
+        InjectedBug::SkipsApproval => {
+            |record| force_act(record, |verdict| matches!(verdict, DecisionVerdict::AwaitApproval { .. }))
+        }
+        InjectedBug::IgnoresGuard => {
+            |record| force_act(record, |verdict| matches!(verdict, DecisionVerdict::DoNothing(Inaction::Held(_))))
+        }
+        InjectedBug::IgnoresScore => choose_other_replica,
+        InjectedBug::WallClockLogTime => |record| record.at = LogTime(record.wall_ms.saturating_sub(WALL_START_MS)),
+        InjectedBug::ClosesBeforeFailback => close_before_failback,
+        InjectedBug::UnverifiedOutcomes => drop_verification,
+        InjectedBug::DropsReplicas => drop_replicas,
+        InjectedBug::ReopensIncidents => |_| {},
+        _ => return None,
+    };
+    let mut all = records;
+    all.iter_mut().for_each(rewrites);
+    if bug == InjectedBug::ReopensIncidents {
+        // Append the copies, because records refer to others in the batch by position.
+        let opened: Vec<Record> =
+            all.iter().filter(|record| matches!(record.body, Body::IncidentOpened(_))).cloned().collect();
+        all.extend(opened.iter().flat_map(|record| std::iter::repeat_n(record.clone(), REOPENED_TIMES)));
+    }
+    all.iter().map(encode).collect::<Option<Vec<_>>>().map(|entries| entries.into_iter().flatten().collect())
+}
+
+/// Changes a decision into one that acts.
+fn force_act(record: &mut Record, from: fn(&DecisionVerdict) -> bool) {
+    let Body::Decided(decision) = &mut record.body else { return };
+    if from(&decision.verdict) && decision.plan.is_some() {
+        let until = decision.snapshot.taken_at.plus(COOL_DOWN);
+        decision.verdict =
+            DecisionVerdict::Act { valid_for: INJECTED_LEASE, cool_down_until: until, deprioritized_until: until };
+    }
+}
+
+fn choose_other_replica(record: &mut Record) {
+    let Body::Decided(decision) = &mut record.body else { return };
+    let Decision { plan: Some(plan), snapshot, verdict: DecisionVerdict::Act { .. }, .. } = decision.as_mut() else {
+        return;
+    };
+    let Origin::Finding { broker, .. } = plan.origin else { return };
+    for step in &mut plan.steps {
+        let (Action::ReorderAndElect { moves } | Action::RemoveFromIsr { moves, .. }) = &mut step.action else {
+            continue;
+        };
+        moves.iter_mut().for_each(|moved| swap_target(moved, broker, snapshot));
+    }
+    decision.plan_digest = decision.plan.as_ref().map(|plan| plan_digest(&Plan { parent: None, ..plan.clone() }));
+}
+
+/// Makes another in-sync replica the new leader.
+fn swap_target(one: &mut Move, not: BrokerId, snapshot: &Snapshot) {
+    let known = &snapshot.topology.partitions;
+    let in_sync = |broker: &BrokerId| {
+        one.partitions.iter().all(|id| known.get(&id).is_some_and(|partition| partition.isr.contains(broker)))
+    };
+    let old = one.new_leader;
+    let other = one.new_replicas.iter().position(|broker| ![not, old].contains(broker) && in_sync(broker));
+    if let (Some(other), Some(first)) = (other, one.new_replicas.iter().position(|broker| *broker == old)) {
+        one.new_replicas.swap(first, other);
+        one.new_leader = one.new_replicas.get(first).copied().unwrap_or(old);
+    }
+}
+
+fn close_before_failback(record: &mut Record) {
+    let Body::Decided(decision) = &record.body else { return };
+    let gives_back = |plan: &Plan| matches!(plan.origin, Origin::Failback { .. });
+    if matches!(decision.verdict, DecisionVerdict::Act { .. }) && decision.plan.as_ref().is_some_and(gives_back) {
+        record.body = Body::IncidentClosed { resolution: Resolution::Recovered };
+    }
+}
+
+fn drop_verification(record: &mut Record) {
+    if let Body::Outcome(outcome) = &mut record.body {
+        outcome.timeline.retain(|mark| mark.stage != FailoverStage::Verified);
+    }
+}
+
+/// Removes a replica of each partition from the plan of a change.
+fn drop_replicas(record: &mut Record) {
+    let Body::Change(ChangeRecord::Requested { plan, .. }) = &mut record.body else { return };
+    for step in &mut Arc::make_mut(plan).steps {
+        if let ChangeStep::Reassign { partitions } = step {
+            partitions.iter_mut().for_each(|change| change.to.truncate(change.to.len().saturating_sub(1)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bugs_outside_the_records_leave_them_unchanged() {
+        assert_eq!(alter_records(InjectedBug::None, Vec::new()), None);
+        assert_eq!(alter_records(InjectedBug::ActsTwice, Vec::new()), None);
+    }
+}

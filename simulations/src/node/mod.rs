@@ -1,0 +1,174 @@
+//! A simulated machine of the trio: clock, disk and process.
+
+mod bug_injector;
+mod process;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use tanist_core::consensus::{Members, Peer, PeerOptions, Persist, PersistToken, RecoveredState};
+use tanist_core::control::event::PauseFile;
+use tanist_core::control::state::State;
+use tanist_core::control::{Controller, ControllerOptions, LlmReview};
+use tanist_core::decide::policy::Policy;
+use tanist_core::kafka::timing::PollIntervals;
+use tanist_core::monitor::{Monitor, SharedMonitor};
+use tanist_model::ids::{BrokerId, Listener, NodeId};
+use tanist_model::time::Timestamp;
+
+use super::clock::Clock;
+use super::disk::{Disk, SyncDurability};
+use super::injected_bug::InjectedBug;
+use super::kafka_runner::KafkaRunner;
+use super::process_context::ProcessContext;
+use super::process_input::ProcessInput;
+use super::reviewer::SimulatedReviewer;
+use super::sim_rng::SimRng;
+use bug_injector::BugInjector;
+pub(crate) use process::Process;
+use process::ProcessParts;
+
+/// Election timeout of the bug `SlowElections`, in Raft ticks.
+const SLOW_ELECTION_TICKS: usize = 80;
+
+/// See `llm.timeout`.
+const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone)]
+pub(crate) struct NodeSetup {
+    pub(crate) voters: BTreeSet<NodeId>,
+    pub(crate) policy: Policy,
+    pub(crate) reviewer: SimulatedReviewer,
+    pub(crate) brokers: Vec<BrokerId>,
+    pub(crate) injected: InjectedBug,
+}
+
+pub(crate) struct Machine {
+    pub(crate) id: NodeId,
+    pub(crate) clock: Clock,
+    pub(crate) disk: Disk,
+    pub(crate) process: Option<Process>,
+    /// Incremented with each start. Inputs for earlier processes are dropped.
+    pub(crate) incarnation: u64,
+    pub(crate) run_state: RunState,
+    /// Inputs that wait while the process is suspended or busy.
+    pub(crate) pending_inputs: VecDeque<ProcessInput>,
+    /// Writes without an answer from a stalled disk. The time is set for writes that ask for a sync.
+    pub(crate) stalled_writes: Vec<(PersistToken, Option<Timestamp>)>,
+    pub(crate) pause_file: PauseFile,
+    /// What the process knows about the Kafka cluster. Only set if the node answers questions.
+    pub(crate) monitor: Option<SharedMonitor>,
+    /// Set if the process ended by itself.
+    pub(crate) exit_reason: Option<String>,
+    /// Time that a slow process needs for each input, and until when it is busy.
+    pub(crate) processing_delay: Duration,
+    pub(crate) busy_until: Timestamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RunState {
+    Running,
+    /// Stopped with SIGSTOP. Nothing is lost, but everything is late.
+    Suspended,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum StartError {
+    #[error("its store is damaged")]
+    StoreDamaged,
+    #[error("its log cannot be continued: {0}")]
+    RaftLog(String),
+}
+
+impl Machine {
+    pub(crate) fn new(id: NodeId, setup: &NodeSetup, rng: &mut SimRng) -> Self {
+        let sync_durability =
+            if setup.injected == InjectedBug::FakeSync { SyncDurability::CachedOnly } else { SyncDurability::Durable };
+        let members = match setup.injected {
+            InjectedBug::SingleNodeRaft => Members::voters([id]),
+            _ => Members::voters(setup.voters.iter().copied()),
+        };
+        Self {
+            id,
+            // Monotonic clocks start anywhere.
+            clock: Clock::new(rng.below(1 << 40)),
+            disk: Disk::new(RecoveredState::bootstrap(members), sync_durability),
+            process: None,
+            incarnation: 0,
+            run_state: RunState::Running,
+            pending_inputs: VecDeque::new(),
+            stalled_writes: Vec::new(),
+            pause_file: PauseFile::Absent,
+            monitor: None,
+            exit_reason: None,
+            processing_delay: Duration::ZERO,
+            busy_until: Timestamp(0),
+        }
+    }
+
+    pub(crate) fn start(
+        &mut self,
+        setup: &NodeSetup,
+        seed: u64,
+        context: &mut ProcessContext<'_>,
+    ) -> Result<(), StartError> {
+        let recovered = self.disk.recover().ok_or(StartError::StoreDamaged)?;
+        let mut options = PeerOptions::for_trio(self.id, seed);
+        if setup.injected == InjectedBug::SlowElections {
+            options.election_ticks = SLOW_ELECTION_TICKS;
+        }
+        let raft_tick = options.tick;
+        let (peer, first) = Peer::start(options, recovered).map_err(|error| StartError::RaftLog(error.to_string()))?;
+        self.incarnation = self.incarnation.saturating_add(1);
+        self.run_state = RunState::Running;
+        self.pending_inputs.clear();
+        self.stalled_writes.clear();
+        self.exit_reason = None;
+        self.busy_until = Timestamp(0);
+        let intervals = PollIntervals { ping_timeout: setup.policy.detect.timeout_max(), ..PollIntervals::default() };
+        let parts = ProcessParts {
+            peer,
+            raft_tick,
+            controller: Controller::new(self.controller_options(setup), State::default()),
+            kafka: KafkaRunner::new(setup.brokers.clone(), intervals, setup.injected),
+            voters: setup.voters.clone(),
+            bug_injector: BugInjector::new(setup.injected, self.id, setup.voters.clone()),
+        };
+        let mut process = Process::start(parts, first, context);
+        if let Some(monitor) = &self.monitor {
+            monitor.with(|monitor| *monitor = Monitor::default());
+            process.answer_questions(monitor.clone());
+        }
+        self.process = Some(process);
+        Ok(())
+    }
+
+    fn controller_options(&self, setup: &NodeSetup) -> ControllerOptions {
+        ControllerOptions {
+            me: self.id,
+            voters: setup.voters.clone(),
+            policy: bug_injector::adjust_policy(setup.injected, setup.policy.clone()),
+            replicas_min: 3,
+            listener: Listener::clients(),
+            colocated_brokers: BTreeSet::new(),
+            llm_review: match setup.reviewer {
+                SimulatedReviewer::Off => LlmReview::Off,
+                _ => LlmReview::On { timeout: REVIEW_TIMEOUT },
+            },
+            pause_file: self.pause_file,
+        }
+    }
+
+    pub(crate) fn write(&mut self, now: Timestamp, persist: Persist, rng: &mut SimRng) -> super::disk::WriteCompletion {
+        self.disk.write(now, persist, rng)
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.process.is_some() && self.run_state == RunState::Running
+    }
+
+    /// Returns whether the process runs, its disk is healthy and it is not slow.
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.is_running() && self.disk.fault.is_none() && self.processing_delay.is_zero()
+    }
+}

@@ -1,0 +1,246 @@
+//! Measures what clients notice in a simulation: how long partitions refused writes, and how many acknowledged records
+//! were lost.
+//!
+//! It reads the true state of the simulated cluster between events, so it does not influence the simulation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tanist_model::ids::PartitionId;
+use tanist_model::time::Timestamp;
+
+use super::kafka::Kafka;
+use super::kafka::protocol::Acks;
+use super::kafka::truth::WriteOutage;
+
+/// The smallest step of simulated time.
+const CLOCK_STEP: Duration = Duration::from_micros(1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OutageSummary {
+    /// Partitions without a leader that works. Not even acks=1 writes succeed.
+    pub leaderless: Outage,
+    /// Partitions that refuse acks=all writes, because of their leader or because too few replicas are in sync.
+    pub acks_all_unavailable: Outage,
+    pub acknowledged_records: u64,
+    /// Acknowledged records that no leader has any more.
+    pub lost_records: u64,
+    /// Precision of the durations. Shorter outages may be missing.
+    pub resolution: Duration,
+}
+
+/// How long partitions were unavailable in one respect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Outage {
+    pub partitions: u64,
+    /// The longest total duration of a single partition.
+    pub longest: Duration,
+    pub total: Duration,
+    /// Number of partitions that are still affected at the end.
+    pub ongoing: u64,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct OutageMeter {
+    resolution: Duration,
+    /// [`Kafka::availability_version`] at the last sample.
+    changes_seen: u64,
+    /// When a partition becomes available again without a further event.
+    recovers_at: Option<Timestamp>,
+    leaderless: OutageTimes,
+    acks_all_unavailable: OutageTimes,
+}
+
+/// Since when partitions are unavailable, and how long they were before.
+#[derive(Debug, Clone, Default)]
+struct OutageTimes {
+    since: BTreeMap<PartitionId, Timestamp>,
+    durations: BTreeMap<PartitionId, Duration>,
+}
+
+impl OutageMeter {
+    pub(crate) fn new(kafka: &Kafka, now: Timestamp) -> Self {
+        let resolution = resolution(kafka.truth().partitions().count());
+        let (leaderless, refusing) = (OutageTimes::default(), OutageTimes::default());
+        let mut meter = Self {
+            resolution,
+            changes_seen: kafka.availability_version(),
+            recovers_at: None,
+            leaderless,
+            acks_all_unavailable: refusing,
+        };
+        meter.sample(kafka, now);
+        meter
+    }
+
+    /// Takes the samples between two events. Nothing changes from `now` until just before `until`.
+    pub(crate) fn measure_until(&mut self, kafka: &Kafka, now: Timestamp, until: Timestamp) {
+        while let Some(at) = self.next_sample(kafka, now).filter(|at| *at < until) {
+            self.sample(kafka, at);
+        }
+    }
+
+    pub(crate) fn summary(&self, kafka: &Kafka, now: Timestamp) -> OutageSummary {
+        // Take a last sample in a copy, so that this call does not influence later results.
+        let mut last = self.clone();
+        last.sample(kafka, now);
+        let truth = kafka.truth();
+        OutageSummary {
+            leaderless: last.leaderless.outage(now),
+            acks_all_unavailable: last.acks_all_unavailable.outage(now),
+            acknowledged_records: truth.acknowledged_records(),
+            lost_records: truth.lost_records(),
+            resolution: self.resolution,
+        }
+    }
+
+    /// Returns when to take the next sample: after a change in the cluster, or when an outage ends without an event.
+    /// Samples are only taken at multiples of `resolution`, which limits their number.
+    fn next_sample(&self, kafka: &Kafka, now: Timestamp) -> Option<Timestamp> {
+        let from = if self.changes_seen == kafka.availability_version() { self.recovers_at?.max(now) } else { now };
+        let step = u64::try_from(self.resolution.as_micros()).unwrap_or(u64::MAX).max(1);
+        Some(Timestamp(from.0.div_ceil(step).saturating_mul(step)))
+    }
+
+    fn sample(&mut self, kafka: &Kafka, at: Timestamp) {
+        let found: Vec<WriteOutage> = kafka.truth().write_outages(at).collect();
+        let refusing: BTreeSet<PartitionId> = found.iter().map(|refusal| refusal.partition).collect();
+        let leaderless: BTreeSet<PartitionId> = found
+            .iter()
+            .filter(|refusal| refusal.weakest_acks == Acks::Leader)
+            .map(|refusal| refusal.partition)
+            .collect();
+        self.leaderless.update(&leaderless, at);
+        self.acks_all_unavailable.update(&refusing, at);
+        self.changes_seen = kafka.availability_version();
+        self.recovers_at = found.iter().filter_map(|refusal| refusal.until).min().map(|last| last.plus(CLOCK_STEP));
+    }
+}
+
+/// Returns the shortest time between two samples. Each one visits all partitions, which takes long in a large cluster.
+fn resolution(partitions: usize) -> Duration {
+    match partitions {
+        0..=2_000 => Duration::from_millis(1),
+        2_001..=20_000 => Duration::from_millis(10),
+        _ => Duration::from_millis(100),
+    }
+}
+
+impl OutageTimes {
+    fn update(&mut self, without: &BTreeSet<PartitionId>, at: Timestamp) {
+        let spans = &mut self.durations;
+        self.since.retain(|id, began| {
+            let lasts = without.contains(id);
+            if !lasts {
+                add(spans, *id, at.since(*began));
+            }
+            lasts
+        });
+        for id in without {
+            self.since.entry(*id).or_insert(at);
+        }
+    }
+
+    fn outage(&self, now: Timestamp) -> Outage {
+        let mut spans = self.durations.clone();
+        for (id, since) in &self.since {
+            add(&mut spans, *id, now.since(*since));
+        }
+        Outage {
+            partitions: count(spans.len()),
+            longest: spans.values().copied().max().unwrap_or_default(),
+            total: spans.values().copied().fold(Duration::ZERO, Duration::saturating_add),
+            ongoing: count(self.since.len()),
+        }
+    }
+}
+
+fn add(spans: &mut BTreeMap<PartitionId, Duration>, id: PartitionId, more: Duration) {
+    let span = spans.entry(id).or_default();
+    *span = span.saturating_add(more);
+}
+
+fn count(number: usize) -> u64 {
+    u64::try_from(number).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::fault::Fault;
+    use crate::kafka::protocol::{
+        Client, ClusterRequest, ConnectionId, Endpoint, ReplicaSelection, ThrottleRates, ThrottledReplicas,
+    };
+    use crate::kafka::spec::{ClusterSpec, Version, WriteRate};
+    use tanist_model::ids::{BrokerId, TopicId};
+
+    fn set(numbers: &[i32]) -> BTreeSet<PartitionId> {
+        numbers.iter().map(|&number| PartitionId { topic: TopicId([1; 16]), number }).collect()
+    }
+
+    #[test]
+    fn outages_of_a_partition_are_added_up() {
+        let mut times = OutageTimes::default();
+        let samples: [(u64, &[i32]); 5] = [(0, &[]), (100, &[0, 1]), (150, &[0]), (200, &[]), (300, &[1, 2])];
+        for (at_ms, without) in samples {
+            times.update(&set(without), Timestamp(at_ms * 1000));
+        }
+        let ms = Duration::from_millis;
+        let outage = times.outage(Timestamp(400_000));
+        assert_eq!(outage, Outage { partitions: 3, longest: ms(150), total: ms(350), ongoing: 2 });
+    }
+
+    /// Runs the cluster. The first meter samples when needed, as in a simulation, and the second one every millisecond.
+    fn run(kafka: &mut Kafka, meters: &mut [OutageMeter; 2], mut now: Timestamp, seconds: u64) -> Timestamp {
+        let [needed, always] = meters;
+        let end = now.plus(Duration::from_secs(seconds));
+        loop {
+            let next = kafka.next_due().filter(|due| *due <= end);
+            let until = next.unwrap_or(end.plus(CLOCK_STEP));
+            needed.measure_until(kafka, now, until);
+            for ms in now.0.div_ceil(1000)..until.0.div_ceil(1000) {
+                always.sample(kafka, Timestamp(ms * 1000));
+            }
+            let Some(due) = next else { return end };
+            kafka.advance(due);
+            now = due;
+        }
+    }
+
+    /// A broker returns, but a throttle keeps it from copying what it lacks. Its leaders wait for it for 30 s.
+    #[test]
+    fn recovery_without_an_event_is_measured() {
+        let mut plan = ClusterSpec::usual(Version::V4_3, 3).with_topic("orders", 3, 3);
+        plan.topics[0].write_rate = WriteRate { acks_all_per_s: 500, acks_one_per_s: 0 };
+        let mut kafka = Kafka::new(&plan, 1);
+        let mut meters = [(); 2].map(|()| OutageMeter::new(&kafka, Timestamp(0)));
+        let mut now = run(&mut kafka, &mut meters, Timestamp(0), 20);
+        let line = ConnectionId::new(Client::Operator(1), Endpoint::Controller(plan.controllers[0]));
+        let throttled = ThrottledReplicas { leader: ReplicaSelection::All, follower: ReplicaSelection::All };
+        let _ =
+            kafka.send_request(now, line, ClusterRequest::SetThrottledReplicas { topic: plan.topics[0].id, throttled });
+        for broker in [1, 2, 3].map(BrokerId) {
+            let rates = ThrottleRates { leader_bytes_per_s: Some(1), follower_bytes_per_s: None };
+            let _ = kafka.send_request(now, line, ClusterRequest::SetThrottleRates { broker, rates });
+        }
+        now = run(&mut kafka, &mut meters, now, 1);
+        let stop: Fault = "stop b1".parse().unwrap();
+        kafka.inject(now, &stop).unwrap();
+        now = run(&mut kafka, &mut meters, now, 15);
+        kafka.heal(now, &stop).unwrap();
+        now = run(&mut kafka, &mut meters, now, 45);
+        let [needed, always] = meters.map(|meter| meter.summary(&kafka, now));
+        assert_eq!(needed, always);
+        // The session of 9 s, and what is left of the 30 s after the broker has returned.
+        assert!(
+            Duration::from_secs(20) < needed.acks_all_unavailable.longest && needed.acks_all_unavailable.ongoing == 0,
+            "{needed:?}"
+        );
+    }
+
+    #[test]
+    fn large_clusters_are_sampled_less_often() {
+        let ms = |partitions| resolution(partitions).as_millis();
+        assert_eq!([ms(6), ms(10_000), ms(200_000)], [1, 10, 100]);
+    }
+}

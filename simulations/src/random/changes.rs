@@ -1,0 +1,127 @@
+//! Changes that people request in some of the random simulations, often with a fault while Kafka copies data.
+//!
+//! They use their own stream of random numbers, so that the other episodes of a seed stay the same.
+
+use std::time::Duration;
+
+use crate::kafka::spec::Version;
+use crate::scenario::{ChangeAction, Command, ExternalChange, OperatorAction};
+use crate::sim_rng::SimRng;
+use tanist_model::change::BalanceGoal;
+use tanist_model::ids::{BrokerId, NodeId};
+use tanist_model::time::truncate_to_ms;
+
+use super::RandomWorld;
+use super::episodes::{Episode, kafka_fault, node_fault};
+
+const CHANGES_PERMILLE: u64 = 400;
+
+/// acks=all records per second for each partition. With the higher number, there is so much data that Tanist limits the
+/// copies, but the simulation takes several times as long.
+const WRITES: u32 = 20;
+const MANY_WRITES: u32 = 2_000;
+const MANY_WRITES_PERMILLE: u64 = 100;
+
+/// In the other simulations, another tool limits the copies, so that they take some seconds too.
+const THROTTLE_BYTES_PER_S: u64 = 100_000;
+
+/// Time from one request to the next.
+const REQUEST_GAP: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+
+/// How long people think before they approve a change.
+const APPROVAL_TIME: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(10));
+
+/// When something else happens after the approval. Most copies are not complete by then.
+const INTERRUPTED_AFTER: (Duration, Duration) = (Duration::ZERO, Duration::from_secs(6));
+const INTERRUPTION: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(60));
+
+const FAULT_PERMILLE: u64 = 600;
+const FOLLOW_UP_PERMILLE: u64 = 400;
+
+/// Returns how many records producers write per second.
+pub(super) fn draw_writes(plan: &RandomWorld) -> u32 {
+    let mut rng = SimRng::for_purpose(plan.seed, "written data");
+    if has_changes(plan) && rng.true_with_permille(MANY_WRITES_PERMILLE) { MANY_WRITES } else { WRITES }
+}
+
+fn has_changes(plan: &RandomWorld) -> bool {
+    SimRng::for_purpose(plan.seed, "whether people request changes").true_with_permille(CHANGES_PERMILLE)
+}
+
+pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
+    let (mut rng, mut episodes, mut drained) = (SimRng::for_purpose(plan.seed, "changes"), Vec::new(), None);
+    let setting = plan.settings();
+    // In Kafka 3.9, the metadata of all brokers can be 0.5 s old. A failover just after Tanist has
+    // stopped a copy still sees the new replica, and keeps it.
+    if !has_changes(plan) || setting.version == Version::V3_9 {
+        return episodes;
+    }
+    if draw_writes(plan) == WRITES {
+        let throttle = |limit| Command::ExternalChange(ExternalChange::Throttle(limit));
+        let begin = throttle(Some(THROTTLE_BYTES_PER_S));
+        episodes.push(Episode { at: Duration::ZERO, begin, end: Some((plan.span, vec![throttle(None)])) });
+    }
+    let mut at = Duration::ZERO;
+    loop {
+        at = at.saturating_add(truncate_to_ms(rng.duration_in(REQUEST_GAP)));
+        let approved_at = at.saturating_add(truncate_to_ms(rng.duration_in(APPROVAL_TIME)));
+        if plan.span <= approved_at {
+            return episodes;
+        }
+        let request = draw_request(&mut rng, plan, &mut drained);
+        episodes.push(pair(&mut rng, at, approved_at, [request, ChangeAction::Approve]));
+        if rng.true_with_permille(FAULT_PERMILLE)
+            && let Some((begin, lasts)) = draw_interruption(&mut rng, plan, approved_at)
+        {
+            let hits_kafka = rng.true_with_permille(600);
+            episodes.push(if hits_kafka {
+                kafka_fault(&mut rng, plan, begin, lasts)
+            } else {
+                node_fault(&mut rng, begin, lasts)
+            });
+        }
+        if rng.true_with_permille(FOLLOW_UP_PERMILLE)
+            && let Some((begin, lasts)) = draw_interruption(&mut rng, plan, approved_at)
+        {
+            let actions = match rng.below(4) {
+                0 | 1 => [ChangeAction::Pause, ChangeAction::Resume],
+                2 => [ChangeAction::Undo, ChangeAction::Approve],
+                _ => [ChangeAction::Reject, ChangeAction::Reject],
+            };
+            episodes.push(pair(&mut rng, begin, begin.saturating_add(lasts), actions));
+        }
+    }
+}
+
+/// Returns when something else begins soon after an approval, and how long it lasts. `None` if the faults end before.
+fn draw_interruption(rng: &mut SimRng, plan: &RandomWorld, approved_at: Duration) -> Option<(Duration, Duration)> {
+    let begin = approved_at.saturating_add(truncate_to_ms(rng.duration_in(INTERRUPTED_AFTER)));
+    let lasts = truncate_to_ms(rng.duration_in(INTERRUPTION)).min(plan.span.saturating_sub(begin));
+    (!lasts.is_zero()).then_some((begin, lasts))
+}
+
+/// Returns an episode in which a person requests something now and something else later.
+fn pair(rng: &mut SimRng, at: Duration, ends_at: Duration, actions: [ChangeAction; 2]) -> Episode {
+    let via = NodeId(rng.below(3).saturating_add(1));
+    let [begin, end] =
+        actions.map(|action| Command::Operator { by: "alice".to_owned(), via, action: OperatorAction::Change(action) });
+    Episode { at, begin, end: Some((ends_at.saturating_sub(at), vec![end])) }
+}
+
+fn draw_request(rng: &mut SimRng, plan: &RandomWorld, drained: &mut Option<BrokerId>) -> ChangeAction {
+    let mut up_to = |most: u16| u16::try_from(rng.below(most.into())).unwrap_or(0).saturating_add(1);
+    let broker = BrokerId(up_to(plan.brokers).into());
+    let more = up_to(4);
+    match up_to(10) {
+        1..=3 => {
+            *drained = Some(broker);
+            ChangeAction::Drain(broker)
+        }
+        4 | 5 => ChangeAction::Return(drained.take().unwrap_or(broker)),
+        6 => ChangeAction::Balance(BalanceGoal::Leaders),
+        7 => ChangeAction::Balance(BalanceGoal::Replicas),
+        8 => ChangeAction::Replicas(more.min(plan.brokers)),
+        9 => ChangeAction::Partitions(plan.partitions.saturating_add(more.into())),
+        _ => ChangeAction::MinIsr(more.min(3)),
+    }
+}

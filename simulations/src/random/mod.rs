@@ -1,0 +1,245 @@
+//! Random simulations: random faults and operator actions from one seed, then a quiet phase in which every incident
+//! must end.
+//!
+//! A run is a list of episodes, and each one is a pair of scenario commands. If a run fails, episodes are removed as
+//! long as it still fails. The rest becomes a scenario file.
+
+mod changes;
+mod episodes;
+mod rare_settings;
+mod shrink;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tanist_core::decide::policy::Mode;
+use tanist_model::ids::NodeId;
+use tanist_model::record::{Body, DecisionVerdict, OutcomeStatus};
+use tanist_model::time::Timestamp;
+
+use super::checks::{DetectionStats, Violation};
+use super::injected_bug::InjectedBug;
+use super::kafka::spec::{Switch, Version};
+use super::scenario::{Command, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of};
+use super::trace_hash::TraceHash;
+use super::world::{Statistics, TimelineEvent};
+pub use episodes::Episode;
+use rare_settings::RareSettings;
+pub use shrink::{ShrunkRun, shrink};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RandomWorld {
+    pub seed: u64,
+    /// How long faults occur.
+    pub span: Duration,
+    pub brokers: u16,
+    pub partitions: u32,
+    pub bug: InjectedBug,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RandomRun {
+    pub violation: Option<Violation>,
+    pub span: Duration,
+    pub trace: TraceHash,
+    pub statistics: Statistics,
+    pub faults: BTreeMap<String, u64>,
+    pub records: BTreeMap<String, u64>,
+    pub detection: DetectionStats,
+    pub check_counts: BTreeMap<&'static str, u64>,
+}
+
+/// Time without faults at the beginning, and the time limit for all incidents to end.
+const SETTLE_TIME: Duration = Duration::from_secs(30);
+const CONVERGE_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// A controlled shutdown ends after this time at the latest.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Restarted controllers have elected an active one after this time.
+const CONTROLLER_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl RandomWorld {
+    pub fn settings(&self) -> WorldSettings {
+        let mut rng = super::sim_rng::SimRng::for_purpose(self.seed, "setting");
+        let versions = [Version::V4_3, Version::V4_3, Version::V4_1, Version::V3_9];
+        let (usual, rare) = (WorldSettings::default(), RareSettings::draw(self));
+        let version = rng.choose(&versions).copied().unwrap_or(Version::V4_3);
+        WorldSettings {
+            seed: self.seed,
+            brokers: self.brokers,
+            partitions: self.partitions,
+            replication: rare.replication,
+            min_isr: rare.min_isr,
+            version,
+            tuned: Switch::from(rng.true_with_permille(300)),
+            // Short enough to see failbacks in a run of ten minutes.
+            failback_after: Duration::from_secs(60),
+            writes: changes::draw_writes(self),
+            writes_acks_one: rare.writes_acks_one,
+            combined: rare.combined,
+            elr: if version == Version::V3_9 { usual.elr } else { rare.elr },
+            operator_interval: rare.operator_interval,
+            consumers: Switch::from(
+                super::sim_rng::SimRng::for_purpose(self.seed, "whether anybody reads").true_with_permille(250),
+            ),
+            bug: self.bug,
+            reviewer: super::reviewer::SimulatedReviewer::Random,
+            mode: match self.bug {
+                InjectedBug::ObserveModeActs => Mode::Observe,
+                InjectedBug::SkipsApproval => Mode::Approve,
+                _ => rare.mode,
+            },
+            ..usual
+        }
+    }
+
+    pub fn episodes(&self) -> Vec<Episode> {
+        episodes::draw_episodes(self)
+    }
+
+    pub fn play(&self, episodes: &[Episode]) -> RandomRun {
+        self.play_with_progress(episodes, &mut |_| {})
+    }
+
+    /// Plays these episodes. Calls `on_progress` after each command with the simulated time.
+    pub fn play_with_progress(&self, episodes: &[Episode], on_progress: &mut dyn FnMut(Duration)) -> RandomRun {
+        let mut player = Player::default();
+        let mut run = RandomRun {
+            violation: None,
+            span: Duration::ZERO,
+            trace: TraceHash::default(),
+            statistics: Statistics::default(),
+            faults: BTreeMap::new(),
+            records: BTreeMap::new(),
+            detection: DetectionStats::default(),
+            check_counts: BTreeMap::new(),
+        };
+        for command in self.commands(episodes) {
+            if let Command::Inflict(fault) = &command {
+                let kind = fault.to_string().split(' ').next().unwrap_or_default().to_owned();
+                count(&mut run.faults, kind);
+            } else if let Command::Node(..) | Command::Link(..) = &command {
+                let kind = command.to_string().split(' ').next().unwrap_or_default().to_owned();
+                count(&mut run.faults, kind);
+            }
+            let timeline = player.run(&command);
+            timeline.iter().for_each(|(_, event)| count_record(&mut run.records, event));
+            if player.violation().is_some() {
+                break;
+            }
+            if let Some(world) = player.world() {
+                on_progress(world.now().since(Timestamp(0)));
+            }
+        }
+        if let Some(world) = player.world() {
+            run.span = world.now().since(Timestamp(0));
+            run.trace = world.trace();
+            run.statistics = world.statistics();
+            run.detection = world.detection_stats();
+            run.check_counts.clone_from(world.check_counts());
+        }
+        run.violation = player.violation().cloned();
+        run
+    }
+
+    /// Returns all commands of a run, from `world` to `must converge`.
+    pub fn commands(&self, episodes: &[Episode]) -> Vec<Command> {
+        let mut timed_commands: Vec<(Duration, u8, Command)> = Vec::new();
+        for episode in episodes {
+            timed_commands.push((episode.at, 1, episode.begin.clone()));
+            if let Some((duration, ends)) = &episode.end {
+                timed_commands.extend(ends.iter().map(|end| (episode.at.saturating_add(*duration), 0, end.clone())));
+            }
+        }
+        timed_commands.sort_by_key(|timed| (timed.0, timed.1));
+        let mut commands = vec![Command::World(Box::new(self.settings())), Command::Run(SETTLE_TIME)];
+        let mut now = Duration::ZERO;
+        for (at, _, command) in timed_commands {
+            if now < at {
+                commands.push(Command::Run(at.saturating_sub(now)));
+                now = at;
+            }
+            commands.push(command);
+        }
+        // If another broker's disk is slow, a shutdown may end after the command that starts the broker again. Repeat
+        // that command.
+        let restarts: Vec<Command> = episodes.iter().filter_map(Episode::restart_after_shutdown).collect();
+        if !restarts.is_empty() {
+            commands.push(Command::Run(SHUTDOWN_TIMEOUT));
+            commands.extend(restarts);
+        }
+        // A request to a stopped controller is lost, so reset the settings once a controller is active.
+        let resets = self.reset_commands(episodes);
+        if !resets.is_empty() {
+            commands.push(Command::Run(CONTROLLER_ELECTION_TIMEOUT));
+            commands.extend(resets);
+        }
+        // A `resume` to a dead node is lost, so ask all nodes.
+        for via in [1, 2, 3].map(NodeId) {
+            commands.push(Command::Operator { by: "bob".to_owned(), via, action: OperatorAction::Resume });
+        }
+        commands.extend(RareSettings::draw(self).final_node_fault.map(|(node, how)| Command::Node(node, how)));
+        commands.push(Command::Converge(CONVERGE_TIMEOUT));
+        commands
+    }
+
+    /// Returns the commands that reset what operators have changed.
+    fn reset_commands(&self, episodes: &[Episode]) -> Vec<Command> {
+        let sets = |matches_change: fn(&ExternalChange) -> bool| {
+            episodes
+                .iter()
+                .any(|episode| matches!(&episode.begin, Command::ExternalChange(change) if matches_change(change)))
+        };
+        let throttle = sets(|change| matches!(change, ExternalChange::Throttle(Some(_))))
+            .then_some(ExternalChange::Throttle(None));
+        let counts = sets(|change| matches!(change, ExternalChange::MinIsr(_)))
+            && !sets(|change| *change == ExternalChange::Delete);
+        let min_isr = counts.then(|| ExternalChange::MinIsr(self.settings().initial_min_isr()));
+        throttle.into_iter().chain(min_isr).map(Command::ExternalChange).collect()
+    }
+
+    /// Returns a failing run as a scenario file without output.
+    pub fn failing_scenario(&self, episodes: &[Episode], violation: &Violation) -> String {
+        let title = format!("Found with seed {} after {}: {violation}", self.seed, Span(self.span));
+        text_of(&title, &self.commands(episodes))
+    }
+
+    /// Returns the whole run as a scenario file without output.
+    pub fn full_scenario(&self) -> String {
+        text_of(&format!("All faults of seed {} in {}", self.seed, Span(self.span)), &self.commands(&self.episodes()))
+    }
+}
+
+fn count(sums: &mut BTreeMap<String, u64>, kind: String) {
+    let sum = sums.entry(kind).or_default();
+    *sum = sum.saturating_add(1);
+}
+
+fn count_record(sums: &mut BTreeMap<String, u64>, event: &TimelineEvent) {
+    let TimelineEvent::RecordCommitted(_, record) = event else { return };
+    match &record.body {
+        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
+            count(sums, format!("finding {}", finding.kind));
+        }
+        Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }) => {
+            let plan = decision.plan.as_ref();
+            let actions = plan.into_iter().flat_map(|plan| plan.steps.iter()).map(|step| step.action.name());
+            for action in actions {
+                count(sums, format!("act {action}"));
+            }
+        }
+        Body::Outcome(outcome) => {
+            let end = match outcome.status {
+                OutcomeStatus::Done => "done",
+                OutcomeStatus::Partial => "partly",
+                OutcomeStatus::NotDone => "not done",
+                OutcomeStatus::Unknown => "unknown",
+            };
+            count(sums, format!("outcome {end}"));
+        }
+        Body::IncidentClosed { resolution: how } => count(sums, format!("closed {how:?}")),
+        Body::Alert { .. } => count(sums, "alert".to_owned()),
+        _ => {}
+    }
+}

@@ -1,0 +1,133 @@
+//! Rare settings of random simulations, such as combined mode, other modes of Tanist, or a node that is missing at the
+//! end.
+//!
+//! They use their own streams of random numbers, so that the other choices for a seed stay the same.
+
+use std::time::Duration;
+
+use super::RandomWorld;
+use crate::injected_bug::InjectedBug;
+use crate::kafka::spec::Switch;
+use crate::net::Cut;
+use crate::scenario::NodeAction;
+use crate::sim_rng::SimRng;
+use tanist_core::decide::policy::Mode;
+use tanist_model::ids::NodeId;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct RareSettings {
+    pub(super) combined: Switch,
+    pub(super) elr: Switch,
+    pub(super) mode: Mode,
+    pub(super) operator_interval: Option<Duration>,
+    pub(super) replication: u16,
+    pub(super) min_isr: Option<u16>,
+    /// acks=1 records per second for each partition.
+    pub(super) writes_acks_one: u32,
+    /// A fault of one Tanist node at the end, after everything else has been healed. The other two must be enough.
+    pub(super) final_node_fault: Option<(NodeId, NodeAction)>,
+}
+
+/// How often each setting occurs, in permille.
+/// In mode `auto`, only rare plans need an approval.
+const OPERATOR_IN_MODE_AUTO_PERMILLE: u64 = 100;
+const COMBINED_PERMILLE: u64 = 100;
+const NO_ELR_PERMILLE: u64 = 100;
+/// Only if some plans need approval. Without an operator, all approval requests expire.
+const OPERATOR_PERMILLE: u64 = 750;
+
+const TWO_REPLICAS_PERMILLE: u64 = 60;
+const MIN_ISR_ONE_PERMILLE: u64 = 80;
+const ACKS_ONE_PERMILLE: u64 = 150;
+const FINAL_NODE_FAULT_PERMILLE: u64 = 300;
+
+/// How often an operator checks for work, in seconds. The upper end is excluded.
+const OPERATOR_INTERVAL_S: (u64, u64) = (5, 60);
+
+/// If the model vetoes a failback, only a person can end the incident. So somebody reads the tickets in each world.
+const TICKET_READ_AFTER: Duration = Duration::from_mins(5);
+
+impl RareSettings {
+    pub(super) fn draw(plan: &RandomWorld) -> Self {
+        let mut rng = SimRng::for_purpose(plan.seed, "setting-2");
+        let has_operator_in_auto = rng.true_with_permille(OPERATOR_IN_MODE_AUTO_PERMILLE);
+        let combined = Switch::from(rng.true_with_permille(COMBINED_PERMILLE) && 3 <= plan.brokers);
+        let elr = Switch::from(!rng.true_with_permille(NO_ELR_PERMILLE));
+        let mode = match rng.below(1000) {
+            0..50 => Mode::Approve,
+            50..100 => Mode::Observe,
+            _ => Mode::Auto,
+        };
+        // In other modes most injected bugs would not show.
+        let mode = if plan.bug == InjectedBug::None { mode } else { Mode::Auto };
+        // Skip two numbers that an earlier choice used, so that the next choices for a seed stay the same.
+        let _ = (rng.below(1000), rng.below(u64::from(plan.brokers)));
+        let pending = mode == Mode::Approve || (mode == Mode::Auto && has_operator_in_auto);
+        let on_duty = rng.true_with_permille(OPERATOR_PERMILLE);
+        let (least, most) = OPERATOR_INTERVAL_S;
+        let every = least.saturating_add(rng.below(most.saturating_sub(least)));
+        let operator_interval = (pending && on_duty).then_some(Duration::from_secs(every));
+        let operator_interval = operator_interval.or((mode == Mode::Auto).then_some(TICKET_READ_AFTER));
+        let mut later_rng = SimRng::for_purpose(plan.seed, "setting-3");
+        let replicas = if later_rng.true_with_permille(TWO_REPLICAS_PERMILLE) { 2 } else { 3 };
+        let min_isr = later_rng.true_with_permille(MIN_ISR_ONE_PERMILLE).then_some(1);
+        let writes_acks_one = if later_rng.true_with_permille(ACKS_ONE_PERMILLE) { 20 } else { 0 };
+        let replication = plan.brokers.min(replicas);
+        let final_node_fault =
+            later_rng.true_with_permille(FINAL_NODE_FAULT_PERMILLE).then(|| draw_final_node_fault(&mut later_rng));
+        Self { combined, elr, mode, operator_interval, replication, min_isr, writes_acks_one, final_node_fault }
+    }
+}
+
+fn draw_final_node_fault(rng: &mut SimRng) -> (NodeId, NodeAction) {
+    let node = NodeId(rng.below(3).saturating_add(1));
+    let how = [NodeAction::Crash, NodeAction::Suspend, NodeAction::Isolate(Cut::Yes)];
+    (node, rng.choose(&how).copied().unwrap_or(NodeAction::Crash))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::{Command, WorldSettings, commands_of};
+
+    fn setting(seed: u64, brokers: u16) -> WorldSettings {
+        let (span, injected) = (Duration::from_secs(600), InjectedBug::None);
+        RandomWorld { seed, span, brokers, partitions: 24, bug: injected }.settings()
+    }
+
+    #[test]
+    fn each_rare_setting_occurs_and_most_runs_have_none() {
+        let all: Vec<WorldSettings> = (1..=400).map(|seed| setting(seed, 5)).collect();
+        let count = |is: fn(&WorldSettings) -> bool| all.iter().filter(|world| is(world)).count();
+        let counts = [
+            count(|world| world.combined == Switch::On),
+            count(|world| world.elr == Switch::Off),
+            count(|world| world.mode == Mode::Approve),
+            count(|world| world.mode == Mode::Observe),
+            count(|world| world.operator_interval.is_some_and(|every| every < TICKET_READ_AFTER)),
+            count(|world| world.replication == 2),
+            count(|world| world.min_isr == Some(1)),
+            count(|world| 0 < world.writes_acks_one),
+        ];
+        assert!(counts.iter().all(|drawn| (2..80).contains(drawn)), "{counts:?}");
+        assert!(
+            200 < count(|world| world.operator_interval == Some(TICKET_READ_AFTER)
+                && world.mode == Mode::Auto
+                && world.combined == Switch::Off)
+        );
+    }
+
+    #[test]
+    fn settings_of_a_seed_can_be_parsed_from_its_scenario() {
+        for seed in 1..=400 {
+            let drawn = setting(seed, 5);
+            let read = commands_of(&format!("world {drawn}\n")).unwrap();
+            assert_eq!(read, [Command::World(Box::new(drawn))]);
+        }
+    }
+
+    #[test]
+    fn combined_mode_needs_three_brokers() {
+        assert!((1..=400).all(|seed| setting(seed, 2).combined == Switch::Off));
+    }
+}

@@ -1,0 +1,90 @@
+//! A simulated language model: it answers, hangs, vetoes or returns garbage. Production code validates its answers.
+
+use std::time::Duration;
+
+use tanist_core::decide::review::{evaluate_reply, skipped_review};
+use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, StatementId};
+
+use super::sim_rng::SimRng;
+
+/// How the simulated language model behaves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub enum SimulatedReviewer {
+    /// It is not configured.
+    #[default]
+    Off,
+    /// It approves.
+    Approves,
+    /// It vetoes.
+    Vetoes,
+    /// It asks for a person.
+    Escalates,
+    /// It never answers.
+    Hangs,
+    /// It answers with random characters.
+    AnswersGarbage,
+    /// It behaves differently each time.
+    Random,
+}
+
+/// The shortest and longest time of an answer, and the deadline of a question.
+const ANSWER_TIME: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(6));
+const DEADLINE: Duration = Duration::from_secs(30);
+
+impl SimulatedReviewer {
+    /// Returns the name in scenario files.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Approves => "approves",
+            Self::Vetoes => "vetoes",
+            Self::Escalates => "escalates",
+            Self::Hangs => "hangs",
+            Self::AnswersGarbage => "garbage",
+            Self::Random => "random",
+        }
+    }
+
+    /// Returns the behaviour with this name.
+    pub fn from_name(name: &str) -> Option<Self> {
+        let all =
+            [Self::Off, Self::Approves, Self::Vetoes, Self::Escalates, Self::Hangs, Self::AnswersGarbage, Self::Random];
+        all.into_iter().find(|reviewer| reviewer.name() == name)
+    }
+
+    /// Returns the review and the time that it takes.
+    pub(crate) fn review(self, brief: &ReviewBrief, rng: &mut SimRng) -> (Duration, Review) {
+        let mood = match self {
+            Self::Random => {
+                let moods = [Self::Approves, Self::Vetoes, Self::Escalates, Self::Hangs, Self::AnswersGarbage];
+                rng.choose(&moods).copied().unwrap_or(Self::Hangs)
+            }
+            steady => steady,
+        };
+        let takes = rng.duration_in(ANSWER_TIME);
+        match mood {
+            Self::Approves => (takes, valid_review(brief, ReviewVerdict::Approve)),
+            Self::Vetoes => (takes, valid_review(brief, ReviewVerdict::Veto)),
+            Self::Escalates => (takes, valid_review(brief, ReviewVerdict::Escalate)),
+            Self::AnswersGarbage => (takes, garbage_review(brief, rng)),
+            Self::Off => (Duration::ZERO, skipped_review(brief, NoReview::Off)),
+            Self::Hangs | Self::Random => (DEADLINE, skipped_review(brief, NoReview::Deadline)),
+        }
+    }
+}
+
+/// Returns a valid review if any statement supports the verdict.
+fn valid_review(brief: &ReviewBrief, verdict: ReviewVerdict) -> Review {
+    let answers = StatementId::first(brief.statements.len())
+        .map(|id| evaluate_reply(brief, &format!(r#"{{"because":["{id}"],"verdict":"{verdict}","comment":""}}"#)));
+    let valid = answers.into_iter().find(|answer| matches!(answer, ReviewAnswer::Valid(_)));
+    let answer = valid.unwrap_or(ReviewAnswer::NoReview(NoReview::Unsupported));
+    Review { answer, ..skipped_review(brief, NoReview::Off) }
+}
+
+fn garbage_review(brief: &ReviewBrief, rng: &mut SimRng) -> Review {
+    let letters = ['{', '}', '"', 'a', ':', '[', ']', '9', ',', '\\', '\u{202e}', '\n'];
+    let length = rng.below(400);
+    let text: String = (0..length).filter_map(|_| rng.choose(&letters).copied()).collect();
+    Review { answer: evaluate_reply(brief, &text), ..skipped_review(brief, NoReview::Off) }
+}

@@ -1,0 +1,259 @@
+//! The commands of a scenario. Each one prints the text that it was parsed from.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::disk::DiskFault;
+use crate::kafka::fault::Fault;
+use crate::kafka::protocol::ElectionKind;
+use crate::net::{Cut, LinkFault};
+use tanist_core::control::event::PauseFile;
+use tanist_model::change::BalanceGoal;
+use tanist_model::ids::{BrokerId, IncidentId, NodeId};
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::RequestBody;
+use tanist_model::operator::view::Mode;
+
+use super::settings::WorldSettings;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Command {
+    World(Box<WorldSettings>),
+    Run(Duration),
+    /// Lets time pass until this time since the start.
+    Until(Duration),
+    Inflict(Fault),
+    Heal(Fault),
+    Node(NodeId, NodeAction),
+    Link(NodeId, NodeId, LinkFault),
+    Operator {
+        by: String,
+        via: NodeId,
+        action: OperatorAction,
+    },
+    /// Asks the Tanist nodes a question.
+    Ask(Question),
+    /// Another tool or person changes Kafka.
+    ExternalChange(ExternalChange),
+    Expect(Expectation),
+    /// All plans and incidents must end within this time.
+    Converge(Duration),
+}
+
+/// A command such as `tanist status`, without its first word.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Question {
+    pub text: String,
+    pub request: RequestBody,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeAction {
+    Crash,
+    Restart,
+    Suspend,
+    Continue,
+    /// Sets or ends a fault of its disk.
+    Disk(Option<DiskFault>),
+    /// Time that it needs for each input. Zero ends the fault.
+    Slow(Duration),
+    /// Rate of its monotonic clock in permille.
+    ClockRate(u64),
+    /// Jump of its wall clock in milliseconds.
+    WallClockJump(i64),
+    /// Cuts it off from the other nodes, or connects it again.
+    Isolate(Cut),
+    PauseFile(PauseFile),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum OperatorAction {
+    Approve,
+    Reject,
+    Pause,
+    Resume,
+    BeginMaintenance(BrokerId, Duration),
+    EndMaintenance(BrokerId),
+    /// Restores the replica orders that an incident has changed.
+    Undo(IncidentId),
+    Change(ChangeAction),
+}
+
+/// A request about the only topic, or about the newest change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChangeAction {
+    Replicas(u16),
+    Partitions(u32),
+    Drain(BrokerId),
+    Return(BrokerId),
+    Balance(BalanceGoal),
+    /// Changes `min.insync.replicas`.
+    MinIsr(u16),
+    /// Changes `act.mode`.
+    Mode(Mode),
+    Approve,
+    Reject,
+    Pause,
+    Resume,
+    Undo,
+}
+
+impl fmt::Display for ChangeAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Replicas(count) => write!(f, "replicas {count}"),
+            Self::Partitions(total) => write!(f, "partitions {total}"),
+            Self::Drain(broker) => write!(f, "drain {broker}"),
+            Self::Return(broker) => write!(f, "return {broker}"),
+            Self::Balance(BalanceGoal::Leaders) => f.write_str("balance leaders"),
+            Self::Balance(BalanceGoal::Replicas) => f.write_str("balance replicas"),
+            Self::MinIsr(least) => write!(f, "min-isr {least}"),
+            Self::Mode(mode) => write!(f, "mode {mode}"),
+            Self::Approve => f.write_str("approve"),
+            Self::Reject => f.write_str("reject"),
+            Self::Pause => f.write_str("pause"),
+            Self::Resume => f.write_str("resume"),
+            Self::Undo => f.write_str("undo"),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ExternalChange {
+    Reassign(u32, Vec<BrokerId>),
+    Elect(ElectionKind),
+    Delete,
+    /// Limits replication per broker, in bytes per second. `None` removes the limit.
+    Throttle(Option<u64>),
+    MinIsr(u16),
+    Unregister(BrokerId),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Expectation {
+    LeadsNothing(BrokerId),
+    LedBy(u32, BrokerId),
+    /// All partitions accept acks=all writes.
+    AllServe,
+    /// The partition does not accept acks=all writes.
+    Blocked(u32),
+    /// No acks=all record is lost, and no record that a consumer has read.
+    NothingLost,
+    /// Tanist has not changed Kafka so far.
+    NothingSent,
+    HasLeader,
+    /// The highest level of the active alerts. `None` if there is none.
+    AlertLevel(Option<AlertLevel>),
+    /// How many alerts people have received so far. Updates do not count.
+    AlertCount(usize),
+    /// This invariant was violated, because of the injected bug.
+    Violation(String),
+}
+
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::World(setting) => write!(f, "world {setting}"),
+            Self::Run(span) => write!(f, "run {}", Span(*span)),
+            Self::Until(span) => write!(f, "until {}", Span(*span)),
+            Self::Inflict(fault) => fault.fmt(f),
+            Self::Heal(fault) => write!(f, "heal {fault}"),
+            Self::Node(node, what) => write_node_action(f, *node, *what),
+            Self::Link(from, to, fault) => {
+                let cut = if fault.cut == Cut::Yes { " cut" } else { "" };
+                let (loss, twice, late) = (fault.loss_permille, fault.duplicate_permille, Span(fault.delay_max));
+                write!(f, "link {from} {to}{cut} loss={loss} duplicate={twice} delay={late}")
+            }
+            Self::Operator { by, via, action } => {
+                match action {
+                    OperatorAction::Approve => f.write_str("approve")?,
+                    OperatorAction::Reject => f.write_str("reject")?,
+                    OperatorAction::Pause => f.write_str("pause")?,
+                    OperatorAction::Resume => f.write_str("resume")?,
+                    OperatorAction::BeginMaintenance(broker, lasts) => {
+                        write!(f, "maintenance {broker} for {}", Span(*lasts))?;
+                    }
+                    OperatorAction::EndMaintenance(broker) => write!(f, "end-maintenance {broker}")?,
+                    OperatorAction::Undo(incident) => write!(f, "undo {incident}")?,
+                    OperatorAction::Change(action) => write!(f, "change {action}")?,
+                }
+                write!(f, " by {by} via {via}")
+            }
+            Self::Ask(question) => write!(f, "ask {}", question.text),
+            Self::ExternalChange(ExternalChange::Reassign(partition, brokers)) => {
+                let list: Vec<String> = brokers.iter().map(ToString::to_string).collect();
+                write!(f, "reassign p{partition} to {}", list.join(","))
+            }
+            Self::ExternalChange(ExternalChange::Elect(ElectionKind::Preferred)) => f.write_str("elect all"),
+            Self::ExternalChange(ExternalChange::Elect(ElectionKind::Unclean)) => f.write_str("elect all unclean"),
+            Self::ExternalChange(ExternalChange::Delete) => f.write_str("delete-topic"),
+            Self::ExternalChange(ExternalChange::Throttle(Some(per_s))) => write!(f, "throttle {per_s}"),
+            Self::ExternalChange(ExternalChange::Throttle(None)) => f.write_str("throttle none"),
+            Self::ExternalChange(ExternalChange::MinIsr(least)) => write!(f, "min-isr {least}"),
+            Self::ExternalChange(ExternalChange::Unregister(broker)) => write!(f, "unregister {broker}"),
+            Self::Expect(what) => write!(f, "expect {what}"),
+            Self::Converge(span) => write!(f, "must converge within {}", Span(*span)),
+        }
+    }
+}
+
+fn write_node_action(f: &mut fmt::Formatter<'_>, node: NodeId, what: NodeAction) -> fmt::Result {
+    match what {
+        NodeAction::Crash => write!(f, "crash {node}"),
+        NodeAction::Restart => write!(f, "restart {node}"),
+        NodeAction::Suspend => write!(f, "suspend {node}"),
+        NodeAction::Continue => write!(f, "continue {node}"),
+        NodeAction::Disk(None) => write!(f, "disk {node} good"),
+        NodeAction::Disk(Some(DiskFault::Stalled)) => write!(f, "disk {node} stalls"),
+        NodeAction::Disk(Some(DiskFault::Slow(more))) => write!(f, "disk {node} slow {}", Span(more)),
+        NodeAction::Disk(Some(DiskFault::Full)) => write!(f, "disk {node} full"),
+        NodeAction::Disk(Some(DiskFault::SyncFails)) => write!(f, "disk {node} fails"),
+        NodeAction::Disk(Some(DiskFault::Corrupt)) => write!(f, "disk {node} corrupt"),
+        NodeAction::Slow(each) => write!(f, "slow {node} {}", Span(each)),
+        NodeAction::ClockRate(permille) => write!(f, "clock {node} rate {permille}"),
+        NodeAction::WallClockJump(by) => write!(f, "clock {node} jumps {by}ms"),
+        NodeAction::Isolate(Cut::Yes) => write!(f, "cut {node}"),
+        NodeAction::Isolate(Cut::No) => write!(f, "join {node}"),
+        NodeAction::PauseFile(PauseFile::Present) => write!(f, "pause-file {node}"),
+        NodeAction::PauseFile(PauseFile::Unreadable) => write!(f, "unreadable-pause-file {node}"),
+        NodeAction::PauseFile(PauseFile::Absent) => write!(f, "no-pause-file {node}"),
+    }
+}
+
+impl fmt::Display for Expectation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LeadsNothing(broker) => write!(f, "{broker} leads nothing"),
+            Self::LedBy(partition, broker) => write!(f, "p{partition} led by {broker}"),
+            Self::AllServe => f.write_str("all serve"),
+            Self::Blocked(partition) => write!(f, "p{partition} blocked"),
+            Self::NothingLost => f.write_str("nothing lost"),
+            Self::NothingSent => f.write_str("nothing sent"),
+            Self::HasLeader => f.write_str("a leader"),
+            Self::AlertLevel(None) => f.write_str("no alert"),
+            Self::AlertLevel(Some(AlertLevel::Information)) => f.write_str("only information"),
+            Self::AlertLevel(Some(AlertLevel::Ticket)) => f.write_str("a ticket"),
+            Self::AlertLevel(Some(AlertLevel::Page)) => f.write_str("a page"),
+            Self::AlertCount(1) => f.write_str("1 alert"),
+            Self::AlertCount(count) => write!(f, "{count} alerts"),
+            Self::Violation(number) => write!(f, "violation {number}"),
+        }
+    }
+}
+
+/// A duration as scenarios write it: `250ms`, `9s`, `5m`, `2h`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Span(pub(crate) Duration);
+
+impl fmt::Display for Span {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ms = self.0.as_millis();
+        match ms {
+            0 => f.write_str("0s"),
+            _ if ms.is_multiple_of(3_600_000) => write!(f, "{}h", ms / 3_600_000),
+            _ if ms.is_multiple_of(60_000) => write!(f, "{}m", ms / 60_000),
+            _ if ms.is_multiple_of(1000) => write!(f, "{}s", ms / 1000),
+            _ => write!(f, "{ms}ms"),
+        }
+    }
+}

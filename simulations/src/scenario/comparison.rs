@@ -1,0 +1,168 @@
+//! Compares what producers experience in a scenario with Tanist and with Kafka alone.
+//!
+//! "Kafka alone" is the same simulation with Tanist in observe mode. Its probes use the same random numbers, so both
+//! runs are identical until Tanist's first change.
+
+use crate::injected_bug::InjectedBug;
+use crate::outage_meter::OutageSummary;
+use tanist_core::decide::policy::Mode;
+use tanist_model::time::Timestamp;
+
+use super::command::Command;
+use super::play::Player;
+use super::settings::WorldSettings;
+
+/// A scenario that was played and measured. Each command has the time at which it ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecordedRun {
+    settings: WorldSettings,
+    commands: Vec<(Command, Timestamp)>,
+    operator_requests: u64,
+    outage_summary: OutageSummary,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Comparison {
+    pub settings: WorldSettings,
+    /// Number of operator requests to Tanist. The run with Kafka alone has none.
+    pub operator_requests: u64,
+    /// The scenario as it was played.
+    pub with_tanist: OutageSummary,
+    /// The same scenario with Tanist in observe mode.
+    pub kafka_alone: OutageSummary,
+}
+
+impl RecordedRun {
+    /// Returns the recorded run, or `None` if the player does not measure or has no world yet.
+    pub(super) fn from_player(player: &Player) -> Option<Self> {
+        let commands = player.history();
+        let (Command::World(setting), _) = commands.first()? else { return None };
+        let (setting, world) = ((**setting).clone(), player.world()?);
+        Some(Self {
+            settings: setting,
+            commands: commands.to_vec(),
+            operator_requests: world.operator_requests(),
+            outage_summary: world.outage_summary()?,
+        })
+    }
+
+    pub fn compare(self) -> Option<Comparison> {
+        let kafka_alone = self.replay_kafka_alone().world()?.outage_summary()?;
+        Some(Comparison {
+            settings: self.settings,
+            operator_requests: self.operator_requests,
+            with_tanist: self.outage_summary,
+            kafka_alone,
+        })
+    }
+
+    /// Returns a player after a run in which Tanist does not act. Each command takes as long as in the first run.
+    fn replay_kafka_alone(&self) -> Player {
+        let mut player = Player::with_measurement();
+        for (command, ended_at) in &self.commands {
+            if let Command::World(setting) = command {
+                player.replay_faults(&Command::World(Box::new(observe_only(setting))), *ended_at);
+            } else {
+                player.replay_faults(command, *ended_at);
+            }
+        }
+        player
+    }
+}
+
+/// Returns the settings for Kafka alone: observe mode and no operator, who would only approve Tanist's plans or repair
+/// their effects.
+fn observe_only(setting: &WorldSettings) -> WorldSettings {
+    // An injected bug in Tanist could make it act. Only a bug in the simulated Kafka stays.
+    let bug = if setting.bug == InjectedBug::UncleanKafka { setting.bug } else { InjectedBug::None };
+    WorldSettings { mode: Mode::Observe, operator_interval: None, bug, ..setting.clone() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::super::{replay, replay_measured};
+    use super::*;
+    use crate::outage_meter::Outage;
+    use crate::world::World;
+
+    fn recorded(text: &str) -> RecordedRun {
+        replay_measured(text).expect("a scenario").1.expect("it begins with its world")
+    }
+
+    #[test]
+    fn tanist_shortens_the_outage_after_a_crash() {
+        let summary = recorded(include_str!("../../crash/leader-killed.scn")).compare().expect("a world");
+        let (with, alone) = (summary.with_tanist, summary.kafka_alone);
+        let seconds = Duration::from_secs;
+        // If a follower leaves the ISR, the leader begins a new epoch and refuses writes for a moment.
+        assert_eq!((with.leaderless.partitions, alone.leaderless.partitions), (4, 2));
+        assert!(with.leaderless.longest < seconds(1), "{with:?}");
+        assert!((seconds(7)..seconds(11)).contains(&alone.leaderless.longest), "{alone:?}");
+        assert!(
+            with.acks_all_unavailable.longest < seconds(1) && seconds(5) < alone.acks_all_unavailable.longest,
+            "{summary:?}"
+        );
+        assert_eq!((with.leaderless.ongoing, alone.leaderless.ongoing), (0, 0));
+        assert_eq!((with.acknowledged_records, with.lost_records), (0, 0));
+    }
+
+    #[test]
+    fn outage_that_continues_is_counted_as_ongoing() {
+        let summary =
+            recorded("world seed=7 brokers=4\n\nrun 20s\n\nclient-cut b1\n\nrun 30s\n").compare().expect("a world");
+        // Kafka does not notice that clients cannot reach a broker.
+        let alone = summary.kafka_alone.leaderless;
+        assert!(0 < alone.ongoing && alone.ongoing == alone.partitions, "{alone:?}");
+        assert_eq!(alone.longest, Duration::from_secs(30));
+        assert!(summary.with_tanist.leaderless.longest < alone.longest, "{summary:?}");
+    }
+
+    #[test]
+    fn run_without_faults_has_no_outage() {
+        let summary = recorded("world seed=3 writes=20\n\nrun 10s\n").compare().expect("a world");
+        for outages in [summary.with_tanist, summary.kafka_alone] {
+            assert_eq!((outages.leaderless, outages.acks_all_unavailable), (Outage::default(), Outage::default()));
+            assert_eq!((outages.acknowledged_records, outages.lost_records), (6 * 20 * 10, 0));
+        }
+    }
+
+    #[test]
+    fn measuring_outages_does_not_change_the_run() {
+        let text = "world seed=7 brokers=4 writes=20\n\nrun 10s\n\nstop b2\n\nrun 20s\n\nheal stop b2\n\nrun 10s\n";
+        let plain = replay(text).expect("a scenario");
+        let (measured, _) = replay_measured(text).expect("the same");
+        assert_eq!(plain, measured);
+    }
+
+    #[test]
+    fn replay_without_tanist_lasts_as_long_and_changes_nothing() {
+        let text = "world seed=7 brokers=4 mode=approve\n\nrun 20s\n\nkill b1\n\nrun 3s\n\napprove by alice\n\n\
+                    crash n3\n\nheal kill b1\n\nmust converge within 20s\n\nelect all\n";
+        let recorded = recorded(text);
+        let alone = recorded.replay_kafka_alone();
+        let world = alone.world().expect("there is one");
+        assert_eq!(world.statistics().change_requests, 0);
+        assert_eq!(Some(world.now()), recorded.commands.last().map(|(_, ended_at)| *ended_at));
+        assert_eq!(recorded.compare().map(|summary| summary.operator_requests), Some(1));
+    }
+
+    #[test]
+    fn replay_without_tanist_has_no_operator() {
+        let text = "world seed=7 brokers=4 mode=approve operator=5s\n\nrun 20s\n\nkill b1\n\nrun 20s\n";
+        let recorded = recorded(text);
+        let did = |world: &World| (world.operator_requests(), world.statistics().change_requests);
+        assert_eq!(recorded.replay_kafka_alone().world().map(did), Some((0, 0)));
+        let summary = recorded.compare().expect("a world");
+        let (with, alone) = (summary.with_tanist.leaderless.longest, summary.kafka_alone.leaderless.longest);
+        assert!(0 < summary.operator_requests && with < alone, "{summary:?}");
+    }
+
+    #[test]
+    fn approval_without_a_waiting_plan_is_not_counted() {
+        let summary =
+            recorded("world seed=7 mode=approve\n\nrun 10s\n\napprove by alice\n").compare().expect("a world");
+        assert_eq!(summary.operator_requests, 0, "no plan waits for approval");
+    }
+}

@@ -1,0 +1,104 @@
+//! Scenario files: a list of commands, each followed by its output. A file is a test, a demo and documentation at the
+//! same time. Replaying it prints the same file again.
+
+mod command;
+mod comparison;
+mod parse;
+mod parse_commands;
+mod play;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod timeline;
+mod validator;
+
+use std::time::Duration;
+
+use crate::checks::Violation;
+use crate::trace_hash::TraceHash;
+use crate::world::Statistics;
+use tanist_model::time::Timestamp;
+
+pub use command::{ChangeAction, Command, Expectation, ExternalChange, NodeAction, OperatorAction};
+pub use comparison::{Comparison, RecordedRun};
+pub use parse::{CommandParser, ScenarioError};
+pub use play::Player;
+pub use settings::WorldSettings;
+
+pub(crate) use command::Span;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ScenarioResult {
+    pub text: String,
+    /// Failed commands and expectations, each with its line, and an unexpected violation.
+    pub failures: Vec<String>,
+    pub violation: Option<Violation>,
+    pub span: Duration,
+    pub trace: TraceHash,
+    pub statistics: Statistics,
+}
+
+/// Plays a scenario.
+///
+/// Errors: [`ScenarioError`] if the text is invalid. Nothing has been played then.
+pub fn replay(text: &str) -> Result<ScenarioResult, ScenarioError> {
+    Ok(play_script(&parse::parse(text)?, &mut Player::default()))
+}
+
+/// Plays a scenario and measures what producers experience. The output is the same as for [`replay`].
+///
+/// Errors: [`ScenarioError`] if the text is invalid. Nothing has been played then.
+pub fn replay_measured(text: &str) -> Result<(ScenarioResult, Option<RecordedRun>), ScenarioError> {
+    let mut player = Player::with_measurement();
+    let played = play_script(&parse::parse(text)?, &mut player);
+    Ok((played, RecordedRun::from_player(&player)))
+}
+
+fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {
+    let mut played = String::new();
+    let mut failures = Vec::new();
+    let mut expected = false;
+    for block in &script.blocks {
+        let before = player.failures().len();
+        played.push_str(&block.comments);
+        played.push_str(&block.text);
+        played.push('\n');
+        played.push_str(parse::ANSWER_SEPARATOR);
+        played.push('\n');
+        for line in player.play(&block.command) {
+            played.push_str(&line);
+            played.push('\n');
+        }
+        let messages = player.failures().get(before..).unwrap_or_default();
+        failures.extend(messages.iter().map(|message| format!("line {}: {:?}: {message}", block.line, block.text)));
+        expected |= matches!(block.command, Command::Expect(Expectation::Violation(_)));
+    }
+    played.push_str(&script.trailing_text);
+    if let (Some(violation), false) = (player.violation(), expected) {
+        failures.push(violation.to_string());
+    }
+    let (span, trace, statistics) = match player.world() {
+        Some(world) => (world.now().since(Timestamp(0)), world.trace(), world.statistics()),
+        None => (Duration::ZERO, TraceHash::default(), Statistics::default()),
+    };
+    ScenarioResult { text: played, failures, violation: player.violation().cloned(), span, trace, statistics }
+}
+
+/// Parses the commands of a scenario.
+///
+/// Errors: [`ScenarioError`] if the text is invalid.
+pub fn commands_of(text: &str) -> Result<Vec<Command>, ScenarioError> {
+    Ok(parse::parse(text)?.blocks.into_iter().map(|block| block.command).collect())
+}
+
+pub fn text_of(title: &str, commands: &[Command]) -> String {
+    let mut text = format!("# {title}\n");
+    for (place, command) in commands.iter().enumerate() {
+        if 0 < place {
+            text.push('\n');
+        }
+        text.push_str(&command.to_string());
+        text.push('\n');
+    }
+    text
+}

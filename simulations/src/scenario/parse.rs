@@ -1,0 +1,316 @@
+//! Parses scenarios. Mistakes that the text alone shows, such as a broker that does not exist, are reported before
+//! anything runs.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use crate::kafka::fault::{Fault, FaultKind, FaultParseError, FaultTarget};
+use crate::kafka::protocol::ElectionKind;
+use tanist_model::ids::BrokerId;
+use tanist_model::notification::AlertLevel;
+
+use super::command::{Command, Expectation, ExternalChange, Question, Span};
+use super::parse_commands::{
+    EXPECTATIONS, first_mismatch, parse_duration, parse_invariant, parse_link, parse_node_action, parse_node_setting,
+    parse_operator_action, parse_question,
+};
+use super::settings::WorldSettings;
+use super::validator::Validator;
+
+/// Separates a command from its output.
+pub(super) const ANSWER_SEPARATOR: &str = "----";
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {word:?}: expected {expected}")]
+pub struct ScenarioError {
+    /// Line number, starting at 1.
+    pub line: usize,
+    /// The wrong word, or an empty string if a word is missing.
+    pub word: String,
+    pub expected: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Block {
+    pub(super) comments: String,
+    /// Line number of the command, starting at 1.
+    pub(super) line: usize,
+    pub(super) command: Command,
+    pub(super) text: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Script {
+    pub(super) blocks: Vec<Block>,
+    pub(super) trailing_text: String,
+}
+
+/// What the parser needs to know from earlier commands.
+#[derive(Debug, Clone, Default)]
+struct ParserState {
+    settings: Option<WorldSettings>,
+    /// Simulated time. `None` after `must converge`, whose duration is unknown.
+    now: Option<Duration>,
+}
+
+/// Parses a whole scenario without its output.
+pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
+    let (mut blocks, mut comments) = (Vec::new(), String::new());
+    let (mut parser, mut validator) = (ParserState::default(), Validator::default());
+    let mut lines = text.lines().enumerate().peekable();
+    while let Some((place, line)) = lines.next() {
+        if line.trim().is_empty() || line.starts_with('#') {
+            let _ = writeln!(comments, "{line}");
+            continue;
+        }
+        let at = place.saturating_add(1);
+        if line == ANSWER_SEPARATOR {
+            return Err(parse_error(at, ANSWER_SEPARATOR, "a command above it"));
+        }
+        let command = parser.read(at, line)?;
+        validator.check(at, line, &command)?;
+        blocks.push(Block {
+            comments: std::mem::take(&mut comments),
+            line: at,
+            command,
+            text: line.trim_end().to_owned(),
+        });
+        if lines.peek().is_some_and(|(_, next)| *next == ANSWER_SEPARATOR) {
+            lines.next();
+            // The output ends at the first blank line.
+            while lines.peek().is_some_and(|(_, next)| !next.trim().is_empty()) {
+                lines.next();
+            }
+        }
+    }
+    if blocks.is_empty() {
+        return Err(parse_error(text.lines().count().max(1), "", "`world seed=...` as the first command"));
+    }
+    Ok(Script { blocks, trailing_text: comments })
+}
+
+#[derive(Debug, Clone)]
+pub struct CommandParser(ParserState);
+
+impl CommandParser {
+    pub fn for_world(setting: &WorldSettings) -> Self {
+        Self(ParserState { settings: Some(setting.clone()), now: None })
+    }
+
+    /// Parses the command in line `at`.
+    ///
+    /// Errors: [`ScenarioError`] if the command is invalid.
+    pub fn read(&mut self, at: usize, line: &str) -> Result<Command, ScenarioError> {
+        self.0.read(at, line)
+    }
+}
+
+pub(super) fn parse_error(line: usize, word: &str, expected: impl Into<String>) -> ScenarioError {
+    ScenarioError { line, word: word.to_owned(), expected: expected.into() }
+}
+
+impl ParserState {
+    fn read(&mut self, at: usize, line: &str) -> Result<Command, ScenarioError> {
+        let mut words = line.split_whitespace();
+        let verb = words.next().unwrap_or_default();
+        let rest: Vec<&str> = words.collect();
+        let first = self.settings.is_none();
+        if first != (verb == "world") {
+            let expected = if first { "`world seed=...` as the first command" } else { "only one `world` command" };
+            return Err(parse_error(at, verb, expected));
+        }
+        let command = match verb {
+            "world" => self.world(at, &rest)?,
+            "run" | "until" => self.time(at, verb, &rest)?,
+            "crash"
+            | "restart"
+            | "suspend"
+            | "continue"
+            | "cut"
+            | "join"
+            | "pause-file"
+            | "no-pause-file"
+            | "unreadable-pause-file" => parse_node_action(at, verb, &rest)?,
+            "disk" | "slow" | "clock" => parse_node_setting(at, verb, &rest)?,
+            "link" => parse_link(at, &rest)?,
+            "approve" | "reject" | "pause" | "resume" | "undo" | "maintenance" | "end-maintenance" | "change" => {
+                parse_operator_action(at, verb, &rest)?
+            }
+            "reassign" | "elect" | "delete-topic" | "throttle" | "min-isr" | "unregister" => {
+                self.external_change(at, verb, &rest)?
+            }
+            "expect" => self.expectation(at, &rest)?,
+            "must" => {
+                self.now = None;
+                match rest.as_slice() {
+                    ["converge", "within", span] => Command::Converge(parse_duration(at, span)?),
+                    other => {
+                        let word = first_mismatch(other, &["converge within SPAN"]);
+                        return Err(parse_error(at, word, "`must converge within SPAN`"));
+                    }
+                }
+            }
+            "ask" => {
+                let question = |request| Question { text: rest.join(" "), request };
+                let request = parse_question(&rest).ok_or_else(|| parse_error(at, verb, "`ask status`, for example"));
+                Command::Ask(question(request?))
+            }
+            "heal" => Command::Heal(self.fault(at, &rest.join(" "))?),
+            _ => Command::Inflict(self.fault(at, line.trim())?),
+        };
+        Ok(command)
+    }
+
+    fn world(&mut self, at: usize, rest: &[&str]) -> Result<Command, ScenarioError> {
+        let mut setting = WorldSettings::default();
+        let mut keys = BTreeSet::new();
+        for word in rest {
+            let (key, value) = word.split_once('=').ok_or_else(|| parse_error(at, word, "key=value"))?;
+            if !keys.insert(key) {
+                return Err(parse_error(at, word, "each key only once"));
+            }
+            setting.set(key, value).map_err(|expected| parse_error(at, word, expected))?;
+        }
+        if setting.brokers < setting.replication {
+            let word = format!("replication={}", setting.replication);
+            return Err(parse_error(at, &word, format!("at most as many replicas as brokers ({})", setting.brokers)));
+        }
+        setting.check_elr(&keys).map_err(|expected| parse_error(at, "elr=on", expected))?;
+        setting.check_controllers().map_err(|expected| parse_error(at, "combined=on", expected))?;
+        if let Some(unknown) = setting.leader.filter(|id| i32::from(setting.brokers) < id.0) {
+            return Err(parse_error(
+                at,
+                &unknown.to_string(),
+                format!("a broker of this world: b1 to b{}", setting.brokers),
+            ));
+        }
+        self.settings = Some(setting.clone());
+        self.now = Some(Duration::ZERO);
+        Ok(Command::World(Box::new(setting)))
+    }
+
+    fn time(&mut self, at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {
+        let [word] = rest else { return Err(parse_error(at, rest.get(1).unwrap_or(&""), "one span such as 10s")) };
+        let span = parse_duration(at, word)?;
+        if verb == "run" {
+            self.now = self.now.map(|now| now.saturating_add(span));
+            return Ok(Command::Run(span));
+        }
+        let Some(now) = self.now else {
+            return Err(parse_error(at, word, "`run SPAN`, because the time is unknown after `must converge`"));
+        };
+        if span < now {
+            return Err(parse_error(at, word, format!("{} or later", Span(now))));
+        }
+        self.now = Some(span);
+        Ok(Command::Until(span))
+    }
+
+    fn fault(&self, at: usize, text: &str) -> Result<Fault, ScenarioError> {
+        let fault: Fault = text.parse().map_err(|FaultParseError { word, expected }| {
+            // Every unknown command is parsed as a fault.
+            let commands = "a command (world, run, until, crash, ..., expect, must) or a fault:";
+            parse_error(at, &word, expected.replace("a fault:", commands))
+        })?;
+        if let FaultKind::ClientLimit(..) = fault.kind {
+            let expected = "another fault, because only the real clusters of `tanist-lab` have this one";
+            return Err(parse_error(at, "client-limit", expected));
+        }
+        fault.targets.iter().try_for_each(|target| self.exists(at, *target))?;
+        Ok(fault)
+    }
+
+    fn exists(&self, at: usize, target: FaultTarget) -> Result<(), ScenarioError> {
+        match target {
+            FaultTarget::Broker(broker) => self.broker(at, &broker.to_string()).map(|_| ()),
+            FaultTarget::Controller(id) => {
+                let result = self.settings.as_ref().map_or(Ok(()), |setting| setting.check_controller(id));
+                result.map_err(|expected| parse_error(at, &target.to_string(), expected))
+            }
+            FaultTarget::Tanist(_) => Ok(()),
+        }
+    }
+
+    fn broker(&self, at: usize, word: &str) -> Result<BrokerId, ScenarioError> {
+        let last = self.settings.as_ref().map_or(0, |setting| i32::from(setting.brokers));
+        let broker = word.strip_prefix('b').and_then(|digits| digits.parse().ok());
+        broker
+            .filter(|id| (1..=last).contains(id))
+            .map(BrokerId)
+            .ok_or_else(|| parse_error(at, word, format!("a broker of this world: b1 to b{last}")))
+    }
+
+    fn partition(&self, at: usize, word: &str) -> Result<u32, ScenarioError> {
+        let last = self.settings.as_ref().map_or(0, |setting| setting.partitions);
+        let number = word.strip_prefix('p').and_then(|digits| digits.parse().ok());
+        number.filter(|number| *number < last).ok_or_else(|| {
+            parse_error(at, word, format!("a partition of this world: p0 to p{}", last.saturating_sub(1)))
+        })
+    }
+
+    fn external_change(&self, at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {
+        Ok(Command::ExternalChange(match (verb, rest) {
+            ("reassign", [partition, "to", brokers]) => {
+                let list = brokers.split(',').map(|word| self.broker(at, word)).collect::<Result<Vec<_>, _>>()?;
+                let different: BTreeSet<_> = list.iter().collect();
+                if different.len() != list.len() {
+                    return Err(parse_error(at, brokers, "each broker once"));
+                }
+                ExternalChange::Reassign(self.partition(at, partition)?, list)
+            }
+            ("elect", ["all"]) => ExternalChange::Elect(ElectionKind::Preferred),
+            ("elect", ["all", "unclean"]) => ExternalChange::Elect(ElectionKind::Unclean),
+            ("delete-topic", []) => ExternalChange::Delete,
+            ("throttle", ["none"]) => ExternalChange::Throttle(None),
+            ("throttle", [word]) => {
+                let rate =
+                    word.parse().map_err(|_not| parse_error(at, word, "bytes a second, such as 100000, or `none`"))?;
+                ExternalChange::Throttle(Some(rate))
+            }
+            ("unregister", [broker]) => ExternalChange::Unregister(self.broker(at, broker)?),
+            ("min-isr", [word]) => {
+                let least = word.parse().ok().filter(|least| (1..=9).contains(least));
+                ExternalChange::MinIsr(least.ok_or_else(|| parse_error(at, word, "in-sync replicas: 1 to 9"))?)
+            }
+            _ => {
+                let form = match verb {
+                    "reassign" => "p3 to BROKERS",
+                    "elect" => "all",
+                    "throttle" => "RATE",
+                    "min-isr" => "LEAST",
+                    "unregister" => "BROKER",
+                    _ => "",
+                };
+                let expected = "`reassign p3 to b1,b2`, `elect all`, `elect all unclean`, `throttle 100000`, `min-isr 1`, `unregister b1` or `delete-topic`";
+                return Err(parse_error(at, first_mismatch(rest, &[form]), expected));
+            }
+        }))
+    }
+
+    fn expectation(&self, at: usize, rest: &[&str]) -> Result<Command, ScenarioError> {
+        Ok(Command::Expect(match rest {
+            [broker, "leads", "nothing"] => Expectation::LeadsNothing(self.broker(at, broker)?),
+            [partition, "led", "by", broker] => {
+                Expectation::LedBy(self.partition(at, partition)?, self.broker(at, broker)?)
+            }
+            [partition, "blocked"] => Expectation::Blocked(self.partition(at, partition)?),
+            ["all", "serve"] => Expectation::AllServe,
+            ["nothing", "lost"] => Expectation::NothingLost,
+            ["nothing", "sent"] => Expectation::NothingSent,
+            ["a", "leader"] => Expectation::HasLeader,
+            ["a", "page"] => Expectation::AlertLevel(Some(AlertLevel::Page)),
+            ["a", "ticket"] => Expectation::AlertLevel(Some(AlertLevel::Ticket)),
+            ["only", "information"] => Expectation::AlertLevel(Some(AlertLevel::Information)),
+            ["no", "alert"] => Expectation::AlertLevel(None),
+            [count, "alert" | "alerts"] => {
+                Expectation::AlertCount(count.parse().map_err(|_| parse_error(at, count, "a number of alerts"))?)
+            }
+            ["violation", number] => Expectation::Violation(parse_invariant(at, number)?),
+            other => {
+                let forms: Vec<String> = EXPECTATIONS.iter().map(|form| format!("`{form}`")).collect();
+                return Err(parse_error(at, first_mismatch(other, &EXPECTATIONS), forms.join(", ")));
+            }
+        }))
+    }
+}

@@ -1,0 +1,471 @@
+//! Plays commands on a simulated world and returns their output.
+
+use std::time::Duration;
+
+use crate::checks::Violation;
+use crate::clock::TRUE_RATE;
+use crate::kafka::fault::Listener;
+use crate::kafka::protocol::{
+    Acks, ClusterRequest, Reassignment, ReplicaSelection, ReplicationFactorChange, Request, ThrottleRates,
+    ThrottledReplicas,
+};
+use crate::world::{NodeFaultError, TimelineEvent, World};
+use tanist_core::control::event::PauseFile;
+use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
+use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::ids::{ControllerId, NodeId, PartitionId, RecordIndex, TopicId};
+use tanist_model::operator::{DigestPrefix, OperatorResponse, Reason, RequestBody, TopicName};
+use tanist_model::record::Record;
+use tanist_model::time::Timestamp;
+use tanist_text::render::{ReadFrom, Style, add_leadership, answer, why};
+
+use super::command::{ChangeAction, Command, Expectation, ExternalChange, NodeAction, OperatorAction};
+use super::settings::WorldSettings;
+use super::timeline::Timeline;
+
+/// How often `must converge` checks whether all incidents have ended.
+const CONVERGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long to wait for the effect of a request before the next command.
+const REQUEST_TIME: Duration = Duration::from_millis(200);
+
+pub struct Player {
+    world: Option<World>,
+    start: Timestamp,
+    violation: Option<Violation>,
+    failures: Vec<String>,
+    muted: Option<String>,
+    /// Commands and when they ended. Only recorded if outages are measured.
+    history: Option<Vec<(Command, Timestamp)>>,
+    timeline: Timeline,
+    /// For questions about the past.
+    records: Vec<(RecordIndex, Record)>,
+}
+
+impl Default for Player {
+    fn default() -> Self {
+        Self {
+            world: None,
+            start: Timestamp(0),
+            violation: None,
+            failures: Vec::new(),
+            muted: None,
+            history: None,
+            timeline: Timeline::default(),
+            records: Vec::new(),
+        }
+    }
+}
+
+impl Player {
+    /// Returns a player that measures outages and records the commands.
+    pub(super) fn with_measurement() -> Self {
+        Self { history: Some(Vec::new()), ..Self::default() }
+    }
+
+    /// Returns the commands and when they ended. Empty unless outages are measured.
+    pub(super) fn history(&self) -> &[(Command, Timestamp)] {
+        self.history.as_deref().unwrap_or_default()
+    }
+
+    fn record_command(&mut self, command: &Command, ended_at: Timestamp) {
+        if let Some(history) = self.history.as_mut() {
+            history.push((command.clone(), ended_at));
+        }
+    }
+
+    pub fn play(&mut self, command: &Command) -> Vec<String> {
+        if let Command::World(setting) = command {
+            let mut world = self.start_world(setting);
+            world.add_cluster_changes_to_timeline();
+            world.allow_questions();
+            self.start = world.now();
+            self.record_command(command, self.start);
+            self.world = Some(world);
+            let racks = setting.brokers.min(3);
+            return vec![format!(
+                "{} brokers in {racks} racks, {} partitions, all in sync; three nodes start",
+                setting.brokers, setting.partitions
+            )];
+        }
+        if self.violation.is_some() && !matches!(command, Command::Expect(Expectation::Violation(_))) {
+            return vec!["not run: an invariant has been violated".to_owned()];
+        }
+        let Some(mut world) = self.world.take() else {
+            return vec!["there is no world yet: start with `world`".to_owned()];
+        };
+        let answer = self.execute(&mut world, command);
+        self.record_command(command, world.now());
+        let mut lines = self.timeline_lines(&mut world);
+        self.world = Some(world);
+        lines.extend(answer);
+        if lines.is_empty() {
+            lines.push("nothing happens".to_owned());
+        }
+        lines
+    }
+
+    pub fn advance(&mut self, span: Duration) -> Vec<String> {
+        let Some(mut world) = self.world.take().filter(|_| self.violation.is_none()) else { return Vec::new() };
+        let answer = self.execute(&mut world, &Command::Run(span));
+        let mut lines = self.timeline_lines(&mut world);
+        self.world = Some(world);
+        lines.extend(answer);
+        lines
+    }
+
+    /// Turns off the reports of a check. Must be called before the world is created.
+    pub fn mute(&mut self, number: &str) {
+        self.muted = Some(number.to_owned());
+    }
+
+    fn start_world(&self, setting: &WorldSettings) -> World {
+        let mut world = World::new(&setting.world_setup());
+        if let Some(number) = &self.muted {
+            world.mute(number);
+        }
+        if self.history.is_some() {
+            world.measure_outages();
+        }
+        world
+    }
+
+    fn timeline_lines(&mut self, world: &mut World) -> Vec<String> {
+        let start = self.start;
+        let events = world.take_timeline();
+        self.records.extend(events.iter().filter_map(|(_, event)| match event {
+            TimelineEvent::RecordCommitted(index, record) => Some((*index, record.as_ref().clone())),
+            _ => None,
+        }));
+        let since_start = |at: Timestamp| Timestamp(at.0.saturating_sub(start.0));
+        events.iter().filter_map(|(at, event)| self.timeline.format_event(since_start(*at), event)).collect()
+    }
+
+    /// Plays a command and returns the events. After `must converge`, an open plan or incident is a violation.
+    pub fn run(&mut self, command: &Command) -> Vec<(Timestamp, TimelineEvent)> {
+        if let Command::World(setting) = command {
+            self.world = Some(self.start_world(setting));
+            return Vec::new();
+        }
+        let Some(mut world) = self.world.take() else { return Vec::new() };
+        let _ = self.execute(&mut world, command);
+        if let (Command::Converge(_), None, Some(unfinished)) = (command, &self.violation, world.unfinished()) {
+            self.violation = Some(unfinished);
+        }
+        let events = world.take_timeline();
+        self.world = Some(world);
+        events
+    }
+
+    /// Plays faults and changes of other tools, and lets time pass until `until`. Skips operator requests and
+    /// expectations.
+    pub(super) fn replay_faults(&mut self, command: &Command, until: Timestamp) {
+        if let Command::World(setting) = command {
+            self.world = Some(self.start_world(setting));
+            return;
+        }
+        let Some(mut world) = self.world.take() else { return };
+        match command {
+            Command::Inflict(_)
+            | Command::Heal(_)
+            | Command::Node(..)
+            | Command::Link(..)
+            | Command::ExternalChange(_) => {
+                // Impossible commands were reported when the scenario was played first.
+                let _ = self.execute(&mut world, command);
+            }
+            Command::World(_)
+            | Command::Run(_)
+            | Command::Until(_)
+            | Command::Operator { .. }
+            | Command::Ask(_)
+            | Command::Expect(_)
+            | Command::Converge(_) => {}
+        }
+        while world.now() < until {
+            // Continue even if a check reports a violation: only the simulated Kafka matters here.
+            let _ = world.run_for(until.since(world.now()));
+        }
+        self.world = Some(world);
+    }
+
+    pub fn violation(&self) -> Option<&Violation> {
+        self.violation.as_ref()
+    }
+
+    pub fn failures(&self) -> &[String] {
+        &self.failures
+    }
+
+    pub fn world(&self) -> Option<&World> {
+        self.world.as_ref()
+    }
+
+    pub fn world_mut(&mut self) -> Option<&mut World> {
+        self.world.as_mut()
+    }
+
+    /// Returns all committed records, oldest first.
+    pub fn records(&self) -> &[(RecordIndex, Record)] {
+        &self.records
+    }
+
+    fn execute(&mut self, world: &mut World, command: &Command) -> Option<String> {
+        match command {
+            Command::World(_) => None,
+            Command::Run(span) => self.note_violation(world.run_for(*span)),
+            Command::Until(span) => {
+                let end = self.start.plus(*span);
+                self.note_violation(world.run_for(end.since(world.now())))
+            }
+            Command::Inflict(fault) => Some(match world.inflict(fault) {
+                Ok(()) => format!("begins: {fault}"),
+                Err(error) => self.note_failure(error.to_string()),
+            }),
+            Command::Heal(fault) => Some(match world.heal(fault) {
+                Ok(()) => format!("ends: {fault}"),
+                Err(error) => self.note_failure(error.to_string()),
+            }),
+            Command::Node(node, what) => self.node_action(world, *node, *what),
+            Command::Link(from, to, fault) => {
+                world.set_link_fault(*from, *to, *fault);
+                Some(format!("the link from {from} to {to} has changed"))
+            }
+            Command::Operator { by, via, action } => self.operator_action(world, by, *via, action),
+            Command::Ask(question) => Some(self.ask(world, &question.request)),
+            Command::ExternalChange(what) => self.external_change(world, what),
+            Command::Expect(what) => Some(self.check_expectation(world, what)),
+            Command::Converge(span) => self.converge(world, *span),
+        }
+    }
+
+    fn note_violation(&mut self, ran: Result<(), Violation>) -> Option<String> {
+        let violation = ran.err()?;
+        let text = format!("violation {violation}");
+        self.violation = Some(violation);
+        Some(text)
+    }
+
+    fn note_failure(&mut self, message: String) -> String {
+        self.failures.push(message.clone());
+        format!("no: {message}")
+    }
+
+    fn node_action(&mut self, world: &mut World, node: NodeId, what: NodeAction) -> Option<String> {
+        let done: Result<&str, NodeFaultError> = match what {
+            NodeAction::Crash => world.crash(node).map(|()| "is dead"),
+            NodeAction::Restart => world.start(node).map(|()| "starts"),
+            NodeAction::Suspend => world.suspend_process(node).map(|()| "is suspended"),
+            NodeAction::Continue => {
+                let ran = world.continue_process(node);
+                if ran.is_err() {
+                    return self.note_violation(ran);
+                }
+                Ok("continues")
+            }
+            NodeAction::Disk(fault) => {
+                let message = if fault.is_some() { "has a disk fault" } else { "has a healthy disk again" };
+                world.set_disk_fault(node, fault).map(|()| message)
+            }
+            NodeAction::Slow(each) => {
+                world.set_processing_delay(node, each);
+                Ok(if each.is_zero() { "runs at normal speed again" } else { "runs slowly" })
+            }
+            NodeAction::ClockRate(permille) => {
+                world.set_clock_rate(node, permille.saturating_mul(TRUE_RATE / 1000));
+                Ok("has a different clock rate")
+            }
+            NodeAction::WallClockJump(by) => {
+                world.shift_wall_clock(node, by);
+                Ok("has a different wall-clock time")
+            }
+            NodeAction::Isolate(cut) => {
+                world.set_isolation(node, cut);
+                Ok(if cut == crate::net::Cut::Yes { "is cut off from the others" } else { "is connected again" })
+            }
+            NodeAction::PauseFile(file) => {
+                world.set_pause_file(node, file);
+                Ok(match file {
+                    PauseFile::Present => "has a pause file",
+                    PauseFile::Unreadable => "has a pause file that cannot be read",
+                    PauseFile::Absent => "has no pause file",
+                })
+            }
+        };
+        Some(match done {
+            Ok(words) => format!("{node} {words}"),
+            Err(error) => self.note_failure(error.to_string()),
+        })
+    }
+
+    fn operator_action(&mut self, world: &mut World, by: &str, via: NodeId, action: &OperatorAction) -> Option<String> {
+        let Ok(reason) = "because a scenario says so".parse::<Reason>() else { return None };
+        let body = match action {
+            OperatorAction::Pause => RequestBody::Pause { reason },
+            OperatorAction::Resume => RequestBody::Resume,
+            OperatorAction::BeginMaintenance(broker, lasts) => {
+                RequestBody::BeginMaintenance { brokers: [*broker].into(), lasts: *lasts, reason }
+            }
+            OperatorAction::EndMaintenance(broker) => RequestBody::EndMaintenance { brokers: [*broker].into() },
+            OperatorAction::Undo(incident) => RequestBody::Undo { incident: *incident },
+            OperatorAction::Change(action) => match change_command(world, *action, reason) {
+                Some(command) => RequestBody::Change(command),
+                None => return Some(self.note_failure("there is no change".to_owned())),
+            },
+            OperatorAction::Approve | OperatorAction::Reject => {
+                let Some(digest) = newest_pending_approval(world) else {
+                    return Some(self.note_failure("no plan waits for approval".to_owned()));
+                };
+                if *action == OperatorAction::Approve {
+                    RequestBody::Approve { digest }
+                } else {
+                    RequestBody::Reject { digest, reason }
+                }
+            }
+        };
+        world.send_operator_request(via, by, body);
+        self.note_violation(world.run_for(REQUEST_TIME))
+    }
+
+    /// Answers a question as the command line does.
+    fn ask(&mut self, world: &mut World, request: &RequestBody) -> String {
+        if let RequestBody::Why { question } = request {
+            let mut explanation = why(question, &self.records, ReadFrom::START, DEFAULT_SESSION_TIMEOUT);
+            let monitor = world.leader().and_then(|leader| world.monitor(leader));
+            if let Some(broker) = question.only_broker()
+                && let Some(view) = monitor.and_then(|monitor| monitor.with(|monitor| monitor.leadership(broker)))
+            {
+                add_leadership(&mut explanation, &view);
+            }
+            return shown(&OperatorResponse::Explained(explanation));
+        }
+        let leader = world.leader().unwrap_or(NodeId(1));
+        let ticket = world.send_operator_request(leader, "olga", request.clone());
+        self.violation = self.violation.take().or(world.run_for(REQUEST_TIME).err());
+        world.take_answer(ticket).map_or_else(|| "no answer".to_owned(), |answer| shown(&answer))
+    }
+
+    fn external_change(&mut self, world: &mut World, what: &ExternalChange) -> Option<String> {
+        let topic = world.kafka().truth().topics().next().map(|(id, _)| id).unwrap_or_default();
+        let requests = match what {
+            ExternalChange::Reassign(partition, brokers) => {
+                let partition = partition_of(topic, *partition);
+                let reassignments = vec![Reassignment { partition, replicas: Some(brokers.clone()) }];
+                vec![Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed }.into()]
+            }
+            ExternalChange::Elect(kind) => {
+                let partitions = world.kafka().truth().partitions().collect();
+                vec![Request::ElectLeaders { kind: *kind, partitions }.into()]
+            }
+            ExternalChange::Delete => vec![ClusterRequest::DeleteTopic(topic)],
+            ExternalChange::Throttle(per_s) => throttle_requests(world, topic, *per_s),
+            ExternalChange::Unregister(broker) => vec![Request::UnregisterBroker(*broker).into()],
+            ExternalChange::MinIsr(min_isr) => vec![ClusterRequest::SetMinIsr { topic, min_isr: *min_isr }],
+        };
+        let Some(ControllerId(active)) = world.kafka().truth().active_controller() else {
+            return Some(self.note_failure("no controller is active".to_owned()));
+        };
+        world.send_external_requests(ControllerId(active), requests);
+        self.note_violation(world.run_for(REQUEST_TIME))
+    }
+
+    fn check_expectation(&mut self, world: &World, what: &Expectation) -> String {
+        let truth = world.kafka().truth();
+        let topic = truth.topics().next().map(|(id, _)| id).unwrap_or_default();
+        let holds = match what {
+            Expectation::LeadsNothing(broker) => !truth.leads(*broker),
+            Expectation::LedBy(partition, broker) => truth.leader(partition_of(topic, *partition)) == Some(*broker),
+            Expectation::AllServe => {
+                truth.partitions().all(|id| truth.accepts_writes(id, Acks::All, Listener::Clients))
+            }
+            Expectation::Blocked(partition) => {
+                !truth.accepts_writes(partition_of(topic, *partition), Acks::All, Listener::Clients)
+            }
+            Expectation::NothingLost => world.nothing_lost(),
+            Expectation::NothingSent => world.statistics().change_requests == 0,
+            Expectation::HasLeader => world.leader().is_some(),
+            Expectation::AlertLevel(level) => world.alert_level() == *level,
+            Expectation::AlertCount(count) => world.alert_count() == *count,
+            Expectation::Violation(number) => {
+                self.violation.as_ref().is_some_and(|violation| violation.invariant == number.as_str())
+            }
+        };
+        if holds { "yes".to_owned() } else { self.note_failure(format!("expected {what}")) }
+    }
+
+    fn converge(&mut self, world: &mut World, within: Duration) -> Option<String> {
+        let began = world.now();
+        let mut last = None;
+        while world.now().since(began) < within {
+            if let Some(answer) = self.note_violation(world.run_for(CONVERGE_POLL_INTERVAL)) {
+                return Some(answer);
+            }
+            last = world.unfinished();
+            if last.is_none() {
+                let took = world.now().since(began).as_secs();
+                return Some(format!("all plans and incidents have ended after {took}s"));
+            }
+        }
+        let reason =
+            last.map_or_else(|| "the time limit is zero".to_owned(), |violation| violation.description.clone());
+        Some(self.note_failure(format!("not ended within {}s: {reason}", within.as_secs())))
+    }
+}
+
+/// Returns the request for an action that concerns the only topic, or the newest change.
+fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option<ChangeCommand> {
+    let topic = || world.kafka().truth().topics().next()?.1.parse::<TopicName>().ok();
+    let newest = || world.state_of(world.leader()?)?.changes.last_key_value().map(|(id, _)| *id);
+    let request = match action {
+        ChangeAction::Replicas(count) => ChangeRequest::Replicas { topic: topic()?, count, internal: false },
+        ChangeAction::Partitions(total) => {
+            ChangeRequest::Partitions { topic: topic()?, count: PartitionCount::To(total) }
+        }
+        ChangeAction::Drain(broker) => ChangeRequest::Drain { broker },
+        ChangeAction::Return(broker) => ChangeRequest::Return { broker },
+        ChangeAction::Balance(what) => ChangeRequest::Balance { what, bytes_max: None },
+        ChangeAction::MinIsr(least) => ChangeRequest::Setting {
+            topic: topic()?,
+            name: "min.insync.replicas".to_owned(),
+            value: Some(least.to_string()),
+            internal: false,
+        },
+        ChangeAction::Mode(mode) => ChangeRequest::TanistSetting {
+            name: "act.mode".to_owned(),
+            value: Some(mode.to_string()),
+            reason: Some(reason),
+        },
+        ChangeAction::Undo => ChangeRequest::Undo { change: newest()? },
+        ChangeAction::Approve => return Some(ChangeCommand::Approve { change: newest()? }),
+        ChangeAction::Reject => return Some(ChangeCommand::Reject { change: newest()?, reason }),
+        ChangeAction::Pause => return Some(ChangeCommand::Pause { change: newest()?, reason }),
+        ChangeAction::Resume => return Some(ChangeCommand::Resume { change: newest()? }),
+    };
+    Some(ChangeCommand::Propose { request })
+}
+
+fn newest_pending_approval(world: &World) -> Option<DigestPrefix> {
+    let state = world.state_of(world.leader()?)?;
+    let (digest, _) = state.pending_approvals.iter().max_by_key(|(_, pending)| pending.record)?;
+    digest.to_string().parse().ok()
+}
+
+/// Returns the requests that `kafka-configs` would send to limit replication.
+fn throttle_requests(world: &World, topic: TopicId, per_s: Option<u64>) -> Vec<ClusterRequest> {
+    let copies = || if per_s.is_some() { ReplicaSelection::All } else { ReplicaSelection::None };
+    let rates = ThrottleRates { leader_bytes_per_s: per_s, follower_bytes_per_s: per_s };
+    let brokers = world.kafka().truth().registrations().into_keys();
+    let rates = brokers.map(|broker| ClusterRequest::SetThrottleRates { broker, rates });
+    let throttled = ThrottledReplicas { leader: copies(), follower: copies() };
+    std::iter::once(ClusterRequest::SetThrottledReplicas { topic, throttled }).chain(rates).collect()
+}
+
+/// Returns an answer without blank lines, because these end the output of a command.
+fn shown(response: &OperatorResponse) -> String {
+    let text = answer(response, Style::plain(120));
+    text.lines().filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
+fn partition_of(topic: TopicId, number: u32) -> PartitionId {
+    PartitionId { topic, number: i32::try_from(number).unwrap_or(i32::MAX) }
+}

@@ -1,0 +1,319 @@
+//! The settings of a simulated world, such as `seed=7 brokers=4 partitions=6 replication=3 mode=auto`. Everything else
+//! has the defaults of Kafka and Tanist.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use crate::injected_bug::InjectedBug;
+use crate::kafka::protocol::ReplicaAssignment;
+use crate::kafka::spec::{ClusterSpec, Settings, Switch, Version, WriteRate, isolated_controllers};
+use crate::reviewer::SimulatedReviewer;
+use crate::world::WorldSetup;
+use tanist_core::decide::policy::{Mode, Policy};
+use tanist_model::ids::{BrokerId, ControllerId};
+
+use super::command::Span;
+
+pub(crate) const TOPIC: &str = "orders";
+
+const BROKERS_MAX: u16 = 400;
+const PARTITIONS_MAX: u32 = 400_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WorldSettings {
+    pub seed: u64,
+    /// Brokers b1 to bN, spread over the racks a, b and c.
+    pub brokers: u16,
+    pub partitions: u32,
+    pub replication: u16,
+    /// `min.insync.replicas` of the topic. `None` means the default, which is 2.
+    pub min_isr: Option<u16>,
+    pub mode: Mode,
+    pub version: Version,
+    /// Whether Kafka has shorter timeouts than by default.
+    pub tuned: Switch,
+    /// Whether the first three brokers are also the controllers.
+    pub combined: Switch,
+    /// Whether Kafka keeps eligible leader replicas (since 4.0).
+    pub elr: Switch,
+    pub reviewer: SimulatedReviewer,
+    /// How long a broker must be healthy before it gets leadership back.
+    pub failback_after: Duration,
+    /// Time between two incidents that may change the same broker.
+    pub cool_down: Duration,
+    /// acks=all records per second for each partition.
+    pub writes: u32,
+    /// acks=1 records per second for each partition.
+    pub writes_acks_one: u32,
+    pub consumers: Switch,
+    /// The leader of all partitions. `None` spreads them.
+    pub leader: Option<BrokerId>,
+    /// How often an operator approves pending plans and restarts unregistered brokers. `None` means never.
+    pub operator_interval: Option<Duration>,
+    pub bug: InjectedBug,
+}
+
+impl Default for WorldSettings {
+    fn default() -> Self {
+        let policy = Policy::default();
+        Self {
+            seed: 1,
+            brokers: 3,
+            partitions: 6,
+            replication: 3,
+            min_isr: None,
+            mode: Mode::Auto,
+            version: Version::V4_3,
+            tuned: Switch::Off,
+            combined: Switch::Off,
+            elr: Switch::On,
+            reviewer: SimulatedReviewer::Off,
+            failback_after: policy.act.failback_after,
+            cool_down: policy.cool_down(),
+            writes: 0,
+            writes_acks_one: 0,
+            consumers: Switch::Off,
+            leader: None,
+            operator_interval: None,
+            bug: InjectedBug::None,
+        }
+    }
+}
+
+pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, tuned, combined, elr, \
+                               reviewer, controllers, failback-after, cool-down, writes, writes-one, consumers, \
+                               leader, operator, injected-bug";
+
+impl WorldSettings {
+    pub fn world_setup(&self) -> WorldSetup {
+        let mut kafka =
+            ClusterSpec::usual(self.version, self.brokers).with_topic(TOPIC, self.partitions, self.replication);
+        if self.tuned == Switch::On {
+            kafka.settings = Settings::tuned(self.version);
+        }
+        if self.elr == Switch::Off {
+            kafka.settings.elr = Switch::Off;
+        }
+        if self.combined == Switch::On {
+            kafka = kafka.with_combined_nodes();
+        }
+        for topic in &mut kafka.topics {
+            if let Some(leader) = self.leader {
+                topic.assignment = ReplicaAssignment::Explicit(self.replicas_led_by(leader));
+            }
+            topic.min_isr = self.min_isr;
+            topic.write_rate = WriteRate { acks_all_per_s: self.writes, acks_one_per_s: self.writes_acks_one };
+        }
+        let mut plan = WorldSetup::new(self.seed, kafka);
+        plan.policy.mode = self.mode;
+        plan.policy.act.failback_after = self.failback_after;
+        plan.policy.limits.cool_down_max = self.cool_down;
+        plan.reviewer = self.reviewer;
+        plan.consumers = self.consumers;
+        plan.bug = self.bug;
+        plan.operator_interval = self.operator_interval;
+        plan
+    }
+
+    /// Returns `min.insync.replicas` at the start.
+    pub(crate) fn initial_min_isr(&self) -> u16 {
+        self.min_isr.unwrap_or(Settings::stock(self.version).min_isr)
+    }
+
+    pub(crate) fn controllers(&self) -> [ControllerId; 3] {
+        match self.combined {
+            Switch::On => [1, 2, 3].map(ControllerId),
+            Switch::Off => isolated_controllers(self.brokers),
+        }
+    }
+
+    /// Checks that there are enough brokers for combined mode.
+    ///
+    /// Errors: what was expected instead.
+    pub(super) fn check_controllers(&self) -> Result<(), String> {
+        if self.combined == Switch::On && self.brokers < 3 {
+            return Err("at least three brokers, which are also the controllers".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Checks that this version of Kafka has eligible leader replicas, if the scenario asks for them.
+    ///
+    /// Errors: what was expected instead.
+    pub(super) fn check_elr(&self, keys: &BTreeSet<&str>) -> Result<(), String> {
+        if self.version == Version::V3_9 && self.elr == Switch::On && keys.contains("elr") {
+            return Err("no elr=on, because eligible leader replicas need Kafka 4.0".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Checks that the controller exists.
+    ///
+    /// Errors: what was expected instead.
+    pub(super) fn check_controller(&self, id: ControllerId) -> Result<(), String> {
+        let all = self.controllers();
+        let [first, second, third] = all;
+        if all.contains(&id) { Ok(()) } else { Err(format!("{first}, {second} or {third}")) }
+    }
+
+    /// Returns the replicas of each partition if one broker leads all of them. The followers rotate.
+    fn replicas_led_by(&self, leader: BrokerId) -> Vec<Vec<BrokerId>> {
+        let others: Vec<BrokerId> =
+            (1..=self.brokers).map(|id| BrokerId(id.into())).filter(|id| *id != leader).collect();
+        let followers = |first: usize| {
+            let more = usize::from(self.replication.saturating_sub(1));
+            others.iter().cycle().skip(first.checked_rem(others.len()).unwrap_or(0)).take(more).copied()
+        };
+        let partitions = usize::try_from(self.partitions).unwrap_or(usize::MAX);
+        (0..partitions).map(|first| std::iter::once(leader).chain(followers(first)).collect()).collect()
+    }
+
+    /// Parses one `key=value`. Errors: what was expected instead.
+    pub(super) fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        match key {
+            "seed" => self.seed = value.parse().map_err(|_| "a number".to_owned())?,
+            "brokers" => self.brokers = within(value, 1, BROKERS_MAX.into())?,
+            "partitions" => self.partitions = within(value, 1, PARTITIONS_MAX.into())?,
+            "replication" => self.replication = within(value, 1, 9)?,
+            "min-isr" => self.min_isr = Some(within(value, 1, 9)?),
+            "writes" => self.writes = within(value, 0, 1_000_000)?,
+            "writes-one" => self.writes_acks_one = within(value, 0, 1_000_000)?,
+            "consumers" => self.consumers = switch(value)?,
+            "mode" => {
+                self.mode = match value {
+                    "auto" => Mode::Auto,
+                    "approve" => Mode::Approve,
+                    "observe" => Mode::Observe,
+                    _ => return Err("auto, approve or observe".to_owned()),
+                }
+            }
+            "version" => {
+                self.version = match value {
+                    "3.9" => Version::V3_9,
+                    "4.1" => Version::V4_1,
+                    "4.3" => Version::V4_3,
+                    _ => return Err("3.9, 4.1 or 4.3".to_owned()),
+                }
+            }
+            "tuned" => self.tuned = switch(value)?,
+            // Accepted for older scenarios.
+            "fence" => drop(switch(value)?),
+            "combined" => self.combined = switch(value)?,
+            "elr" => self.elr = switch(value)?,
+            "reviewer" => {
+                let names = "off, approves, vetoes, escalates, hangs, garbage or random";
+                self.reviewer = SimulatedReviewer::from_name(value).ok_or_else(|| names.to_owned())?;
+            }
+            "failback-after" => self.failback_after = span(value)?,
+            "cool-down" => self.cool_down = span(value)?,
+            "leader" => self.leader = Some(broker(value)?),
+            "operator" => self.operator_interval = Some(span(value)?),
+            "injected-bug" => self.bug = value.parse().map_err(|error| format!("an injected bug: {error}"))?,
+            _ => return Err(format!("one of {KEYS}")),
+        }
+        Ok(())
+    }
+}
+
+fn switch(value: &str) -> Result<Switch, String> {
+    match value {
+        "on" => Ok(Switch::On),
+        "off" => Ok(Switch::Off),
+        _ => Err("on or off".to_owned()),
+    }
+}
+
+fn span(value: &str) -> Result<Duration, String> {
+    humantime::parse_duration(value).map_err(|_not| "a span such as 30s".to_owned())
+}
+
+fn broker(value: &str) -> Result<BrokerId, String> {
+    let id = value.strip_prefix('b').and_then(|digits| digits.parse().ok());
+    id.filter(|id| 0 < *id).map(BrokerId).ok_or_else(|| "a broker such as b1".to_owned())
+}
+
+fn within<T: TryFrom<u64>>(value: &str, least: u64, most: u64) -> Result<T, String> {
+    let wanted = || format!("a number from {least} to {most}");
+    let number: u64 = value.parse().map_err(|_| wanted())?;
+    let fits = least <= number && number <= most;
+    T::try_from(number).ok().filter(|_| fits).ok_or_else(wanted)
+}
+
+impl fmt::Display for WorldSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let usual = Self::default();
+        write!(f, "seed={} brokers={}", self.seed, self.brokers)?;
+        write!(f, " partitions={} replication={}", self.partitions, self.replication)?;
+        if let Some(least) = self.min_isr {
+            write!(f, " min-isr={least}")?;
+        }
+        let on = |switch: Switch| if switch == Switch::On { "on" } else { "off" };
+        match self.mode {
+            Mode::Auto => {}
+            Mode::Approve => f.write_str(" mode=approve")?,
+            Mode::Observe => f.write_str(" mode=observe")?,
+        }
+        match self.version {
+            Version::V3_9 => f.write_str(" version=3.9")?,
+            Version::V4_1 => f.write_str(" version=4.1")?,
+            Version::V4_3 => {}
+        }
+        for (key, value, default) in [
+            ("tuned", self.tuned, usual.tuned),
+            ("combined", self.combined, usual.combined),
+            ("elr", self.elr, usual.elr),
+        ] {
+            if value != default {
+                write!(f, " {key}={}", on(value))?;
+            }
+        }
+        if self.reviewer != usual.reviewer {
+            write!(f, " reviewer={}", self.reviewer.name())?;
+        }
+        if self.failback_after != usual.failback_after {
+            write!(f, " failback-after={}", Span(self.failback_after))?;
+        }
+        if self.cool_down != usual.cool_down {
+            write!(f, " cool-down={}", Span(self.cool_down))?;
+        }
+        for (key, per_s) in [("writes", self.writes), ("writes-one", self.writes_acks_one)] {
+            if per_s != 0 {
+                write!(f, " {key}={per_s}")?;
+            }
+        }
+        if self.consumers != usual.consumers {
+            write!(f, " consumers={}", on(self.consumers))?;
+        }
+        if let Some(leader) = self.leader {
+            write!(f, " leader={leader}")?;
+        }
+        if let Some(every) = self.operator_interval {
+            write!(f, " operator={}", Span(every))?;
+        }
+        if self.bug != InjectedBug::None {
+            write!(f, " injected-bug={}", self.bug)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_can_be_parsed_and_printed() {
+        let line = "seed=7 brokers=4 partitions=6 replication=3 min-isr=1 tuned=on writes=20 writes-one=5 consumers=on leader=b2";
+        let mut setting = WorldSettings::default();
+        for word in line.split(' ') {
+            let (key, value) = word.split_once('=').unwrap();
+            setting.set(key, value).unwrap();
+        }
+        assert_eq!(setting.to_string(), line);
+        let plan = setting.world_setup();
+        assert_eq!(plan.kafka.topics[0].write_rate, WriteRate { acks_all_per_s: 20, acks_one_per_s: 5 });
+        assert_eq!((plan.consumers, plan.kafka.topics[0].min_isr), (Switch::On, Some(1)));
+        assert_eq!(setting.set("consumers", "maybe"), Err("on or off".to_owned()));
+    }
+}

@@ -1,0 +1,354 @@
+//! Formats the events of a simulation as timeline lines: time, kind and a short text. The audit records hold the details.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::cluster_watcher::ClusterChange;
+use crate::inbox::AlertMessage;
+use crate::kafka::protocol::{ReplicationFactorChange, Request};
+use crate::world::TimelineEvent;
+use tanist_core::kafka::NewSettings;
+use tanist_model::change::{ChangeId, ChangeRecord, SettingOwner};
+use tanist_model::finding::{Ballot, Finding};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::notification::AlertLevel;
+use tanist_model::observation::Reachability;
+use tanist_model::plan::{Action, Plan, Step};
+use tanist_model::record::{
+    Body, Decision, DecisionVerdict, NotSentReason, Outcome, OutcomeStatus, Record, StepStatus, Withdrawal,
+};
+use tanist_model::time::Timestamp;
+use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
+use tanist_text::render::{Style, answer, change_line, change_record, no_review, sentences};
+
+/// Longer values, such as lists of replicas, are left out.
+const SETTING_CHARS_MAX: usize = 40;
+
+/// The changes that people have requested so far. Their records have the same kind of ID as those of incidents.
+#[derive(Debug, Default)]
+pub(super) struct Timeline {
+    changes: BTreeSet<IncidentId>,
+}
+
+impl Timeline {
+    /// Returns the line for an event, or `None` if the timeline does not show it.
+    pub(super) fn format_event(&mut self, at: Timestamp, event: &TimelineEvent) -> Option<String> {
+        if let TimelineEvent::RecordCommitted(_, record) = event
+            && let (Body::Change(_), Some(id)) = (&record.body, record.incident)
+        {
+            self.changes.insert(id);
+        }
+        format_event(at, event, &self.changes)
+    }
+}
+
+fn format_event(at: Timestamp, event: &TimelineEvent, changes: &BTreeSet<IncidentId>) -> Option<String> {
+    let (kind, text) = match event {
+        TimelineEvent::RecordCommitted(_, record) => record_text(record, changes)?,
+        TimelineEvent::BecameLeader(node, term) => ("trio", format!("{node} leads term {term}")),
+        TimelineEvent::ProcessExited(node, reason) => ("trio", format!("{node} exits: {reason}")),
+        TimelineEvent::ChangeRequestSent(node, request) => ("sent", format!("{node}: {}", request_text(request))),
+        TimelineEvent::OperatorAnswered(_, answer) if is_about_the_cluster(answer) => return None,
+        TimelineEvent::OperatorAnswered(_, answer) => ("answer", answer_text(answer)),
+        TimelineEvent::ClusterChanged(change) => ("kafka", change_text(change)),
+        TimelineEvent::Alert(message) => alert_text(message)?,
+        TimelineEvent::Warning(..) => return None,
+    };
+    let ms = at.0 / 1000;
+    Some(format!("{:>4}.{:03}s {kind:<9} {text}", ms / 1000, ms % 1000))
+}
+
+fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'static str, String)> {
+    let name = |id| if changes.contains(&id) { format!("{} ", ChangeId(id)) } else { format!("{id} ") };
+    let incident = record.incident.map(name).unwrap_or_default();
+    Some(match &record.body {
+        Body::IncidentOpened(finding) => ("finding", finding_text(&incident, finding)),
+        Body::FailedAgain(finding) => ("finding", format!("{} again", finding_text(&incident, finding))),
+        Body::IncidentReclassified { to, .. } => ("finding", finding_text(&incident, to)),
+        Body::Decided(decision) => decision_text(&incident, decision),
+        Body::Outcome(outcome) => ("outcome", format!("{incident}{}", outcome_text(outcome))),
+        Body::Review(review) => ("review", format!("{incident}{}", review_text(&review.answer))),
+        Body::Approved { by, .. } => ("approved", format!("{incident}by {by}")),
+        Body::Rejected { by, .. } => ("rejected", format!("{incident}by {by}")),
+        Body::Withdrawn { why: Withdrawal::Superseded { by: Some(_) }, .. } => {
+            ("withdrawn", format!("{incident}another plan replaces it"))
+        }
+        Body::Withdrawn { why, .. } => ("withdrawn", format!("{incident}{}", sentences::withdrawal(why))),
+        Body::Paused { by, .. } => ("paused", format!("by {by}")),
+        Body::Resumed { by, .. } => ("resumed", format!("by {by}")),
+        Body::MaintenanceBegan { brokers, by, .. } => {
+            ("work", format!("{by} begins maintenance of {}", brokers_text(brokers)))
+        }
+        Body::MaintenanceEnded { brokers, by, .. } => {
+            ("work", format!("{by} ends maintenance of {}", brokers_text(brokers)))
+        }
+        Body::PauseFileChanged { node, file } => ("file", sentences::pause_file(*node, *file)),
+        Body::LeadershipTransferred { to, why, .. } => {
+            let why = sentences::unfit_to_lead(*why);
+            ("trio", format!("{} transfers leadership to {to}: {why}", record.written_by))
+        }
+        Body::IncidentClosed { resolution } => ("closed", format!("{incident}{}", sentences::resolution(*resolution))),
+        Body::Change(ChangeRecord::Began { .. }) => return None,
+        Body::Change(change) => ("change", format!("{incident}{}", change_record(change))),
+        Body::Initialized { .. }
+        | Body::LeaderElected
+        | Body::PolicyChanged { .. }
+        | Body::InactionRepeated { .. }
+        | Body::IntentExtended { .. }
+        // People get notifications.
+        | Body::Alert { .. }
+        | Body::AlertEnded { .. } => return None,
+        Body::AuditLogRebuilt { node } => ("trio", format!("{node} has rebuilt its audit log")),
+    })
+}
+
+fn brokers_text<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>) -> String {
+    brokers.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+fn finding_text(incident: &str, finding: &Finding) -> String {
+    let votes: Vec<String> = finding
+        .votes
+        .iter()
+        .filter_map(|(node, vote)| {
+            let reachability = match (vote.reachability, vote.ballot) {
+                (Some(Reachability::Refused), _) => "refused",
+                (Some(Reachability::TimedOut), _) => "timed out",
+                (Some(Reachability::Late), _) => "late",
+                (Some(Reachability::Reachable), _) => "reachable",
+                (Some(Reachability::Recovering), _) => "recovering",
+                (Some(Reachability::Unknown(_)), _) => "unknown",
+                (None, Ballot::Abstained) => "abstains",
+                // The node's report was too old or did not contain the broker.
+                (None, _) => return None,
+            };
+            Some(format!("{node} {reachability}"))
+        })
+        .collect();
+    let partitions = count_text(finding.partitions_led, "partition");
+    format!("{incident}{} {}, leads {partitions} ({})", finding.broker, finding.kind, votes.join(", "))
+}
+
+fn decision_text(incident: &str, decision: &Decision) -> (&'static str, String) {
+    match &decision.verdict {
+        DecisionVerdict::Act { .. } => ("plan", format!("{incident}{}", plan_text(decision.plan.as_ref()))),
+        DecisionVerdict::WouldAct => ("dry-run", format!("{incident}{}", plan_text(decision.plan.as_ref()))),
+        DecisionVerdict::AwaitApproval { approvals_needed, .. } => {
+            let approvals = count_text(*approvals_needed, "approval");
+            ("pending", format!("{incident}{} (needs {approvals})", plan_text(decision.plan.as_ref())))
+        }
+        DecisionVerdict::DoNothing(reason) => {
+            ("no-action", format!("{incident}{}", sentences::inaction(reason, &TopicNames::number_only())))
+        }
+    }
+}
+
+fn plan_text(plan: Option<&Plan>) -> String {
+    let Some(plan) = plan else { return "no plan".to_owned() };
+    let steps: Vec<String> = plan.steps.iter().map(step_text).collect();
+    format!("{}: {}", plan.risk, steps.join("; "))
+}
+
+fn step_text(step: &Step) -> String {
+    let moves = step.action.moves();
+    let count: usize = moves.iter().map(|moved| moved.partitions.len()).sum();
+    let partitions = count_text(count, "partition");
+    let moved = || moves.iter().filter(|moved| moved.leader != Some(moved.new_leader));
+    let mut leaders: Vec<BrokerId> = moved().map(|moved| moved.new_leader).collect();
+    leaders.sort_unstable();
+    leaders.dedup();
+    let leaders = brokers_text(&leaders);
+    let led = count_text(moved().map(|moved| moved.partitions.len()).sum::<usize>(), "partition");
+    let action = match &step.action {
+        Action::RemoveFromIsr { broker, .. } if leaders.is_empty() => {
+            format!("take {broker} out of the ISR of {partitions}")
+        }
+        Action::RemoveFromIsr { broker, .. } => {
+            format!("take {broker} out of the ISR of {partitions} and elect {leaders} for {led}")
+        }
+        Action::Unregister { broker } => format!("unregister {broker}"),
+        Action::Change(step) => step.name().to_owned(),
+        Action::ElectPreferred { .. } | Action::ReorderAndElect { .. } if leaders.is_empty() => {
+            format!("restore the order of {partitions}")
+        }
+        Action::ElectPreferred { .. } | Action::ReorderAndElect { .. } => format!("elect {leaders} for {partitions}"),
+    };
+    format!("{action}{}", condition_text(step.when))
+}
+
+fn condition_text(when: tanist_model::plan::StepCondition) -> &'static str {
+    use tanist_model::plan::StepCondition as W;
+    match when {
+        W::Immediately => "",
+        W::AfterPreviousStep => " after the previous step",
+    }
+}
+
+fn outcome_text(outcome: &Outcome) -> String {
+    let status = match outcome.status {
+        OutcomeStatus::Done => "done",
+        OutcomeStatus::Partial => "partly done",
+        OutcomeStatus::NotDone => "not done",
+        OutcomeStatus::Unknown => "unknown",
+    };
+    let steps: Vec<String> = outcome.steps.iter().filter_map(|step| step_status_text(&step.status)).collect();
+    if steps.is_empty() { status.to_owned() } else { format!("{status}: {}", steps.join("; ")) }
+}
+
+/// Returns `None` if the status adds nothing to that of the plan.
+fn step_status_text(status: &StepStatus) -> Option<String> {
+    Some(match status {
+        StepStatus::Done { applied, refused } if refused.is_empty() => {
+            return (!applied.is_empty()).then(|| count_text(applied.len(), "partition"));
+        }
+        StepStatus::Done { applied, refused } => {
+            let refused: Vec<String> = refused
+                .iter()
+                .map(|(reason, partitions)| {
+                    format!("{} not done because {}", partitions.len(), sentences::refusal(*reason))
+                })
+                .collect();
+            format!("{}, {}", count_text(applied.len(), "partition"), refused.join(", "))
+        }
+        StepStatus::NotSent(NotSentReason::EarlierStepFailed) => return None,
+        StepStatus::NotSent(reason) => format!("not sent because {}", sentences::not_sent(*reason)),
+        StepStatus::Refused(reason) => format!("refused because {}", sentences::refusal(*reason)),
+        StepStatus::Unanswered => "no answer".to_owned(),
+        StepStatus::NotConfirmed => "not confirmed".to_owned(),
+        StepStatus::DryRun => "dry run".to_owned(),
+    })
+}
+
+fn review_text(answer: &tanist_model::review::ReviewAnswer) -> String {
+    match answer {
+        tanist_model::review::ReviewAnswer::Valid(reply) => reply.verdict.to_string(),
+        tanist_model::review::ReviewAnswer::NoReview(reason) => no_review(*reason),
+    }
+}
+
+/// Returns `None` if only the details of an alert have changed.
+fn alert_text(message: &AlertMessage) -> Option<(&'static str, String)> {
+    Some(match message {
+        AlertMessage::Begun(alert) => (level_text(alert.level), format!("{}: {}", alert.key, alert.title)),
+        AlertMessage::Changed(before, alert) if (before.level, &before.title) == (alert.level, &alert.title) => {
+            return None;
+        }
+        AlertMessage::Changed(_, alert) => {
+            ("update", format!("{} is now {}: {}", alert.key, level_text(alert.level), alert.title))
+        }
+        AlertMessage::Ended(alert) => ("resolved", alert.key.clone()),
+    })
+}
+
+fn level_text(level: AlertLevel) -> &'static str {
+    match level {
+        AlertLevel::Information => "info",
+        AlertLevel::Ticket => "ticket",
+        AlertLevel::Page => "page",
+    }
+}
+
+fn request_text(request: &Request) -> String {
+    match request {
+        Request::Reassign { reassignments, factor_change } => {
+            let mut ids: Vec<PartitionId> = reassignments.iter().map(|order| order.partition).collect();
+            ids.dedup();
+            let is_cancelled = reassignments.iter().all(|order| order.replicas.is_none());
+            let verb = match factor_change {
+                _ if is_cancelled => "stop copying",
+                // Only the removal of a failed broker names a partition several times.
+                _ if ids.len() < reassignments.len() => "shorten the ISR of",
+                ReplicationFactorChange::Forbidden => "reorder",
+                ReplicationFactorChange::Allowed => "reassign",
+            };
+            format!("{verb} {}", partitions_text(&ids))
+        }
+        Request::ElectLeaders { partitions, .. } => format!("elect {}", partitions_text(partitions)),
+        Request::UnregisterBroker(broker) => format!("unregister {broker}"),
+        Request::AlterSettings(settings) => settings_text(settings),
+        other => format!("{other:?}"),
+    }
+}
+
+/// Returns the new settings. Owners with the same settings share one part.
+fn settings_text(settings: &NewSettings) -> String {
+    let mut owners: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (owner, values) in settings {
+        let value = |value: &Option<String>| match value {
+            Some(value) if value.len() <= SETTING_CHARS_MAX => value.clone(),
+            Some(_) => "...".to_owned(),
+            None => "default".to_owned(),
+        };
+        let values = join_commas(values.iter().map(|(name, new)| format!("{name}={}", value(new))));
+        owners.entry(values).or_default().push(match owner {
+            SettingOwner::Topic(_) => super::settings::TOPIC.to_owned(),
+            SettingOwner::Broker(broker) => broker.to_string(),
+            SettingOwner::AllBrokers => "all brokers".to_owned(),
+        });
+    }
+    let parts = owners.iter().map(|(values, owners)| format!("set {values} on {}", join_and(owners)));
+    parts.collect::<Vec<_>>().join("; ")
+}
+
+/// Returns whether this answers a question of the command `ask`, which shows the whole answer.
+fn is_about_the_cluster(response: &tanist_model::operator::OperatorResponse) -> bool {
+    use tanist_model::operator::OperatorResponse as A;
+    matches!(
+        response,
+        A::Status(_)
+            | A::Brokers(_)
+            | A::Partitions(_)
+            | A::RestartCheck(_)
+            | A::Risks(_)
+            | A::Forecast(_)
+            | A::Changes(_)
+            | A::Advice(_)
+    )
+}
+
+fn answer_text(response: &tanist_model::operator::OperatorResponse) -> String {
+    use tanist_model::operator::OperatorResponse as A;
+    match response {
+        A::Change(view) => change_line(&view.summary),
+        A::Done { .. } | A::Maintenance(_) => "done".to_owned(),
+        A::MoreApprovalsNeeded { missing, .. } => format!("needs {} more", count_text(*missing, "approval")),
+        A::PendingApproval { approvals_needed, .. } => {
+            format!("pending, needs {}", count_text(*approvals_needed, "approval"))
+        }
+        A::Superseded { .. } => "nothing was approved, because the plan is out of date".to_owned(),
+        other => answer(other, Style::plain(u16::MAX)).trim_end().to_owned(),
+    }
+}
+
+fn change_text(change: &ClusterChange) -> String {
+    match change {
+        ClusterChange::LeaderChanged { from, to: Some(to), partitions } => {
+            let from = from.map(|from| format!(" instead of {from}")).unwrap_or_default();
+            format!("{to} leads {}{from}", partitions_text(partitions))
+        }
+        ClusterChange::LeaderChanged { from, to: None, partitions } => {
+            let from = from.map(|from| format!(" (was {from})")).unwrap_or_default();
+            format!("no leader for {}{from}", partitions_text(partitions))
+        }
+        ClusterChange::AcksOneRecordsLost(count) => {
+            format!("lost {} that no follower had", count_text(*count, "acks=1 record"))
+        }
+        ClusterChange::LeftIsr(broker, count) => {
+            format!("{broker} leaves the ISR of {}", count_text(*count, "partition"))
+        }
+        ClusterChange::JoinedIsr(broker, count) => {
+            format!("{broker} joins the ISR of {}", count_text(*count, "partition"))
+        }
+        ClusterChange::BrokerStateChanged(broker, Some(state)) => format!("{broker} is {state}"),
+        ClusterChange::BrokerStateChanged(broker, None) => format!("{broker} is not registered"),
+    }
+}
+
+/// Returns the partitions as `p0,p4`, or their number if there are more than six.
+fn partitions_text(ids: &[PartitionId]) -> String {
+    if 6 < ids.len() {
+        return format!("{} partitions", ids.len());
+    }
+    let mut sorted: Vec<i32> = ids.iter().map(|id| id.number).collect();
+    sorted.sort_unstable();
+    sorted.iter().map(|number| format!("p{number}")).collect::<Vec<_>>().join(",")
+}

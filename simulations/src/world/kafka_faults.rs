@@ -1,0 +1,192 @@
+//! Faults of the simulated Kafka cluster, and the findings that must follow.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::checks::{AFTEREFFECTS_MAX, FindingDeadlines, finding_deadlines};
+use crate::kafka::fault::{Fault, FaultTarget, ImpossibleFault};
+use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
+use crate::node::Machine;
+use tanist_core::decide::policy::DetectPolicy;
+use tanist_model::ids::{BrokerId, ControllerId};
+
+use super::{World, scene};
+
+/// How long the trio must have been healthy if a health score is still above zero. By then, the trio has a leader (3 s),
+/// a restarted node has opened its connections and received two metadata records, and nothing waits for a slow process
+/// or disk any more.
+const LOCAL_HEALTH_SETTLE_TIME: Duration = Duration::from_secs(5);
+
+impl World {
+    /// Starts a fault.
+    ///
+    /// Errors: the target does not exist or cannot have this fault.
+    pub fn inflict(&mut self, fault: &Fault) -> Result<(), ImpossibleFault> {
+        let affected = self.affected_brokers(fault);
+        let expected = match affected.as_slice() {
+            [(broker, Some(deadlines))] if fault.targets.len() == 1 && self.has_detection_deadline(*broker) => {
+                Some((*broker, *deadlines))
+            }
+            _ => None,
+        };
+        self.kafka.inject(self.now, fault)?;
+        self.deliver_kafka_events();
+        self.checks.clear_expected_findings();
+        for key in self.fault_keys(fault) {
+            let count = self.fault_history.active.entry(key).or_default();
+            *count = count.saturating_add(1);
+            let count = self.fault_history.counts.entry(key).or_default();
+            *count = count.saturating_add(1);
+            self.fault_history.last_changes.insert(key, self.now);
+            self.fault_history.last_durations.remove(&key);
+        }
+        if let Some((broker, expected)) = expected {
+            self.checks.expect_finding(broker, self.now, expected);
+        }
+        for (broker, deadlines) in affected {
+            self.checks.on_fault_started(broker, self.now, deadlines);
+        }
+        Ok(())
+    }
+
+    /// Ends a fault.
+    ///
+    /// Errors: the target does not exist or cannot have this fault.
+    pub fn heal(&mut self, fault: &Fault) -> Result<(), ImpossibleFault> {
+        self.kafka.heal(self.now, fault)?;
+        self.deliver_kafka_events();
+        self.checks.clear_expected_findings();
+        let keys = self.fault_keys(fault);
+        for key in &keys {
+            if let Some(count) = self.fault_history.active.get_mut(key) {
+                *count = count.saturating_sub(1);
+            }
+            let before = self.fault_history.last_changes.insert(*key, self.now);
+            self.fault_history.last_durations.insert(*key, before.map_or(Duration::MAX, |began| self.now.since(began)));
+        }
+        for broker in keys.into_iter().flatten() {
+            self.checks.on_fault_ended(broker, self.now);
+        }
+        Ok(())
+    }
+
+    /// Sends requests of another tool to a controller, one after the other. Each call uses a new connection, as a new
+    /// process would.
+    pub fn send_external_requests(&mut self, to: ControllerId, requests: Vec<ClusterRequest>) {
+        self.checks.clear_expected_findings();
+        self.external_clients = self.external_clients.saturating_add(1);
+        let line = ConnectionId::new(Client::Operator(self.external_clients), Endpoint::Controller(to));
+        for request in requests {
+            if let ClusterRequest::Shared(Request::Reassign { reassignments: orders, .. }) = &request {
+                // The other tool is now responsible for the order of these partitions.
+                for order in orders {
+                    self.initial_orders.remove(&order.partition);
+                    self.checks.note_reassignment_by_others(order.partition);
+                }
+            }
+            let _ = self.kafka.send_request(self.now, line, request);
+        }
+        self.deliver_kafka_events();
+    }
+
+    /// Returns whether there is no open incident about a broker. Otherwise a new fault does not open one.
+    fn has_no_incident_of(&self, broker: BrokerId) -> bool {
+        let state = self.leader().and_then(|leader| self.state_of(leader));
+        state.is_some_and(|state| !state.incidents.values().any(|incident| incident.finding.broker == broker))
+    }
+
+    /// Returns whether a new fault of this broker must be detected in time: Kafka and the trio have been healthy for a
+    /// while, enough nodes vote, and no incident about the broker is open.
+    fn has_detection_deadline(&self, broker: BrokerId) -> bool {
+        let scene = scene!(self);
+        let local_health = scene.local_health();
+        let settle_time = if local_health.highest == 0 { AFTEREFFECTS_MAX } else { LOCAL_HEALTH_SETTLE_TIME };
+        scene.trio_healthy_for(settle_time)
+            && local_health.quorum_votes()
+            && self.fault_history.all_quiet_for(self.now, AFTEREFFECTS_MAX)
+            && self.has_no_incident_of(broker)
+    }
+
+    /// Returns the brokers that a fault affects, each with the findings that must follow. There are none if the broker
+    /// led nothing or was already faulty, or if the active controller is affected too: its metadata log is needed for
+    /// the finding.
+    fn affected_brokers(&self, fault: &Fault) -> Vec<(BrokerId, Option<FindingDeadlines>)> {
+        let deadlines = finding_deadlines(fault.kind);
+        let of = |broker: BrokerId| {
+            let (has_fault, truth) = (self.fault_history.is_active(Some(broker)), self.kafka.truth());
+            let controller = truth.affected_controller(fault.kind, broker);
+            let hits_active_controller = controller.is_some() && controller == truth.active_controller();
+            let is_detectable = !deadlines.is_empty()
+                && !has_fault
+                && !hits_active_controller
+                && truth.is_operational(broker)
+                && truth.leads(broker);
+            (broker, is_detectable.then(|| (deadlines, self.learned_timeout(broker))))
+        };
+        self.fault_keys(fault).into_iter().flatten().map(of).collect()
+    }
+
+    /// Returns the keys of a fault in the fault history: the affected brokers, and `None` if a controller or its
+    /// network is affected.
+    fn fault_keys(&self, fault: &Fault) -> BTreeSet<Option<BrokerId>> {
+        let truth = self.kafka.truth();
+        let of = |target: &FaultTarget| {
+            let broker = truth.broker_in_process(*target);
+            let whole = broker.is_none_or(|broker| truth.affected_controller(fault.kind, broker).is_some());
+            [broker].into_iter().chain(whole.then_some(None))
+        };
+        fault.targets.iter().flat_map(of).collect()
+    }
+
+    /// Returns how much the broker's own pauses have extended its timeout, at the node where this is most. It is zero
+    /// for a broker without earlier faults if all nodes are healthy.
+    fn learned_timeout(&self, broker: BrokerId) -> Duration {
+        if !self.fault_history.last_changes.contains_key(&Some(broker)) && scene!(self).local_health().highest == 0 {
+            return Duration::ZERO;
+        }
+        let timeout = |machine: &Machine| {
+            let watch = machine.process.as_ref()?.controller.broker_tracker();
+            Some(watch.detection(broker, machine.clock.local(self.now))?.timeout)
+        };
+        let most = self.machines.values().filter_map(timeout).max().unwrap_or_default();
+        most.saturating_sub(DetectPolicy::default().timeout)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::spec::{ClusterSpec, Version};
+    use crate::world::WorldSetup;
+    use tanist_model::observation::{BrokerObservation, MetadataLagState, Reachability};
+
+    /// Returns whether the trio has a leader and each node knows the reachability and metadata lag of all brokers.
+    fn all_know(world: &World) -> bool {
+        let is_known = |broker: &BrokerObservation| {
+            !matches!(broker.reachability, Reachability::Unknown(_))
+                && broker.metadata_lag.state != MetadataLagState::Unknown
+        };
+        let knows = |machine: &Machine| {
+            let watch = machine.process.as_ref().expect("the node is running").controller.broker_tracker();
+            let brokers = watch.report(machine.clock.local(world.now)).brokers;
+            brokers.len() == 4 && brokers.values().all(is_known)
+        };
+        world.leader().is_some() && world.machines.values().all(knows)
+    }
+
+    #[test]
+    fn started_node_knows_all_brokers_after_the_settle_time() {
+        let kafka = ClusterSpec::usual(Version::V4_3, 4).with_topic("orders", 6, 3);
+        let mut world = World::new(&WorldSetup::new(7, kafka));
+        assert!(!all_know(&world));
+        world.run_for(LOCAL_HEALTH_SETTLE_TIME).unwrap();
+        assert!(all_know(&world));
+        let leader = world.leader().unwrap();
+        world.crash(leader).unwrap();
+        world.run_for(Duration::from_secs(1)).unwrap();
+        world.start(leader).unwrap();
+        assert!(!all_know(&world));
+        world.run_for(LOCAL_HEALTH_SETTLE_TIME).unwrap();
+        assert!(all_know(&world), "after a restart");
+    }
+}

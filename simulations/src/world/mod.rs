@@ -1,0 +1,400 @@
+//! The simulated world: three Tanist nodes, their network, a Kafka cluster, a reviewer and operators, with one
+//! simulated clock. Scenarios and random runs decide which faults happen.
+
+mod deliver;
+mod kafka_faults;
+mod node_faults;
+mod operator;
+mod setup;
+
+pub use node_faults::NodeFaultError;
+pub use setup::WorldSetup;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tanist_core::control::Now;
+use tanist_core::monitor::SharedMonitor;
+use tanist_model::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term};
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::OperatorResponse;
+use tanist_model::record::Record;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
+
+use super::checks::{Checks, DetectionStats, FaultHistory, Scene, Violation};
+use super::clock::WALL_START_MS;
+use super::cluster_watcher::{ClusterChange, ClusterWatcher};
+use super::consumers::Consumers;
+use super::event_queue::EventQueue;
+use super::inbox::{AlertMessage, Inbox};
+use super::kafka::Kafka;
+use super::kafka::protocol::Request;
+use super::kafka::spec::Switch;
+use super::net::Net;
+use super::node::{Machine, NodeSetup};
+use super::outage_meter::{OutageMeter, OutageSummary};
+use super::process_input::{ProcessInput, ProcessOutput};
+use super::sim_rng::SimRng;
+use super::trace_hash::TraceHash;
+use operator::SimulatedOperator;
+
+/// Returns the [`Scene`] for the checks. A macro, so that other fields of the world can be borrowed at the same time.
+macro_rules! scene {
+    ($world:ident) => {
+        $crate::checks::Scene {
+            now: $world.now,
+            machines: &$world.machines,
+            kafka: &$world.kafka,
+            consumers: &$world.consumers,
+            net: &$world.net,
+            policy: &$world.setup.policy,
+            fault_history: &$world.fault_history,
+            inbox: &$world.inbox,
+            muted: $world.muted.as_deref(),
+        }
+    };
+}
+use scene;
+
+pub struct World {
+    now: Timestamp,
+    /// What a wall clock that is right showed at the start, in milliseconds since 1970.
+    wall_start_ms: u64,
+    event_queue: EventQueue<ScheduledInput>,
+    kafka: Kafka,
+    /// Reused for the outputs of each input. Empty in between.
+    output_buffer: Vec<ProcessOutput>,
+    consumers: Consumers,
+    machines: BTreeMap<NodeId, Machine>,
+    setup: NodeSetup,
+    net: Net,
+    rngs: WorldRngs,
+    checks: Checks,
+    fault_history: FaultHistory,
+    trace: TraceHash,
+    statistics: Statistics,
+    timeline: Vec<(Timestamp, TimelineEvent)>,
+    last_record: RecordIndex,
+    inbox: Inbox,
+    operator_answers: BTreeMap<u64, OperatorResponse>,
+    operator_requests: u64,
+    /// Requests whose answers people read elsewhere, so they are not in the timeline.
+    other_terminals: BTreeSet<u64>,
+    /// Number of requests from other tools.
+    external_clients: u32,
+    initial_orders: BTreeMap<PartitionId, Vec<BrokerId>>,
+    cluster_watcher: Option<ClusterWatcher>,
+    /// Only set if outages are measured.
+    outage_meter: Option<OutageMeter>,
+    operator: Option<SimulatedOperator>,
+    muted: Option<String>,
+}
+
+/// An input for one incarnation of a process. `None` tells a slow process to take its next waiting input.
+#[derive(Debug)]
+struct ScheduledInput {
+    to: NodeId,
+    incarnation: u64,
+    input: Option<ProcessInput>,
+}
+
+#[derive(Debug)]
+struct WorldRngs {
+    seeds: SimRng,
+    disks: SimRng,
+    reviewer: SimRng,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Statistics {
+    pub node_steps: u64,
+    pub frames: u64,
+    pub change_requests: u64,
+    pub restarts: u64,
+    /// Successful fetches of consumers.
+    pub reads: u64,
+    /// acks=1 records that were lost with their leader. Kafka allows this.
+    pub lost_acks_one: u64,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum TimelineEvent {
+    RecordCommitted(RecordIndex, Box<Record>),
+    BecameLeader(NodeId, Term),
+    ProcessExited(NodeId, String),
+    ChangeRequestSent(NodeId, Box<Request>),
+    OperatorAnswered(u64, Box<OperatorResponse>),
+    ClusterChanged(ClusterChange),
+    Alert(AlertMessage),
+    Warning(NodeId, String),
+}
+
+impl World {
+    /// Creates a healthy cluster with three Tanist nodes that have just started.
+    pub fn new(plan: &WorldSetup) -> Self {
+        let voters = [1, 2, 3].map(NodeId);
+        let setup = NodeSetup {
+            voters: voters.into_iter().collect(),
+            policy: plan.policy.clone(),
+            reviewer: plan.reviewer,
+            brokers: plan.kafka.brokers.iter().map(|broker| broker.id).collect(),
+            injected: plan.bug,
+        };
+        let mut clocks = SimRng::for_purpose(plan.seed, "clocks");
+        let kafka = Kafka::new(&super::injected_bug::adjust_kafka_plan(plan.bug, plan.kafka.clone()), plan.seed);
+        let consumers = match plan.consumers {
+            Switch::On => Consumers::new(plan.seed, &plan.kafka, &kafka),
+            Switch::Off => Consumers::default(),
+        };
+        let initial_orders = {
+            let truth = kafka.truth();
+            truth.partitions().filter_map(|id| Some((id, truth.replicas(id)?.to_vec()))).collect()
+        };
+        let mut world = Self {
+            now: plan.kafka.start,
+            wall_start_ms: WALL_START_MS,
+            event_queue: EventQueue::default(),
+            kafka,
+            output_buffer: Vec::new(),
+            consumers,
+            machines: voters.map(|id| (id, Machine::new(id, &setup, &mut clocks))).into_iter().collect(),
+            setup,
+            net: Net::new(SimRng::for_purpose(plan.seed, "links")),
+            rngs: WorldRngs {
+                seeds: SimRng::for_purpose(plan.seed, "seeds"),
+                disks: SimRng::for_purpose(plan.seed, "disks"),
+                reviewer: SimRng::for_purpose(plan.seed, "adviser"),
+            },
+            checks: Checks::default(),
+            fault_history: FaultHistory::default(),
+            trace: TraceHash::default(),
+            statistics: Statistics::default(),
+            timeline: Vec::new(),
+            last_record: RecordIndex(0),
+            inbox: Inbox::default(),
+            operator_answers: BTreeMap::new(),
+            operator_requests: 0,
+            other_terminals: BTreeSet::new(),
+            external_clients: 0,
+            initial_orders,
+            cluster_watcher: None,
+            outage_meter: None,
+            operator: plan.operator_interval.map(|every| SimulatedOperator::new(every, plan.kafka.start)),
+            muted: None,
+        };
+        for id in voters {
+            // A new disk can always be read.
+            let _ = world.start(id);
+        }
+        world.statistics.restarts = 0;
+        world
+    }
+
+    /// Lets time pass.
+    ///
+    /// Errors: the first invariant that is violated.
+    pub fn run_for(&mut self, span: Duration) -> Result<(), Violation> {
+        let end = self.now.plus(span);
+        while let Some(check_at) = self.next_operator_check(end) {
+            let result = self.run_until(check_at);
+            self.run_operator();
+            result?;
+        }
+        self.run_until(end)
+    }
+
+    fn run_until(&mut self, end: Timestamp) -> Result<(), Violation> {
+        loop {
+            let (node_due, kafka_due) = (self.event_queue.next_at(), self.kafka.next_due());
+            if let Some(at) = self.consumers_due(node_due, kafka_due).filter(|at| *at <= end) {
+                self.measure_until(at);
+                self.now = self.now.max(at);
+                self.consumers.run_next(&mut self.kafka);
+                continue;
+            }
+            let kafka_first = match (node_due, kafka_due) {
+                (Some(node_due), Some(kafka_due)) => kafka_due <= node_due,
+                (None, Some(_)) => true,
+                (Some(_) | None, None) => false,
+            };
+            let Some(at) = (if kafka_first { kafka_due } else { node_due }).filter(|at| *at <= end) else { break };
+            self.measure_until(at);
+            self.now = self.now.max(at);
+            if kafka_first {
+                self.kafka.advance(self.now);
+                self.deliver_kafka_events();
+                let scene = scene!(self);
+                self.checks.after_kafka_event(scene)?;
+            } else if let Some((_, arrival)) = self.event_queue.pop() {
+                self.deliver(arrival)?;
+            }
+        }
+        self.measure_until(end.plus(Duration::from_micros(1)));
+        self.now = end;
+        self.kafka.advance(end);
+        self.deliver_kafka_events();
+        let all = scene!(self).node_ids();
+        self.check_nodes(&all)
+    }
+
+    /// Returns when the next event of a consumer is due, if it comes before all others.
+    fn consumers_due(&self, node_due: Option<Timestamp>, kafka_due: Option<Timestamp>) -> Option<Timestamp> {
+        let at = self.consumers.next_at()?;
+        let first = node_due.is_none_or(|node_due| at <= node_due) && kafka_due.is_none_or(|kafka_due| at < kafka_due);
+        first.then_some(at)
+    }
+
+    fn check_nodes(&mut self, nodes: &[NodeId]) -> Result<(), Violation> {
+        let scene = scene!(self);
+        self.checks.after_node_event(scene, nodes)
+    }
+
+    fn measure_until(&mut self, next: Timestamp) {
+        if let Some(meter) = self.outage_meter.as_mut() {
+            meter.measure_until(&self.kafka, self.now, next);
+        }
+    }
+
+    /// Turns off the reports of a check, to find out whether another check reports the same problem.
+    pub fn mute(&mut self, number: &str) {
+        self.muted = Some(number.to_owned());
+    }
+
+    /// Adds changes of the simulated cluster to the timeline from now on.
+    pub fn add_cluster_changes_to_timeline(&mut self) {
+        self.cluster_watcher = Some(ClusterWatcher::new(&self.kafka));
+    }
+
+    /// Lets the nodes remember what they observe, so that they can answer questions. This costs time, so random worlds do
+    /// without it.
+    pub fn allow_questions(&mut self) {
+        for machine in self.machines.values_mut() {
+            let monitor = machine.monitor.insert(SharedMonitor::default());
+            if let Some(process) = machine.process.as_mut() {
+                process.answer_questions(monitor.clone());
+            }
+        }
+    }
+
+    /// Returns the monitor of a node. It stays the same when the node starts again.
+    pub fn monitor(&self, id: NodeId) -> Option<SharedMonitor> {
+        self.machines.get(&id)?.monitor.clone()
+    }
+
+    /// Returns whether the process of a node runs.
+    pub fn has_process(&self, id: NodeId) -> bool {
+        self.machines.get(&id).is_some_and(|machine| machine.process.is_some())
+    }
+
+    /// Returns the time of a node's own clocks.
+    pub fn time_of(&self, id: NodeId) -> Option<Now> {
+        let clock = self.machines.get(&id)?.clock;
+        Some(Now { at: clock.local(self.now), wall_ms: clock.wall_ms(self.now) })
+    }
+
+    pub fn topology(&mut self) -> Arc<Topology> {
+        self.kafka.topology()
+    }
+
+    /// Sets all wall clocks, so that they show `wall_ms` at the start of the simulation.
+    pub fn set_wall_clocks(&mut self, wall_ms: u64) {
+        let by = i64::try_from(wall_ms).unwrap_or_default().saturating_sub_unsigned(self.wall_start_ms);
+        self.machines.values_mut().for_each(|machine| machine.clock.shift_wall_clock(by));
+        self.wall_start_ms = wall_ms;
+    }
+
+    /// Measures from now on how long partitions refuse writes.
+    pub fn measure_outages(&mut self) {
+        self.outage_meter = Some(OutageMeter::new(&self.kafka, self.now));
+    }
+
+    /// Returns the measured outages, or `None` if [`Self::measure_outages`] was not called.
+    pub fn outage_summary(&self) -> Option<OutageSummary> {
+        Some(self.outage_meter.as_ref()?.summary(&self.kafka, self.now))
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    pub fn kafka(&self) -> &Kafka {
+        &self.kafka
+    }
+
+    /// Returns a hash of everything that has happened so far.
+    pub fn trace(&self) -> TraceHash {
+        self.trace
+    }
+
+    pub fn statistics(&self) -> Statistics {
+        let (reads, lost_acks_one) = (self.consumers.fetches(), self.kafka.truth().lost_unreplicated());
+        Statistics { reads, lost_acks_one, ..self.statistics }
+    }
+
+    /// Returns whether no acks=all record is lost, and no record that a consumer has read.
+    pub fn nothing_lost(&self) -> bool {
+        self.kafka.truth().lost_ranges().is_empty() && self.consumers.losses().is_empty()
+    }
+
+    /// Returns the highest level of the active alerts.
+    pub fn alert_level(&self) -> Option<AlertLevel> {
+        self.inbox.active().map(|alert| alert.level).max()
+    }
+
+    /// Returns how many alerts people have received. Updates do not count.
+    pub fn alert_count(&self) -> usize {
+        self.inbox.begun
+    }
+
+    pub fn check_counts(&self) -> &BTreeMap<&'static str, u64> {
+        self.checks.check_counts()
+    }
+
+    pub fn detection_stats(&self) -> DetectionStats {
+        self.checks.detection_stats()
+    }
+
+    pub fn operator_requests(&self) -> u64 {
+        self.operator_requests
+    }
+
+    pub fn take_timeline(&mut self) -> Vec<(Timestamp, TimelineEvent)> {
+        std::mem::take(&mut self.timeline)
+    }
+
+    /// Returns and removes the answer to an operator's request, if there is one.
+    pub fn take_answer(&mut self, ticket: u64) -> Option<OperatorResponse> {
+        self.operator_answers.remove(&ticket)
+    }
+
+    /// Returns the node that acts as leader, or the one with the higher term if there are two.
+    pub fn leader(&self) -> Option<NodeId> {
+        let leading = |machine: &Machine| match machine.process.as_ref()?.controller.role() {
+            tanist_core::control::event::NodeRole::Leader(term) => Some((term, machine.id)),
+            _ => None,
+        };
+        self.machines.values().filter_map(leading).max().map(|(_, id)| id)
+    }
+
+    pub fn state_of(&self, id: NodeId) -> Option<&tanist_core::control::state::State> {
+        Some(self.machines.get(&id)?.process.as_ref()?.controller.state())
+    }
+
+    /// Returns a plan, incident or replica order that is not finished although everything has been healthy for a while.
+    pub fn unfinished(&self) -> Option<Violation> {
+        let scene = scene!(self);
+        self.checks.unfinished(scene).or_else(|| self.unrestored_order(scene))
+    }
+
+    fn unrestored_order(&self, scene: Scene<'_>) -> Option<Violation> {
+        let truth = self.kafka.truth();
+        let wrong = self.initial_orders.iter().find_map(|(id, order)| {
+            let replicas = truth.replicas(*id)?;
+            (!self.checks.has_wanted_replicas(*id, order, replicas))
+                .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
+        });
+        wrong.and_then(|what| scene.violation("L5", || what))
+    }
+}

@@ -1,0 +1,60 @@
+//! Reads a Tanist node's audit log through the command line, as an operator would.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time;
+
+use crate::LabError;
+use crate::trio::{CommandOutput, Trio};
+use tanist::adapters::clock;
+use tanist_model::operator::AuditEntry;
+
+/// The most records that one `audit list` returns.
+const RECORDS_LISTED_MAX: &str = "200";
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+pub(crate) fn parse_entries(output: &CommandOutput) -> Result<Vec<AuditEntry>, LabError> {
+    let answer = output.json()?;
+    let records = answer.get("records").cloned().unwrap_or(Value::Null);
+    serde_json::from_value(records).map_err(|error| LabError::Command {
+        command: "tanist audit list -o json".to_owned(),
+        output: format!("{error}: {}{}", output.stdout, output.stderr),
+    })
+}
+
+/// Returns the index of the newest record, or 0 if there is none.
+pub(crate) async fn last_index(trio: &Trio, node: u8) -> Result<u64, LabError> {
+    let newest = parse_entries(&trio.run_command(node, &["audit", "list", "--last", "1", "-o", "json"]).await?)?;
+    Ok(newest.last().map_or(0, |entry| entry.index.0))
+}
+
+pub(crate) async fn read_since(trio: &Trio, node: u8, index: u64) -> Result<Vec<AuditEntry>, LabError> {
+    let next = index.saturating_add(1).to_string();
+    let output = trio
+        .run_command(node, &["audit", "list", "--last", RECORDS_LISTED_MAX, "--since", &next, "-o", "json"])
+        .await?;
+    let mut entries = parse_entries(&output)?;
+    entries.retain(|entry| index < entry.index.0);
+    Ok(entries)
+}
+
+/// Reads the records after `index` again and again until `find` returns a value. Returns `None` if that takes longer
+/// than `within`.
+pub(crate) async fn await_record<T>(
+    trio: &Trio,
+    (node, index): (u8, u64),
+    within: Duration,
+    find: impl Fn(&[AuditEntry]) -> Option<T>,
+) -> Result<Option<T>, LabError> {
+    let deadline = clock::now() + within;
+    loop {
+        if let Some(found) = find(&read_since(trio, node, index).await?) {
+            return Ok(Some(found));
+        }
+        if deadline <= clock::now() {
+            return Ok(None);
+        }
+        time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,94 @@
+//! What all benchmarks share: the measured program, the load and the conditions of a run.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::{task, time};
+
+use super::results::RunConditions;
+use crate::LabError;
+use crate::client::{LoadOptions, SteadyLoad};
+use crate::trio::TrioOptions;
+use tanist::adapters::clock;
+
+/// Records that must be acknowledged before a measurement begins. They also warm up the JVMs.
+const WARM_UP_RECORDS: usize = 1_000;
+/// Long, because JVMs start slowly on a busy machine.
+pub(super) const WARM_UP_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(super) struct BenchEnvironment {
+    pub(super) program: PathBuf,
+    pub(super) kafka: String,
+    /// Additional Kafka settings for all nodes, each as `KEY=VALUE`.
+    pub(super) settings: Vec<String>,
+    /// `release` or `debug`.
+    pub(super) build: String,
+}
+
+impl BenchEnvironment {
+    /// Finds the `tanist` program. Warns if it is not a release build.
+    pub(super) fn new(program: Option<PathBuf>, kafka: String) -> Result<Self, LabError> {
+        let own = std::env::current_exe().map_err(LabError::file("find", "this program"))?;
+        let program = program.unwrap_or_else(|| own.with_file_name("tanist"));
+        if !program.is_file() {
+            let shown = program.display();
+            return Err(LabError::Usage(format!(
+                "cannot find {shown}: run `cargo build --release` or use --program PATH"
+            )));
+        }
+        let build = build_type(&program);
+        if build != "release" {
+            eprintln!("tanist-lab: {} is not a release build; the results will be marked", program.display());
+        }
+        Ok(Self { program, kafka, settings: Vec::new(), build })
+    }
+
+    /// Returns Tanist's default settings, except for mode `auto`. The short times of tests would distort the results.
+    pub(super) fn trio_options(&self) -> TrioOptions {
+        let program = self.program.clone();
+        let options = TrioOptions { program, settings: Vec::new(), cluster_id: None };
+        options.with_setting("act.mode", "\"auto\"")
+    }
+}
+
+/// Starts a steady load and waits until its first records are acknowledged.
+pub(super) async fn start_load(options: LoadOptions) -> Result<SteadyLoad, LabError> {
+    let starting = task::spawn_blocking(move || SteadyLoad::start(&options)).await;
+    let load = starting.map_err(|error| LabError::Usage(format!("the load did not start: {error}")))??;
+    let deadline = clock::now() + WARM_UP_TIMEOUT;
+    while load.acknowledged_count() < WARM_UP_RECORDS {
+        if deadline <= clock::now() {
+            let last_seen = format!("{} so far", load.acknowledged_count());
+            let awaited = format!("{WARM_UP_RECORDS} records to be acknowledged");
+            return Err(LabError::TimedOut { awaited, within: WARM_UP_TIMEOUT, last_seen });
+        }
+        time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(load)
+}
+
+pub(super) fn run_conditions(kafka: &str, tanist_build: Option<&str>) -> RunConditions {
+    let tanist_build = tanist_build.map(str::to_owned);
+    RunConditions { kafka: kafka.to_owned(), cores: cores(), tanist_build, load_before: load_average() }
+}
+
+fn load_average() -> Option<String> {
+    fs::read_to_string("/proc/loadavg").ok()?.split(' ').next().map(str::to_owned)
+}
+
+/// Returns the folder that contains a program: `release` or `debug`.
+fn build_type(program: &Path) -> String {
+    let folder = program.parent().and_then(|folder| folder.file_name());
+    folder.map_or_else(|| "unknown".to_owned(), |name| name.to_string_lossy().into_owned())
+}
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(0, usize::from)
+}
+
+pub(super) fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,208 @@
+//! Writes the failover table of BENCHMARKS.md from the stored results.
+//!
+//! Results of different Kafka releases, machines or builds are never combined.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use comfy_table::Table;
+
+use super::measurement::FailoverMeasurement;
+use super::spread::Spread;
+use super::testbed::DataStorage;
+use super::{Arm, LeaderFault, PARTITION_COUNTS};
+use crate::bench::page;
+
+const RELEASE: &str = "release";
+
+#[derive(Debug, Clone, Copy)]
+struct RunStats {
+    count: usize,
+    acks_all: Spread,
+    acks_one: Spread,
+}
+
+/// Runs with the same key share a table.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct TableKey {
+    kafka: String,
+    settings: Vec<String>,
+    data: DataStorage,
+    cores: usize,
+}
+
+pub(super) fn section(measurements: &[&FailoverMeasurement]) -> String {
+    let mut tables: BTreeMap<TableKey, Vec<&FailoverMeasurement>> = BTreeMap::new();
+    for measurement in measurements {
+        let table_key = TableKey {
+            kafka: measurement.conditions.kafka.clone(),
+            settings: measurement.settings.clone(),
+            data: measurement.data,
+            cores: measurement.conditions.cores,
+        };
+        tables.entry(table_key).or_default().push(measurement);
+    }
+    if tables.is_empty() {
+        return "No results yet.".to_owned();
+    }
+    let sections: Vec<String> = tables
+        .iter()
+        .map(|(table_key, measurements)| {
+            format!("{}\n\n{}", describe_conditions(table_key, measurements), table(measurements))
+        })
+        .collect();
+    sections.join("\n\n")
+}
+
+fn describe_conditions(table_key: &TableKey, measurements: &[&FailoverMeasurement]) -> String {
+    let load = page::load_range(measurements);
+    let TableKey { kafka, settings, data, cores } = table_key;
+    let data = match data {
+        DataStorage::Memory => "in memory",
+        DataStorage::Disk => "on a disk",
+    };
+    let runs = measurements.len();
+    let set: String = settings.iter().map(|line| format!(" with `{line}`")).collect();
+    format!(
+        "{runs} runs. Kafka {kafka}{set}, its data {data}; cores: {cores}; load average in the minute before a run: {load}."
+    )
+}
+
+fn table(measurements: &[&FailoverMeasurement]) -> Table {
+    let mut table =
+        page::table(["fault", "partitions", "arm", "n", "acks=all p50 / max", "faster than stock", "acks=1 p50 / max"]);
+    for fault in LeaderFault::ALL {
+        for partitions in PARTITION_COUNTS {
+            for arm in Arm::ALL.into_iter().filter(|arm| arm.is_measured_with(partitions)) {
+                for build in builds(measurements, arm) {
+                    table.add_row(row(measurements, &RowKey { fault, partitions, arm, build }));
+                }
+            }
+        }
+    }
+    table
+}
+
+#[derive(Debug, Clone, Copy)]
+struct RowKey<'a> {
+    fault: LeaderFault,
+    partitions: i32,
+    arm: Arm,
+    /// `release` or `debug`, or `None` without a trio.
+    build: Option<&'a str>,
+}
+
+impl RowKey<'_> {
+    fn name(&self) -> String {
+        match self.build {
+            None | Some(RELEASE) => self.arm.name().to_owned(),
+            Some(other) => format!("{} ({other} build)", self.arm.name()),
+        }
+    }
+
+    fn runs(&self, measurements: &[&FailoverMeasurement]) -> Option<RunStats> {
+        let Self { fault, partitions, arm, build } = *self;
+        let own_runs = measurements.iter().filter(move |run| {
+            (run.arm, run.fault, run.partitions, run.conditions.tanist_build.as_deref())
+                == (arm, fault, partitions, build)
+        });
+        let runs: Vec<&FailoverMeasurement> = own_runs.copied().collect();
+        let all = Spread::of(runs.iter().map(|run| run.all_worst_ms))?;
+        let one = Spread::of(runs.iter().map(|run| run.one_worst_ms))?;
+        Some(RunStats { count: runs.len(), acks_all: all, acks_one: one })
+    }
+}
+
+fn builds<'a>(measurements: &[&'a FailoverMeasurement], arm: Arm) -> BTreeSet<Option<&'a str>> {
+    if arm != Arm::Tanist {
+        return BTreeSet::from([None]);
+    }
+    let measured = measurements.iter().filter(|run| run.arm == arm).map(|run| run.conditions.tanist_build.as_deref());
+    measured.chain([Some(RELEASE)]).collect()
+}
+
+fn row(measurements: &[&FailoverMeasurement], row_key: &RowKey<'_>) -> Vec<String> {
+    let RowKey { fault, partitions, arm, .. } = *row_key;
+    let own = row_key.runs(measurements);
+    let n = own.map_or(0, |own| own.count);
+    let head = [fault.kind().to_string(), partitions.to_string(), row_key.name(), n.to_string()];
+    let Some(own) = own else {
+        return head.into_iter().chain(["not measured", "-", "-"].map(str::to_owned)).collect();
+    };
+    let stock = RowKey { arm: Arm::Stock, build: None, ..*row_key }.runs(measurements).filter(|_| arm != Arm::Stock);
+    let speedup = stock.and_then(|stock| stock.acks_all.factor_tenths(&own.acks_all));
+    let tail = [own.acks_all.to_string(), speedup.map_or_else(dash, format_factor), own.acks_one.to_string()];
+    head.into_iter().chain(tail).collect()
+}
+
+fn format_factor(tenths: u64) -> String {
+    format!("{}.{} x", tenths / 10, tenths % 10)
+}
+
+fn dash() -> String {
+    "-".to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bench::results::parse;
+
+    fn line(kafka: &str, arm: &str, run: u32, all: &str) -> String {
+        let (arm, word) = arm.split_once(' ').unwrap_or((arm, ""));
+        let build = if word.is_empty() { "null".to_owned() } else { format!("{word:?}") };
+        format!(
+            r#"{{"key":"{kafka} {arm} {word} {run}","kafka":"{kafka}","data":"memory","arm":"{arm}","fault":"kill","partitions":6,"run":{run},"runs_before":0,"watched_ms":30000,"tanist_build":{build},"cores":2,"load_before":"9.50","all_worst_ms":{all},"all_median_ms":1,"one_worst_ms":500,"one_median_ms":1}}"#
+        )
+    }
+
+    fn report(lines: &[String]) -> String {
+        let figures = parse::<FailoverMeasurement>(&lines.join("\n")).unwrap();
+        section(&figures.values().collect::<Vec<_>>())
+    }
+
+    /// Returns the cells of each row that shows this arm after a kill.
+    fn rows(text: &str, arm: &str) -> Vec<Vec<String>> {
+        let cells = |line: &str| {
+            line.split('|').map(str::trim).filter(|cell| !cell.is_empty()).map(str::to_owned).collect::<Vec<_>>()
+        };
+        let rows = text.lines().map(cells);
+        rows.filter(|row| row.len() == 7 && row[0] == "kill" && row[1] == "6" && row[2] == arm).collect()
+    }
+
+    #[test]
+    fn arm_without_results_is_marked_as_not_measured() {
+        let text = report(&[
+            line("4.3.1", "stock", 1, "8500"),
+            line("4.3.1", "stock", 2, "8700"),
+            line("4.3.1", "tanist release", 1, "500"),
+            line("4.3.1", "tanist release", 2, "900"),
+            line("4.3.1", "tanist release", 3, "null"),
+        ]);
+        assert_eq!(rows(&text, "stock")[0][3..5], ["2", "8.50 s / 8.70 s"]);
+        let tanist = ["3", "0.90 s / never", "9.4 x", "0.50 s / 0.50 s"];
+        assert_eq!(rows(&text, "tanist")[0][3..], tanist);
+        assert_eq!(rows(&text, "tuned")[0][3..5], ["0", "not measured"]);
+        assert!(text.starts_with(
+            "5 runs. Kafka 4.3.1, its data in memory; cores: 2; load average in the minute before a run: 9.50 to 9.50"
+        ));
+    }
+
+    #[test]
+    fn kafka_releases_and_builds_are_not_combined() {
+        let text = report(&[
+            line("4.3.1", "stock", 1, "8500"),
+            line("3.9.1", "stock", 1, "9900"),
+            line("4.3.1", "tanist release", 1, "500"),
+            line("4.3.1", "tanist debug", 1, "2000"),
+        ]);
+        let stock: Vec<String> = rows(&text, "stock").iter().map(|row| row[3..5].join(": ")).collect();
+        assert_eq!(stock, ["1: 9.90 s / 9.90 s", "1: 8.50 s / 8.50 s"]);
+        // Each release has its own table.
+        let tanist: Vec<String> = rows(&text, "tanist").iter().map(|row| row[3..5].join(": ")).collect();
+        assert_eq!(tanist, ["0: not measured", "1: 0.50 s / 0.50 s"]);
+        let slow = rows(&text, "tanist (debug build)");
+        assert_eq!(slow.len(), 1);
+        assert_eq!(slow[0][4], "2.00 s / 2.00 s");
+        assert_eq!(report(&[]), "No results yet.");
+    }
+}

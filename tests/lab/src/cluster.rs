@@ -1,0 +1,338 @@
+//! A running Kafka cluster: its processes, proxies and folder. `fault_injection` breaks and heals it.
+//!
+//! The proxies run on their own threads. Several tests, each with its own runtime, can therefore share a cluster.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::time;
+
+use crate::disk::Volume;
+use crate::folder::Folder;
+use crate::format;
+use crate::jars::Jars;
+use crate::links::{Caller, Links, NodePort, Route};
+use crate::options::{ClusterOptions, DiskKind};
+use crate::process::{HIGH_PRIORITY, Process, ProcessSpawner};
+use crate::secrets::Secrets;
+use crate::settings::{self, ProcessRoles};
+use crate::{BrokerId, ControllerId, LabError, Listener, NodeId};
+use tanist::adapters::clock;
+use tanist_model::ids::BrokerEpoch;
+
+/// A Kafka cluster on this machine. Dropping it kills its processes and removes its temporary files.
+#[derive(Debug)]
+pub struct Cluster {
+    pub(crate) options: ClusterOptions,
+    pub(crate) links: Arc<Links>,
+    pub(crate) nodes: BTreeMap<i32, Node>,
+    cluster_id: String,
+    secrets: Secrets,
+    jars: Jars,
+    spawner: ProcessSpawner,
+    /// `None` only while the cluster is being dropped.
+    runtime: Option<Runtime>,
+    /// The last field, so that it is dropped after the processes that write to the folder.
+    folder: Folder,
+}
+
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub(crate) roles: ProcessRoles,
+    folder: PathBuf,
+    incarnation: Mutex<Option<ProcessIncarnation>>,
+    /// Declared after `incarnation`, so that it is dropped after the process that writes to it.
+    pub(crate) volume: Option<Volume>,
+}
+
+/// One run of a process. Its output begins at byte `log_from` of the log file.
+#[derive(Debug, Clone)]
+struct ProcessIncarnation {
+    process: Arc<Process>,
+    log_from: usize,
+}
+
+impl Cluster {
+    /// Starts a cluster and waits until every broker serves clients.
+    pub async fn start(options: ClusterOptions) -> Result<Self, LabError> {
+        options.check()?;
+        let within = options.start_within;
+        let cluster = tokio::task::spawn_blocking(move || Self::prepare(options))
+            .await
+            .map_err(|error| LabError::Usage(format!("the task that prepares the cluster panicked: {error}")))??;
+        for id in cluster.nodes.keys() {
+            cluster.spawn(*id)?;
+        }
+        let deadline = clock::now() + within;
+        for id in cluster.nodes.keys() {
+            cluster.await_node_ready(*id, deadline.saturating_duration_since(clock::now())).await?;
+        }
+        cluster.await_all_brokers_listed(deadline.saturating_duration_since(clock::now())).await?;
+        if !cluster.options.logins.is_empty() {
+            cluster.create_user().await?;
+        }
+        Ok(cluster)
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    pub fn options(&self) -> &ClusterOptions {
+        &self.options
+    }
+
+    /// Returns the certificates and passwords for the listeners of Tanist's nodes.
+    pub fn secrets(&self) -> &Secrets {
+        &self.secrets
+    }
+
+    /// Returns the cluster's folder. Each node keeps its files in `node-<id>`.
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    pub fn brokers(&self) -> Vec<BrokerId> {
+        self.nodes.iter().filter(|(_, node)| node.roles.is_broker()).map(|(id, _)| BrokerId(*id)).collect()
+    }
+
+    pub fn controller_ids(&self) -> Vec<ControllerId> {
+        self.nodes.iter().filter(|(_, node)| node.roles.is_controller()).map(|(id, _)| ControllerId(*id)).collect()
+    }
+
+    /// Returns each broker's advertised address on this listener, which is the address of a proxy.
+    pub fn bootstrap(&self, listener: Listener) -> Vec<SocketAddr> {
+        self.brokers().into_iter().filter_map(|broker| self.broker_address(broker, listener)).collect()
+    }
+
+    /// Returns a broker's advertised address on this listener, or `None` if there is no such broker.
+    pub fn broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
+        self.links.advertised(Route::Client(broker, listener)).ok()
+    }
+
+    /// Returns the address of each controller. A Tanist node gets proxies that faults can affect; clients get the
+    /// direct address.
+    pub fn controller_addresses(&self, listener: Listener) -> Vec<SocketAddr> {
+        self.controller_ids()
+            .into_iter()
+            .filter_map(|controller| match listener {
+                Listener::Tanist(node) => {
+                    self.links.advertised(Route::Controller(controller, Caller::Tanist(node))).ok()
+                }
+                Listener::Clients => self.links.port_address(NodePort::Quorum(controller)).ok(),
+            })
+            .collect()
+    }
+
+    /// Returns a broker's direct address on this listener. Network faults do not affect it.
+    pub fn direct_broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
+        self.links.port_address(NodePort::Client(broker, listener)).ok()
+    }
+
+    pub fn broker_request_count(&self, broker: BrokerId, listener: Listener) -> Option<u64> {
+        self.links.request_count(Route::Client(broker, listener))
+    }
+
+    /// Returns how many connections a Tanist node has opened to brokers and controllers.
+    pub fn connection_count(&self, node: NodeId) -> u64 {
+        self.links.connection_count(node)
+    }
+
+    pub fn broker_pid(&self, broker: BrokerId) -> Option<u32> {
+        self.process(broker.0).ok().filter(|process| process.exit_status().is_none()).map(|process| process.pid())
+    }
+
+    pub fn controller_pid(&self, controller: ControllerId) -> Option<u32> {
+        self.process(controller.0).ok().filter(|process| process.exit_status().is_none()).map(|process| process.pid())
+    }
+
+    /// Returns the epoch with which the broker last registered, according to its own log.
+    pub fn broker_epoch(&self, broker: BrokerId) -> Result<BrokerEpoch, LabError> {
+        let log = self.current_log(broker.0)?;
+        log.lines()
+            .rev()
+            .find_map(|line| line.split("Successfully registered broker").nth(1))
+            .and_then(|rest| rest.split("with broker epoch").nth(1))
+            .and_then(|rest| rest.split_whitespace().next())
+            .and_then(|digits| digits.trim_end_matches(|c: char| !c.is_ascii_digit()).parse().ok())
+            .map(BrokerEpoch)
+            .ok_or_else(|| LabError::Kafka {
+                action: format!("find the broker epoch of {broker}"),
+                answer: "its log contains no registration".to_owned(),
+            })
+    }
+
+    /// Starts a stopped broker and waits until it serves clients.
+    pub async fn restart(&self, broker: BrokerId) -> Result<(), LabError> {
+        self.spawn(broker.0)?;
+        self.await_node_ready(broker.0, self.options.start_within).await
+    }
+
+    pub async fn await_ready(&self, broker: BrokerId) -> Result<(), LabError> {
+        self.await_node_ready(broker.0, self.options.start_within).await
+    }
+
+    pub async fn await_exit(&self, broker: BrokerId) -> Result<(), LabError> {
+        let process = self.process(broker.0)?;
+        let deadline = clock::now() + EXIT_TIMEOUT;
+        while process.exit_status().is_none() {
+            if deadline <= clock::now() {
+                let awaited = format!("{broker} to exit");
+                return Err(LabError::TimedOut { awaited, within: EXIT_TIMEOUT, last_seen: process.log_tail() });
+            }
+            time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn runtime(&self) -> Result<&Handle, LabError> {
+        self.runtime
+            .as_ref()
+            .map(Runtime::handle)
+            .ok_or_else(|| LabError::Usage("the cluster is being dropped".to_owned()))
+    }
+
+    pub(crate) fn process(&self, id: i32) -> Result<Arc<Process>, LabError> {
+        self.incarnation(id).map(|incarnation| incarnation.process)
+    }
+
+    /// Starts a node's process unless it is running. Does not wait until the node is ready.
+    pub(crate) fn spawn(&self, id: i32) -> Result<(), LabError> {
+        let node = self.node(id)?;
+        let mut incarnation = node.incarnation.lock().unwrap_or_else(PoisonError::into_inner);
+        if incarnation.as_ref().is_some_and(|incarnation| incarnation.process.exit_status().is_none()) {
+            return Ok(());
+        }
+        let log = node.folder.join("server.log");
+        let log_from = fs::metadata(&log).map_or(0, |meta| usize::try_from(meta.len()).unwrap_or(usize::MAX));
+        let (niceness, heap) = if node.roles.is_broker() { (0, "-Xmx320m") } else { (HIGH_PRIORITY, "-Xmx192m") };
+        let mut program: Vec<String> =
+            ["nice", "-n", &niceness.to_string(), "java", "-Xms64m", heap].map(str::to_owned).to_vec();
+        program.extend(JVM_OPTIONS.map(str::to_owned));
+        program.push(format!("-Djdk.net.hosts.file={}", node.folder.join("hosts").display()));
+        program.extend(self.jars.java_arguments());
+        program.extend(["kafka.Kafka".to_owned(), node.folder.join("node.properties").display().to_string()]);
+        let process = Arc::new(self.spawner.spawn(&format!("node {id}"), &program, &log)?);
+        *incarnation = Some(ProcessIncarnation { process, log_from });
+        Ok(())
+    }
+
+    /// Creates folders, ports, proxies and settings files. Blocks the thread.
+    fn prepare(options: ClusterOptions) -> Result<Self, LabError> {
+        let jars = Jars::ensure(&options.kafka, options.cache.as_deref())?;
+        let folder = Folder::make(options.dir.as_deref(), options.temporary_parent.as_deref())?;
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(2)
+            .thread_name("lab-links")
+            // Linux has a priority for each thread.
+            .on_thread_start(|| {
+                // Without the right to raise their priority, the threads still work.
+                let _result = rustix::process::setpriority_process(None, HIGH_PRIORITY);
+            })
+            .enable_all()
+            .build()
+            .map_err(LabError::socket("start the threads of the proxies"))?;
+        let spawner = ProcessSpawner::start()?;
+        let roles = settings::nodes(&options);
+        let links = Arc::new(Links::open(runtime.handle(), &roles)?);
+        let secrets = Secrets::create(folder.path().join("secrets"))?;
+        let mut nodes = BTreeMap::new();
+        for (id, role) in roles {
+            let node_folder = folder.path().join(format!("node-{id}"));
+            let mount = node_folder.join("disk");
+            fs::create_dir_all(&mount).map_err(LabError::file("make", &mount))?;
+            let disk = if role.is_broker() { options.disk } else { DiskKind::Folder };
+            let volume = Volume::make(disk, &node_folder, &mount, &spawner)?;
+            // Kafka would take `lost+found` in the root of a file system for a broken partition.
+            for data in options.log_directories(&node_folder) {
+                fs::create_dir_all(&data).map_err(LabError::file("make", &data))?;
+            }
+            let write = |name: &str, text: String| {
+                fs::write(node_folder.join(name), text).map_err(LabError::file("write", node_folder.join(name)))
+            };
+            write("node.properties", settings::properties(&options, &links, id, (&node_folder, &secrets.path("")))?)?;
+            write("hosts", settings::hosts(&options, id))?;
+            nodes.insert(id, Node { roles: role, folder: node_folder, incarnation: Mutex::new(None), volume });
+        }
+        let data: BTreeMap<i32, (ProcessRoles, &Path)> =
+            nodes.iter().map(|(id, node)| (*id, (node.roles, node.folder.as_path()))).collect();
+        let cluster_id = format::format_log_folders(&jars, &data, &options)?;
+        Ok(Self { options, links, nodes, cluster_id, secrets, jars, spawner, runtime: Some(runtime), folder })
+    }
+
+    async fn await_node_ready(&self, id: i32, within: Duration) -> Result<(), LabError> {
+        let awaited = format!("node {id} to start");
+        let incarnation = self.incarnation(id)?;
+        let deadline = clock::now() + within;
+        loop {
+            if self.current_log(id)?.contains(STARTED_LINE) {
+                return Ok(());
+            }
+            if incarnation.process.exit_status().is_some() {
+                return Err(incarnation.process.exit_error(&awaited));
+            }
+            if deadline <= clock::now() {
+                return Err(LabError::TimedOut { awaited, within, last_seen: incarnation.process.log_tail() });
+            }
+            time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn current_log(&self, id: i32) -> Result<String, LabError> {
+        let path = self.node(id)?.folder.join("server.log");
+        let bytes = fs::read(&path).map_err(LabError::file("read", &path))?;
+        let from = self.incarnation(id)?.log_from;
+        Ok(String::from_utf8_lossy(bytes.get(from..).unwrap_or_default()).into_owned())
+    }
+
+    fn node(&self, id: i32) -> Result<&Node, LabError> {
+        self.nodes.get(&id).ok_or_else(|| LabError::Usage(format!("this cluster has no node {id}")))
+    }
+
+    fn incarnation(&self, id: i32) -> Result<ProcessIncarnation, LabError> {
+        let incarnation = self.node(id)?.incarnation.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        incarnation.ok_or_else(|| LabError::Usage(format!("node {id} was never started")))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for node in self.nodes.values() {
+            if let Some(volume) = &node.volume {
+                volume.end_stalls();
+            }
+            let mut incarnation = node.incarnation.lock().unwrap_or_else(PoisonError::into_inner);
+            // Dropping the last reference kills and reaps the process.
+            *incarnation = None;
+        }
+        if let Some(runtime) = self.runtime.take() {
+            // Dropping a runtime normally blocks, which panics inside another runtime.
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// Long, because a controlled shutdown waits for the slowest broker to read the metadata log.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// A broker logs this once it is unfenced and its listeners are open.
+const STARTED_LINE: &str = "Kafka Server started";
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// JVM options for a fast start and a small heap, so that six JVMs fit on a small machine.
+///
+/// Linux closes the connections of a killed process only after it has freed its memory. Huge pages make this faster, so
+/// that clients notice the failure earlier. `tests/setup/death.py` measures it.
+pub(crate) const JVM_OPTIONS: [&str; 7] = [
+    "-Xss512k",
+    "-XX:+UseSerialGC",
+    "-XX:+UseTransparentHugePages",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:MaxMetaspaceSize=160m",
+    "-Xshare:auto",
+    "-Djava.awt.headless=true",
+];

@@ -1,0 +1,90 @@
+//! Finds the active controller, or makes another one active.
+//!
+//! All controllers are asked at the same time and without proxies, so that a stopped one hardly causes a delay.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time;
+
+use super::batch_runner::POLL_INTERVAL;
+use super::probe::ANSWER_TIMEOUT;
+use crate::admin;
+use crate::cluster::Cluster;
+use crate::{BrokerId, ControllerId, Fault, LabError, Listener};
+use tanist::adapters::clock;
+use tanist::adapters::kafka::wire::Connection;
+use tanist_sim::differential::ControllerLocation;
+use tanist_sim::differential::script::{ELECTED_WITHIN, HEALTHY_WITHIN};
+
+/// Long enough for a busy machine, because there nearly always is an active controller.
+pub(super) const FIND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Two controllers can win each election. Missing the wanted one eight times in a row happens once in 256 cases.
+const RESTARTS_MAX: u32 = 8;
+
+/// Returns the active controller, other than `excluded`, and a connection to it.
+pub(super) async fn find_active_controller(
+    cluster: &Cluster,
+    excluded: Option<ControllerId>,
+    within: Duration,
+) -> Result<(ControllerId, Connection), LabError> {
+    let deadline = clock::now() + within;
+    loop {
+        let all = cluster.controller_ids().into_iter().zip(cluster.controller_addresses(Listener::Clients));
+        let others = all.filter(|(id, _)| Some(*id) != excluded);
+        let mut requests: FuturesUnordered<_> = others.map(|(id, address)| ask_if_active(id, address)).collect();
+        while let Some(answer) = requests.next().await {
+            if let Some(active) = answer {
+                return Ok(active);
+            }
+        }
+        if deadline <= clock::now() {
+            let awaited = match excluded {
+                Some(excluded) => format!("a controller other than {excluded} to be active"),
+                None => "a controller to be active".to_owned(),
+            };
+            return Err(LabError::TimedOut {
+                awaited,
+                within,
+                last_seen: "no controller reports that it is active".to_owned(),
+            });
+        }
+        time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn ask_if_active(id: ControllerId, address: SocketAddr) -> Option<(ControllerId, Connection)> {
+    let request = async {
+        let controller = admin::connect(address).await.ok()?;
+        let quorum = controller.quorum(ANSWER_TIMEOUT).await.ok()?.body;
+        // A newly elected controller executes no requests until it knows the high watermark.
+        quorum.high_watermark.map(|_| (id, controller))
+    };
+    time::timeout(ANSWER_TIMEOUT, request).await.ok().flatten()
+}
+
+/// Restarts the active controller until one of the `wanted` controllers is active, because an election cannot be
+/// controlled. Afterwards, every broker lists all brokers.
+pub(super) async fn activate(cluster: &Cluster, wanted: ControllerLocation) -> Result<Connection, LabError> {
+    let mut restarts = 0;
+    loop {
+        let (id, controller) = find_active_controller(cluster, None, FIND_TIMEOUT).await?;
+        if wanted.matches(id) {
+            return Ok(controller);
+        }
+        if restarts == RESTARTS_MAX {
+            let answer = format!("other controllers have won {RESTARTS_MAX} elections");
+            return Err(LabError::Kafka { action: format!("make a controller active: {wanted:?}"), answer });
+        }
+        restarts += 1;
+        let node = BrokerId(id.0);
+        let kill = Fault::kill(node);
+        cluster.inject(&kill)?;
+        find_active_controller(cluster, Some(id), ELECTED_WITHIN).await?;
+        cluster.heal(&kill)?;
+        cluster.await_ready(node).await?;
+        cluster.await_all_brokers_listed(HEALTHY_WITHIN).await?;
+    }
+}

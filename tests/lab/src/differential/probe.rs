@@ -1,0 +1,227 @@
+//! Records what clients see after a fault: leaders, registered brokers, accepted records and log end offsets.
+//!
+//! Each request uses a new connection through the proxies. Only the controllers are asked directly.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time;
+
+use crate::Listener;
+use crate::cluster::Cluster;
+use tanist::adapters::kafka::wire::{
+    Acks, Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide, ResponseError, Rights,
+    TopicFilter, TopicPartition, TopicView, WireError,
+};
+use tanist_model::ids::BrokerId;
+use tanist_sim::differential::Action;
+use tanist_sim::differential::reading::{MetadataLag, ReadError, Reading, ReportedPartition};
+
+/// A healthy broker answers within milliseconds.
+pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
+/// Longer than a follower's fetch backoff of 1 s, so that every follower that can replicate has done so.
+const REPLICATION_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// Longer than `REPLICATION_TIMEOUT`, so that a broker can still report a failed replication.
+const PRODUCE_TIMEOUT: Duration = Duration::from_millis(2_000);
+/// A follower needs one fetch request to get a new record.
+const REPLICATION_DELAY: Duration = Duration::from_millis(400);
+const LAG_SAMPLES: usize = 3;
+const LAG_SAMPLE_INTERVAL: Duration = Duration::from_millis(300);
+
+pub(super) type TopicNames = BTreeMap<Action, String>;
+
+/// Runs all checks and adds the results to `reading`. Sends records only to the brokers in `record_targets`.
+pub(super) async fn probe_cluster(
+    cluster: &Cluster,
+    controller: &Connection,
+    names: &TopicNames,
+    record_targets: &[BrokerId],
+    reading: &mut Reading,
+) {
+    let acks_one = produce_to_all(cluster, names, record_targets, Acks::Leader);
+    let acks_all = produce_to_all(cluster, names, record_targets, Acks::All);
+    let views = query_metadata(cluster, names);
+    let (views, acks_one, acks_all, metadata_lag) =
+        tokio::join!(views, acks_one, acks_all, sample_metadata_lag(cluster, controller));
+    reading.metadata_lag = metadata_lag;
+    time::sleep(REPLICATION_DELAY).await;
+    let ends = query_log_ends(cluster, names).await;
+    for (broker, answer) in views {
+        reading.listed_brokers.insert(broker, answer.as_ref().map(|answer| answer.0.clone()).map_err(Clone::clone));
+        for cell in names.keys() {
+            let view = match &answer {
+                Ok((_, views)) => views.get(cell).cloned().unwrap_or(Err(ReadError::TimedOut)),
+                Err(error) => Err(error.clone()),
+            };
+            reading.cells.entry(*cell).or_default().views.insert(broker, view);
+        }
+    }
+    for (cell, ends) in ends {
+        reading.cells.entry(cell).or_default().log_ends = ends;
+    }
+    for (cell, acks_one) in acks_one {
+        reading.cells.entry(cell).or_default().acks_one = acks_one;
+    }
+    for (cell, acks_all) in acks_all {
+        reading.cells.entry(cell).or_default().acks_all = acks_all;
+    }
+}
+
+type MetadataAnswer = Result<(BTreeSet<BrokerId>, BTreeMap<Action, Result<ReportedPartition, ReadError>>), ReadError>;
+
+async fn query_metadata(cluster: &Cluster, names: &TopicNames) -> Vec<(BrokerId, MetadataAnswer)> {
+    let requests = cluster
+        .brokers()
+        .into_iter()
+        .map(|broker| async move { (broker, query_broker_metadata(cluster, names, broker).await) });
+    futures::future::join_all(requests).await
+}
+
+async fn query_broker_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> MetadataAnswer {
+    let connection = open(cluster, broker).await?;
+    let wanted: Vec<String> = names.values().cloned().collect();
+    let answer =
+        connection.topology(TopicFilter::Named(&wanted), ANSWER_TIMEOUT).await.map_err(|error| read_error(&error))?;
+    let listed = answer.body.brokers.iter().map(|broker| BrokerId(broker.id)).collect();
+    let topics: BTreeMap<&str, &TopicView> =
+        answer.body.topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
+    let answer = names
+        .iter()
+        .map(|(cell, name)| (*cell, topics.get(name.as_str()).map_or(Err(ReadError::TimedOut), partition_view)));
+    Ok((listed, answer.collect()))
+}
+
+fn partition_view(topic: &&TopicView) -> Result<ReportedPartition, ReadError> {
+    if let Some(error) = topic.error {
+        return Err(ReadError::Kafka(error.to_string()));
+    }
+    let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect();
+    let shown = |partition: &PartitionView| ReportedPartition {
+        leader: partition.leader.map(BrokerId),
+        leader_epoch: partition.leader_epoch,
+        isr: ids(&partition.isr),
+        offline: ids(&partition.offline),
+    };
+    topic.partitions.iter().find(|partition| partition.index == 0).map(shown).ok_or(ReadError::TimedOut)
+}
+
+type ProduceResults = BTreeMap<Action, BTreeMap<BrokerId, Result<(), ReadError>>>;
+
+async fn produce_to_all(cluster: &Cluster, names: &TopicNames, brokers: &[BrokerId], acks: Acks) -> ProduceResults {
+    let requests =
+        brokers.iter().map(|broker| async move { (*broker, produce_to(cluster, names, *broker, acks).await) });
+    by_cell(names, futures::future::join_all(requests).await)
+}
+
+async fn produce_to(cluster: &Cluster, names: &TopicNames, broker: BrokerId, acks: Acks) -> PerCell<()> {
+    let connection = open(cluster, broker).await?;
+    let record = |name: &String| (TopicPartition::new(name.clone(), 0), Bytes::from_static(b"differential"));
+    let records: Vec<_> = names.values().map(record).collect();
+    let answer = connection
+        .produce_waiting(&records, acks, REPLICATION_TIMEOUT, PRODUCE_TIMEOUT)
+        .await
+        .map_err(|error| read_error(&error))?;
+    let mut results = BTreeMap::new();
+    for appended in answer.body {
+        results.insert(appended.partition.topic, appended.offset.map(|_| ()).map_err(refusal));
+    }
+    Ok(results)
+}
+
+type LogEnds = BTreeMap<Action, BTreeMap<BrokerId, Result<i64, ReadError>>>;
+
+async fn query_log_ends(cluster: &Cluster, names: &TopicNames) -> LogEnds {
+    let requests = cluster
+        .brokers()
+        .into_iter()
+        .map(|broker| async move { (broker, query_broker_log_ends(cluster, names, broker).await) });
+    by_cell(names, futures::future::join_all(requests).await)
+}
+
+async fn query_broker_log_ends(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> PerCell<i64> {
+    let connection = open(cluster, broker).await?;
+    let wanted: Vec<TopicPartition> = names.values().map(|name| TopicPartition::new(name.clone(), 0)).collect();
+    let answer = connection
+        .end_offsets(&wanted, ReplicaSide::OwnLog, ANSWER_TIMEOUT)
+        .await
+        .map_err(|error| read_error(&error))?;
+    Ok(answer.body.into_iter().map(|end| (end.partition.topic, end.end_offset.map_err(refusal))).collect())
+}
+
+/// One broker's answer for each topic, or why there is none.
+type PerCell<T> = Result<BTreeMap<String, Result<T, ReadError>>, ReadError>;
+
+fn by_cell<T: Clone>(
+    names: &TopicNames,
+    answers: Vec<(BrokerId, PerCell<T>)>,
+) -> BTreeMap<Action, BTreeMap<BrokerId, Result<T, ReadError>>> {
+    let mut cells: BTreeMap<Action, BTreeMap<BrokerId, Result<T, ReadError>>> = BTreeMap::new();
+    for (broker, answer) in answers {
+        for (cell, name) in names {
+            let answer = match &answer {
+                Ok(topics) => topics.get(name).cloned().unwrap_or(Err(ReadError::TimedOut)),
+                Err(error) => Err(error.clone()),
+            };
+            cells.entry(*cell).or_default().insert(broker, answer);
+        }
+    }
+    cells
+}
+
+/// A broker lags if it is behind in every sample. A healthy broker catches up between two metadata records.
+async fn sample_metadata_lag(cluster: &Cluster, controller: &Connection) -> BTreeMap<BrokerId, MetadataLag> {
+    let mut best: BTreeMap<BrokerId, MetadataLag> =
+        cluster.brokers().into_iter().map(|id| (id, MetadataLag::NotListed)).collect();
+    for sample in 0..LAG_SAMPLES {
+        if 0 < sample {
+            time::sleep(LAG_SAMPLE_INTERVAL).await;
+        }
+        let Ok(answer) = controller.quorum(ANSWER_TIMEOUT).await else { continue };
+        let end = active_log_end(&answer.body);
+        // In combined mode, a node is both voter and broker. The active controller is at the end of the log.
+        for reader in answer.body.voters.iter().chain(&answer.body.observers) {
+            // A voter that has not fetched from a new leader yet has no offset.
+            if let (Some(at), Some(metadata_lag)) = (reader.log_end_offset, best.get_mut(&BrokerId(reader.id))) {
+                let caught_up = Some(at) == end || *metadata_lag == MetadataLag::CaughtUp;
+                *metadata_lag = if caught_up { MetadataLag::CaughtUp } else { MetadataLag::Lagging };
+            }
+        }
+    }
+    best
+}
+
+fn active_log_end(quorum: &Quorum) -> Option<i64> {
+    quorum.voters.iter().find(|voter| Some(voter.id) == quorum.leader)?.log_end_offset
+}
+
+async fn open(cluster: &Cluster, broker: BrokerId) -> Result<Connection, ReadError> {
+    let address = cluster.broker_address(broker, Listener::Clients).ok_or(ReadError::Refused)?;
+    let options = Options {
+        connect_within: ANSWER_TIMEOUT,
+        client_id: "tanist-differential".into(),
+        ..Options::new(Rights::ReadWrite)
+    };
+    let endpoint = Endpoint::new(address.ip().to_string(), address.port());
+    Connection::open(&endpoint, &options).await.map_err(|error| read_error(&error))
+}
+
+fn refusal(code: ResponseError) -> ReadError {
+    ReadError::Kafka(code.to_string())
+}
+
+fn read_error(error: &WireError) -> ReadError {
+    match error {
+        WireError::Unreachable { why: Obstacle::ConnectTimedOut | Obstacle::NeverItsTurn, .. }
+        | WireError::Unanswered { .. } => ReadError::TimedOut,
+        WireError::Refused { code, .. } | WireError::Denied { code, .. } => refusal(*code),
+        WireError::Unreachable { .. }
+        | WireError::ConnectionCapped { .. }
+        | WireError::LoginFailed { .. }
+        | WireError::Closed { .. }
+        | WireError::Unsupported { .. }
+        | WireError::Malformed { .. }
+        | WireError::ReadOnly { .. }
+        | WireError::Unsendable { .. } => ReadError::Refused,
+    }
+}

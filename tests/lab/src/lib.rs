@@ -1,0 +1,44 @@
+//! Real Kafka clusters and real faults for tests, the demo and benchmarks. Not part of the released program.
+//!
+//! A [`Cluster`](cluster::Cluster) runs Kafka processes on this machine. Most of their connections go through proxies
+//! that can cut, freeze, delay or limit them. A [`Fault`] describes what to break, and [`client`] measures what clients
+//! notice.
+
+pub mod admin;
+pub mod bench;
+pub mod cli;
+pub mod client;
+pub mod cluster;
+pub mod control;
+pub mod demo;
+pub mod differential;
+pub mod error;
+pub mod jars;
+pub mod link;
+pub mod options;
+pub mod secrets;
+pub mod trio;
+
+mod audit_records;
+mod disk;
+mod fault_injection;
+mod folder;
+mod format;
+mod forward;
+mod frame_counter;
+mod links;
+mod model_server;
+mod process;
+mod reserved_port;
+mod settings;
+mod trio_status;
+
+pub use admin::{AdminClient, TopicPlan};
+pub use cluster::Cluster;
+pub use error::LabError;
+pub use model_server::ModelServer;
+pub use options::{Authorization, ClusterOptions, DiskKind, KafkaTimeouts, KraftMode, Login};
+pub use tanist_model::ids::{BrokerId, ControllerId, NodeId};
+pub use tanist_sim::kafka::fault::{
+    AffectedListeners, Direction, Fault, FaultKind, FaultTarget, Listener, TANIST_NODES,
+};

@@ -1,0 +1,156 @@
+//! All ports and proxies of a cluster.
+//!
+//! Other processes reach a node only through its proxies. There are two exceptions: controllers connect to each other
+//! directly, and so does the lab, so that no fault affects the lab itself.
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use tokio::runtime::Handle;
+
+use crate::link::{Link, LinkMode};
+use crate::reserved_port::ReservedPort;
+use crate::settings::ProcessRoles;
+use crate::{BrokerId, ControllerId, LabError, Listener, NodeId, TANIST_NODES};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Caller {
+    Broker(BrokerId),
+    Tanist(NodeId),
+}
+
+/// A connection path with its own proxy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Route {
+    Client(BrokerId, Listener),
+    /// From the other brokers to a broker's replication listener.
+    Replication(BrokerId),
+    Controller(ControllerId, Caller),
+}
+
+impl Route {
+    pub(crate) fn leads_to(self, node: i32) -> bool {
+        match self {
+            Self::Client(broker, _) | Self::Replication(broker) => broker.0 == node,
+            Self::Controller(controller, _) => controller.0 == node,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Links {
+    links: BTreeMap<Route, Link>,
+    /// The ports on which the nodes themselves listen.
+    ports: BTreeMap<NodePort, ReservedPort>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum NodePort {
+    Client(BrokerId, Listener),
+    Replication(BrokerId),
+    /// A controller's port for brokers and the other controllers.
+    Quorum(ControllerId),
+    Tanist(ControllerId, NodeId),
+}
+
+impl Links {
+    pub(crate) fn open(runtime: &Handle, nodes: &BTreeMap<i32, ProcessRoles>) -> Result<Self, LabError> {
+        let mut links = Self { links: BTreeMap::new(), ports: BTreeMap::new() };
+        let brokers: Vec<BrokerId> =
+            nodes.iter().filter(|(_, role)| role.is_broker()).map(|(id, _)| BrokerId(*id)).collect();
+        for (id, role) in nodes {
+            if role.is_broker() {
+                links.open_broker(runtime, BrokerId(*id))?;
+            }
+            if role.is_controller() {
+                links.open_controller(runtime, ControllerId(*id), &brokers)?;
+            }
+        }
+        Ok(links)
+    }
+
+    fn open_broker(&mut self, runtime: &Handle, broker: BrokerId) -> Result<(), LabError> {
+        for listener in Listener::all() {
+            self.open_pair(runtime, NodePort::Client(broker, listener), Route::Client(broker, listener))?;
+        }
+        self.open_pair(runtime, NodePort::Replication(broker), Route::Replication(broker))
+    }
+
+    fn open_controller(
+        &mut self,
+        runtime: &Handle,
+        controller: ControllerId,
+        brokers: &[BrokerId],
+    ) -> Result<(), LabError> {
+        for node in TANIST_NODES {
+            self.open_pair(
+                runtime,
+                NodePort::Tanist(controller, node),
+                Route::Controller(controller, Caller::Tanist(node)),
+            )?;
+        }
+        let proxy_addresses: Vec<Ipv4Addr> = brokers.iter().copied().map(controller_proxy_address).collect();
+        let (quorum, proxies) = ReservedPort::on_all_addresses(&proxy_addresses)?;
+        for (broker, reserved) in brokers.iter().zip(proxies) {
+            // In combined mode, a node connects to its own controller directly.
+            if broker.0 != controller.0 {
+                let link = Link::on_port(runtime, reserved, quorum.address());
+                self.links.insert(Route::Controller(controller, Caller::Broker(*broker)), link);
+            }
+        }
+        self.ports.insert(NodePort::Quorum(controller), quorum);
+        Ok(())
+    }
+
+    fn open_pair(&mut self, runtime: &Handle, port: NodePort, route: Route) -> Result<(), LabError> {
+        let reserved = ReservedPort::any()?;
+        self.links.insert(route, Link::open(runtime, reserved.address())?);
+        self.ports.insert(port, reserved);
+        Ok(())
+    }
+
+    pub(crate) fn port_address(&self, port: NodePort) -> Result<SocketAddr, LabError> {
+        self.ports
+            .get(&port)
+            .map(ReservedPort::address)
+            .ok_or_else(|| LabError::Usage(format!("this cluster has no port {port:?}")))
+    }
+
+    /// Returns the proxy's address.
+    pub(crate) fn advertised(&self, route: Route) -> Result<SocketAddr, LabError> {
+        self.links
+            .get(&route)
+            .map(Link::address)
+            .ok_or_else(|| LabError::Usage(format!("this cluster has no route {route:?}")))
+    }
+
+    pub(crate) fn request_count(&self, route: Route) -> Option<u64> {
+        self.links.get(&route).map(Link::request_count)
+    }
+
+    /// Returns how many connections this Tanist node has opened to brokers and controllers.
+    pub(crate) fn connection_count(&self, node: NodeId) -> u64 {
+        let is_from_node = |route: &Route| match route {
+            Route::Client(_, listener) => *listener == Listener::Tanist(node),
+            Route::Controller(_, caller) => *caller == Caller::Tanist(node),
+            Route::Replication(_) => false,
+        };
+        self.links.iter().filter(|(route, _)| is_from_node(route)).map(|(_, link)| link.connection_count()).sum()
+    }
+
+    /// Changes every proxy whose route is `affected`. Returns their number.
+    pub(crate) fn change_modes(&self, affected: impl Fn(Route) -> bool, change: impl Fn(&mut LinkMode)) -> usize {
+        let hit = self.links.iter().filter(|(route, _)| affected(**route));
+        hit.map(|(_, link)| link.set(&change)).count()
+    }
+
+    pub(crate) fn recheck_targets(&self, node: i32) {
+        self.links.iter().filter(|(route, _)| route.leads_to(node)).for_each(|(_, link)| link.recheck_target());
+    }
+}
+
+/// Returns the loopback address on which a broker reaches its proxies to the controllers.
+pub(crate) fn controller_proxy_address(broker: BrokerId) -> Ipv4Addr {
+    // `ClusterOptions::check` allows at most 12 brokers.
+    Ipv4Addr::new(127, 0, 1, u8::try_from(broker.0).unwrap_or(u8::MAX))
+}

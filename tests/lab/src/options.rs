@@ -1,0 +1,156 @@
+//! Options of a lab cluster. The defaults are those of the benchmarks.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{LabError, NodeId};
+use tanist_model::login::SaslMechanism;
+
+/// The newest release that the benchmarks cover.
+pub const KAFKA_DEFAULT: &str = "4.4.0";
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterOptions {
+    /// The Kafka release, such as "4.4.0".
+    pub kafka: String,
+    /// The number of brokers. Their racks are `a`, `b` and `c` in turn.
+    pub brokers: i32,
+    pub kraft_mode: KraftMode,
+    pub timeouts: KafkaTimeouts,
+    #[serde(default)]
+    pub authorization: Authorization,
+    /// How Tanist's nodes log in at their listeners. Nodes that are missing here use plain text.
+    #[serde(default)]
+    pub logins: BTreeMap<NodeId, Login>,
+    /// Where nodes that log in with OAUTHBEARER get their tokens.
+    #[serde(default)]
+    pub token_url: Option<String>,
+    /// The number of log directories of each node.
+    #[serde(default = "one")]
+    pub log_directories: usize,
+    /// Additional Kafka settings for all nodes, each as `KEY=VALUE`.
+    #[serde(default)]
+    pub settings: Vec<String>,
+    pub disk: DiskKind,
+    /// The cluster's folder. If there is none, the cluster uses a temporary folder.
+    pub dir: Option<PathBuf>,
+    /// Where to create the temporary folder, if not in the system's default location.
+    #[serde(default)]
+    pub temporary_parent: Option<PathBuf>,
+    /// Where to keep downloaded Kafka releases, if not in the user's cache folder.
+    pub cache: Option<PathBuf>,
+    /// Time limit for the start of all nodes together. Long, because builds may run on the same cores.
+    pub start_within: Duration,
+}
+
+fn one() -> usize {
+    1
+}
+
+impl Default for ClusterOptions {
+    fn default() -> Self {
+        Self {
+            kafka: KAFKA_DEFAULT.to_owned(),
+            brokers: 3,
+            kraft_mode: KraftMode::Isolated,
+            timeouts: KafkaTimeouts::Stock,
+            authorization: Authorization::Disabled,
+            logins: BTreeMap::new(),
+            token_url: None,
+            log_directories: one(),
+            settings: Vec::new(),
+            disk: DiskKind::Folder,
+            dir: None,
+            temporary_parent: None,
+            cache: None,
+            start_within: Duration::from_secs(180),
+        }
+    }
+}
+
+impl ClusterOptions {
+    pub fn login(&self, node: NodeId) -> Login {
+        self.logins.get(&node).copied().unwrap_or_default()
+    }
+
+    pub fn tuned() -> Self {
+        Self { timeouts: KafkaTimeouts::Tuned, ..Self::default() }
+    }
+
+    /// Returns the log directories of a node. The first one also has the metadata log.
+    pub(crate) fn log_directories(&self, node: &Path) -> Vec<PathBuf> {
+        (1..=self.log_directories).map(|number| node.join(format!("disk/data-{number}"))).collect()
+    }
+
+    pub(crate) fn check(&self) -> Result<(), LabError> {
+        if !(1..=BROKERS_MAX).contains(&self.brokers) {
+            return Err(LabError::Usage(format!("cannot start {} brokers; use 1 to {BROKERS_MAX}", self.brokers)));
+        }
+        if let Some(line) = self.settings.iter().find(|line| !line.contains('=') || line.contains('\n')) {
+            return Err(LabError::Usage(format!("invalid Kafka setting {line:?}; write it as KEY=VALUE")));
+        }
+        let digits_and_dots = |text: &str| text.split('.').all(|part| part.parse::<u16>().is_ok());
+        if !digits_and_dots(&self.kafka) {
+            return Err(LabError::Usage(format!(
+                "invalid Kafka release {:?}; write it like {KAFKA_DEFAULT}",
+                self.kafka
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// More brokers would need more memory than a test machine has.
+const BROKERS_MAX: i32 = 12;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KraftMode {
+    /// Three controllers have their own processes, so that a broker's fault does not affect the quorum.
+    Isolated,
+    /// The first three nodes are both broker and controller.
+    Combined,
+}
+
+/// How soon Kafka itself detects a failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum KafkaTimeouts {
+    /// Kafka's defaults: session timeout 9 s, heartbeat 2 s, replica lag 30 s.
+    Stock,
+    /// Shorter times: session timeout 3 s, heartbeat 0.5 s, replica lag 5 s.
+    Tuned,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum Authorization {
+    #[default]
+    Disabled,
+    /// Kafka's own authorizer with ACLs. Operations without an ACL are allowed. Everyone is `User:ANONYMOUS`, including
+    /// Kafka's nodes.
+    Acls,
+}
+
+/// How a Tanist node logs in to the brokers and controllers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum Login {
+    /// The listener uses plain text.
+    #[default]
+    None,
+    /// With a certificate (`SSL`).
+    Certificate,
+    /// With a user and a password over TLS (`SASL_SSL`).
+    Sasl(SaslMechanism),
+}
+
+/// What a broker's log directory is stored on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum DiskKind {
+    /// A normal folder, without disk faults.
+    Folder,
+    /// An ext4 file system that the fault `disk-freeze` can freeze. Needs root.
+    Freezable,
+    /// An ext4 file system on a block device that the fault `disk-stall` can stop. Needs root.
+    Stallable,
+}

@@ -1,0 +1,160 @@
+//! Certificates and passwords for clusters whose listeners need a login.
+//!
+//! All files are in one folder: `ca.crt`, `kafka.pem` for the brokers and controllers, and `tanist.crt`, `tanist.key`
+//! and `tanist.password` for Tanist's nodes.
+
+use std::fmt::{self, Write as _};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
+
+use crate::LabError;
+use crate::options::Login;
+use tanist_model::login::SaslMechanism;
+
+/// The user of Tanist's nodes in Kafka.
+pub const USER: &str = "tanist";
+pub const PASSWORD: &str = "lab, secret = \"1\"";
+
+pub struct Secrets {
+    folder: PathBuf,
+    authority: Issuer<'static, KeyPair>,
+}
+
+impl fmt::Debug for Secrets {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Secrets").field("folder", &self.folder).finish_non_exhaustive()
+    }
+}
+
+impl Secrets {
+    pub(crate) fn create(folder: PathBuf) -> Result<Self, LabError> {
+        fs::create_dir_all(&folder).map_err(LabError::file("make", &folder))?;
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "Tanist lab");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().map_err(failed)?;
+        let certificate = params.self_signed(&key).map_err(failed)?;
+        let secrets = Self { folder, authority: Issuer::new(params, key) };
+        secrets.write("ca.crt", &certificate.pem())?;
+        let (certificate, key) = secrets.issue("kafka", vec!["localhost".to_owned(), "127.0.0.1".to_owned()], None)?;
+        secrets.write("kafka.pem", &format!("{key}{certificate}"))?;
+        secrets.renew_client_certificate(None)?;
+        secrets.write_password(PASSWORD)?;
+        Ok(secrets)
+    }
+
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    /// Replaces the certificate and the key of Tanist's nodes.
+    pub fn renew_client_certificate(&self, valid_for: Option<Duration>) -> Result<(), LabError> {
+        let (certificate, key) = self.issue(USER, Vec::new(), valid_for)?;
+        self.write("tanist.key", &key)?;
+        self.write("tanist.crt", &certificate)
+    }
+
+    /// Replaces the password that Tanist's nodes use. Kafka's own copy stays as it is.
+    pub fn write_password(&self, password: &str) -> Result<(), LabError> {
+        self.write("tanist.password", &format!("{password}\n"))
+    }
+
+    /// Returns a certificate and its key, both as PEM.
+    fn issue(&self, name: &str, hosts: Vec<String>, valid_for: Option<Duration>) -> Result<(String, String), LabError> {
+        let mut params = CertificateParams::new(hosts).map_err(failed)?;
+        params.distinguished_name.push(DnType::CommonName, name);
+        params.not_before = date_time_ymd(2025, 1, 1);
+        if let Some(valid_for) = valid_for {
+            params.not_after =
+                (std::time::UNIX_EPOCH + Duration::from_millis(tanist::adapters::clock::wall_ms())).into();
+            params.not_after += valid_for;
+        }
+        let key = KeyPair::generate().map_err(failed)?;
+        let certificate = params.signed_by(&key, &self.authority).map_err(failed)?;
+        Ok((certificate.pem(), key.serialize_pem()))
+    }
+
+    fn write(&self, name: &str, text: &str) -> Result<(), LabError> {
+        let path = self.path(name);
+        fs::write(&path, text).map_err(LabError::file("write", &path))
+    }
+}
+
+fn failed(error: rcgen::Error) -> LabError {
+    LabError::Usage(format!("cannot make a certificate: {error}"))
+}
+
+/// Returns Kafka's protocol for this login.
+pub(crate) fn protocol(login: Login) -> &'static str {
+    match login {
+        Login::None => "PLAINTEXT",
+        Login::Certificate => "SSL",
+        Login::Sasl(_) => "SASL_SSL",
+    }
+}
+
+/// Returns the settings of a listener of a Kafka node.
+///
+/// A listener with SASL offers all mechanisms, whatever Tanist's node uses.
+pub(crate) fn listener_settings(folder: &Path, listener: &str, login: Login) -> Vec<String> {
+    if login == Login::None {
+        return Vec::new();
+    }
+    let security = "org.apache.kafka.common.security";
+    let mut settings = vec![
+        "ssl.keystore.type=PEM".to_owned(),
+        format!("ssl.keystore.location={}", folder.join("kafka.pem").display()),
+        "ssl.truststore.type=PEM".to_owned(),
+        format!("ssl.truststore.location={}", folder.join("ca.crt").display()),
+    ];
+    if login == Login::Certificate {
+        settings.push("ssl.client.auth=required".to_owned());
+    } else {
+        settings.push("sasl.enabled.mechanisms=SCRAM-SHA-512,SCRAM-SHA-256,PLAIN,OAUTHBEARER".to_owned());
+        for mechanism in ["scram-sha-512", "scram-sha-256"] {
+            settings.push(format!("{mechanism}.sasl.jaas.config={security}.scram.ScramLoginModule required;"));
+        }
+        // The broker accepts tokens without a signature, and needs one itself to start.
+        settings.push(format!(
+            "oauthbearer.sasl.jaas.config={security}.oauthbearer.OAuthBearerLoginModule required \
+             unsecuredLoginStringClaim_sub=\"kafka\";"
+        ));
+        let password = PASSWORD.replace('"', "\\\\\"");
+        settings.push(format!(
+            "plain.sasl.jaas.config={security}.plain.PlainLoginModule required user_{USER}=\"{password}\";"
+        ));
+    }
+    let prefix = format!("listener.name.{}", listener.to_lowercase());
+    settings.into_iter().map(|setting| format!("{prefix}.{setting}")).collect()
+}
+
+/// Returns the settings of a Tanist node that describe this login. The controllers accept the same one.
+pub(crate) fn tanist_settings(secrets: &Secrets, login: Login, token_url: Option<&str>) -> String {
+    let mut text = String::new();
+    let mut line = |key: &str, value: &str| {
+        let _ = writeln!(text, "kafka.brokers_security.{key} = {value:?}");
+    };
+    let path = |name: &str| secrets.path(name).display().to_string();
+    line("protocol", protocol(login));
+    match login {
+        Login::None => {}
+        Login::Certificate => {
+            line("tls.ca", &path("ca.crt"));
+            line("tls.cert", &path("tanist.crt"));
+            line("tls.key", &path("tanist.key"));
+        }
+        Login::Sasl(mechanism) => {
+            line("tls.ca", &path("ca.crt"));
+            line("sasl.mechanism", mechanism.name());
+            line("sasl.user", USER);
+            line("sasl.password_file", &path("tanist.password"));
+            if let Some(url) = token_url.filter(|_| mechanism == SaslMechanism::OauthBearer) {
+                line("oauth.token_url", url);
+            }
+        }
+    }
+    text
+}

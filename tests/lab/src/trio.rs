@@ -1,0 +1,318 @@
+//! Runs three real Tanist nodes next to a real Kafka cluster, on free ports and with their own folders.
+//!
+//! The nodes reach each other through proxies, so that tests can isolate a node. Tests control the nodes only as an
+//! operator could: through processes, files and the command line.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+use serde_json::Value;
+use tokio::runtime::Handle;
+
+use crate::cluster::Cluster;
+use crate::link::{Gate, Link};
+use crate::process::{HIGH_PRIORITY, Process, ProcessSpawner};
+use crate::reserved_port::ReservedPort;
+use crate::{LabError, Listener, NodeId, secrets};
+use tanist::adapters::clock;
+
+pub const NODE_IDS: [u8; 3] = [1, 2, 3];
+
+/// Long, because a command can take seconds while the trio elects a leader.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Mode `auto`, with short times for tests.
+const AUTO: [&str; 3] = ["act.mode = \"auto\"", "act.failback_after = \"1s\"", "detect.healthy_after = \"1s\""];
+
+#[derive(Debug, Clone)]
+pub struct TrioOptions {
+    pub program: PathBuf,
+    /// Settings other than addresses and folders, as lines of TOML such as `act.mode = "auto"`.
+    pub settings: Vec<String>,
+    /// The value of `node.cluster`, which ties the nodes to one Kafka cluster.
+    pub cluster_id: Option<String>,
+}
+
+impl TrioOptions {
+    /// Returns the options of a trio in mode `auto`, with short times for tests.
+    pub fn auto(program: impl Into<PathBuf>) -> Self {
+        Self { program: program.into(), settings: AUTO.map(str::to_owned).to_vec(), cluster_id: None }
+    }
+
+    /// Adds a setting, or replaces the one with the same key.
+    pub fn with_setting(mut self, name: &str, value: &str) -> Self {
+        self.settings.retain(|line| line.split(" = ").next() != Some(name));
+        self.settings.push(format!("{name} = {value}"));
+        self
+    }
+}
+
+#[derive(Debug)]
+pub struct Trio {
+    options: TrioOptions,
+    nodes: Vec<TrioNode>,
+    /// The nodes at both ends of a connection (client first), and its proxy.
+    links: Vec<(u8, u8, Link)>,
+    spawner: ProcessSpawner,
+    folder: PathBuf,
+}
+
+#[derive(Debug)]
+struct TrioNode {
+    id: u8,
+    config: PathBuf,
+    folder: PathBuf,
+    process: Mutex<Option<Process>>,
+    port: ReservedPort,
+    http_port: ReservedPort,
+}
+
+#[derive(Debug, Clone)]
+pub struct CommandOutput {
+    pub exit_code: i32,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+impl CommandOutput {
+    pub fn json(&self) -> Result<Value, LabError> {
+        serde_json::from_str(&self.stdout).map_err(|error| LabError::Command {
+            command: "tanist -o json".to_owned(),
+            output: format!("{error}: {}{}", self.stdout, self.stderr),
+        })
+    }
+}
+
+impl Trio {
+    pub async fn start(cluster: &Cluster, folder: &Path, options: TrioOptions) -> Result<Self, LabError> {
+        let trio = Self::prepare(cluster, folder, options)?;
+        trio.init().await?;
+        for id in NODE_IDS {
+            trio.start_node(id)?;
+        }
+        Ok(trio)
+    }
+
+    pub async fn init(&self) -> Result<(), LabError> {
+        for id in NODE_IDS {
+            let output = self.run_command(id, &["node", "init"]).await?;
+            if output.exit_code != 0 {
+                return Err(LabError::Command { command: format!("tanist node init ({id})"), output: output.stderr });
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the settings files of three nodes. Does not start anything.
+    pub fn prepare(cluster: &Cluster, folder: &Path, options: TrioOptions) -> Result<Self, LabError> {
+        let ports: Vec<ReservedPort> = NODE_IDS.iter().map(|_| ReservedPort::any()).collect::<Result<_, _>>()?;
+        let mut links = Vec::new();
+        for from in NODE_IDS {
+            for (to, port) in NODE_IDS.iter().zip(&ports).filter(|(to, _)| **to != from) {
+                links.push((from, *to, Link::open(&Handle::current(), port.address())?));
+            }
+        }
+        create_certificates(folder, &options.program)?;
+        let mut nodes = Vec::new();
+        for (id, port) in NODE_IDS.iter().zip(ports) {
+            let node_folder = folder.join(format!("n{id}"));
+            fs::create_dir_all(&node_folder).map_err(LabError::file("make", &node_folder))?;
+            let config = node_folder.join("tanist.toml");
+            let http_port = ReservedPort::any()?;
+            let files = NodeFiles { id: *id, folder: &node_folder, port: &port, http_port: &http_port };
+            let text = settings(&files, &links, cluster, &options);
+            fs::write(&config, text).map_err(LabError::file("write", &config))?;
+            let process = Mutex::new(None);
+            nodes.push(TrioNode { id: *id, config, folder: node_folder, process, port, http_port });
+        }
+        Ok(Self { options, nodes, links, spawner: ProcessSpawner::start()?, folder: folder.to_owned() })
+    }
+
+    pub fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    pub fn config(&self, id: u8) -> Result<&Path, LabError> {
+        Ok(&self.node(id)?.config)
+    }
+
+    pub fn data_dir(&self, id: u8) -> Result<PathBuf, LabError> {
+        Ok(self.node(id)?.folder.join("data"))
+    }
+
+    /// Returns the address of a node's HTTP port for monitoring.
+    pub fn http_address(&self, id: u8) -> Result<SocketAddr, LabError> {
+        Ok(self.node(id)?.http_port.address())
+    }
+
+    /// Returns the address where a node expects the other nodes.
+    pub fn node_address(&self, id: u8) -> Result<SocketAddr, LabError> {
+        Ok(self.node(id)?.port.address())
+    }
+
+    pub fn start_node(&self, id: u8) -> Result<(), LabError> {
+        let node = self.node(id)?;
+        let (tanist, config) = (self.options.program.display().to_string(), node.config.display().to_string());
+        let program =
+            ["nice", "-n", &HIGH_PRIORITY.to_string(), &tanist, "run", "--config", &config].map(str::to_owned);
+        let process = self.spawner.spawn(&format!("tanist n{id}"), &program, &node.folder.join("log"))?;
+        *lock(&node.process) = Some(process);
+        Ok(())
+    }
+
+    pub fn signal(&self, id: u8, signal: Signal) -> Result<(), LabError> {
+        lock(&self.node(id)?.process).as_ref().map_or(Ok(()), |process| process.signal(signal))
+    }
+
+    /// Kills a node's process and waits until it has exited.
+    pub fn kill_node(&self, id: u8) -> Result<(), LabError> {
+        // Dropping the process kills and reaps it.
+        drop(lock(&self.node(id)?.process).take());
+        Ok(())
+    }
+
+    /// Cuts, freezes or opens all connections between this node and the other two.
+    pub fn set_peer_links(&self, id: u8, gate: Gate) {
+        for (_, _, link) in self.links.iter().filter(|(from, to, _)| *from == id || *to == id) {
+            link.set(|mode| mode.gate = gate);
+        }
+    }
+
+    pub fn pid(&self, id: u8) -> Option<u32> {
+        lock(&self.node(id).ok()?.process).as_ref().map(Process::pid)
+    }
+
+    pub fn log_tail(&self, id: u8) -> String {
+        self.node(id).map_or_else(
+            |error| error.to_string(),
+            |node| lock(&node.process).as_ref().map_or_else(|| "(not running)".to_owned(), Process::log_tail),
+        )
+    }
+
+    pub fn program(&self) -> &Path {
+        &self.options.program
+    }
+
+    /// Runs a `tanist` command with this node's settings file.
+    pub async fn run_command(&self, id: u8, arguments: &[&str]) -> Result<CommandOutput, LabError> {
+        let mut command = Command::new(&self.options.program);
+        command.args(arguments).arg("--config").arg(&self.node(id)?.config).stdin(Stdio::null());
+        let text = arguments.join(" ");
+        let mut command = tokio::process::Command::from(command);
+        command.kill_on_drop(true);
+        let failed = |output: String| LabError::Command { command: format!("tanist {text}"), output };
+        let ended = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
+        let ended = ended.map_err(|_| failed(format!("no answer within {COMMAND_TIMEOUT:?}")))?;
+        let ended = ended.map_err(|error| failed(error.to_string()))?;
+        Ok(CommandOutput {
+            exit_code: ended.status.code().unwrap_or(-1),
+            stdout: String::from_utf8_lossy(&ended.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&ended.stderr).into_owned(),
+        })
+    }
+
+    /// Runs `tanist status`. Returns `None` if the node does not answer.
+    pub async fn status(&self, id: u8) -> Option<Value> {
+        self.run_command(id, &["status", "-o", "json"]).await.ok()?.json().ok()
+    }
+
+    /// Waits until all running nodes name the same leader, and returns it.
+    pub async fn await_leader(&self, within: Duration) -> Result<u8, LabError> {
+        let deadline = clock::now() + within;
+        loop {
+            let mut leaders = Vec::new();
+            for id in NODE_IDS.iter().filter(|id| self.pid(**id).is_some()) {
+                leaders.push(self.status(*id).await.and_then(|status| node_of(status.get("status")?.get("leader")?)));
+            }
+            if let Some(Some(first)) = leaders.first().copied()
+                && leaders.iter().all(|leader| *leader == Some(first))
+            {
+                return Ok(first);
+            }
+            if deadline <= clock::now() {
+                let tails: String = NODE_IDS.iter().map(|id| format!("n{id}:\n{}\n", self.log_tail(*id))).collect();
+                return Err(LabError::Command { command: "wait for a leader of the trio".to_owned(), output: tails });
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
+    fn node(&self, id: u8) -> Result<&TrioNode, LabError> {
+        self.nodes
+            .iter()
+            .find(|node| node.id == id)
+            .ok_or_else(|| LabError::Usage(format!("unknown node n{id}; use 1, 2 or 3")))
+    }
+}
+
+fn node_of(value: &Value) -> Option<u8> {
+    value.as_u64().and_then(|id| u8::try_from(id).ok())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
+/// Creates the certificates with which the nodes recognise each other, as an operator does.
+fn create_certificates(folder: &Path, program: &Path) -> Result<(), LabError> {
+    let hosts = NODE_IDS.map(|_| "localhost").join(",");
+    let mut command = Command::new(program);
+    command
+        .args(["node", "certificates", "--for", &hosts])
+        .arg("--folder")
+        .arg(folder.join(CERTIFICATES))
+        .stdin(Stdio::null());
+    let failed = |output: String| LabError::Command { command: "tanist node certificates".to_owned(), output };
+    let output = command.output().map_err(|error| failed(error.to_string()))?;
+    let text = || String::from_utf8_lossy(&output.stderr).into_owned();
+    if output.status.success() { Ok(()) } else { Err(failed(text())) }
+}
+
+/// The folder with the certificates of the nodes.
+const CERTIFICATES: &str = "certificates";
+
+struct NodeFiles<'a> {
+    id: u8,
+    folder: &'a Path,
+    port: &'a ReservedPort,
+    http_port: &'a ReservedPort,
+}
+
+fn settings(files: &NodeFiles<'_>, links: &[(u8, u8, Link)], cluster: &Cluster, options: &TrioOptions) -> String {
+    let NodeFiles { id, folder, port, http_port } = *files;
+    let list = |addresses: Vec<SocketAddr>| addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let mut text =
+        format!("node.id = {id}\nnode.data_dir = {:?}\nnode.listen = \"{}\"\n", folder.join("data"), port.address());
+    let certificates = folder.with_file_name(CERTIFICATES);
+    for (name, file) in [("cert", format!("node-{id}.crt")), ("key", format!("node-{id}.key")), ("ca", "ca.crt".into())]
+    {
+        let _ = writeln!(text, "node.tls.{name} = {:?}", certificates.join(file));
+    }
+    if let Some(cluster) = &options.cluster_id {
+        let _ = writeln!(text, "node.cluster = {cluster:?}");
+    }
+    let listener = Listener::Tanist(NodeId(id.into()));
+    let _ = writeln!(text, "kafka.bootstrap.servers = \"{}\"", list(cluster.bootstrap(listener)));
+    let (login, token_url) = (cluster.options().login(NodeId(id.into())), cluster.options().token_url.as_deref());
+    text.push_str(&secrets::tanist_settings(cluster.secrets(), login, token_url));
+    let _ = writeln!(text, "http.listen = \"{}\"\napi.socket = {:?}", http_port.address(), folder.join("sock"));
+    for line in &options.settings {
+        let _ = writeln!(text, "{line}");
+    }
+    text.push_str("peers = [\n");
+    for peer in NODE_IDS {
+        let address = links
+            .iter()
+            .find(|(from, to, _)| *from == id && *to == peer)
+            .map_or(port.address(), |(_, _, link)| link.address());
+        let _ = writeln!(text, "    {{ id = {peer}, address = \"{address}\" }},");
+    }
+    text.push_str("]\n");
+    text
+}

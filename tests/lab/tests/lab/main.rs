@@ -1,0 +1,13 @@
+//! Tests of the lab itself: its proxies, faults and real clusters. They need Java, and Maven for the first run.
+#![cfg(test)]
+
+#[path = "../../../common/alone.rs"]
+mod alone;
+#[path = "../../../common/skip.rs"]
+mod skip;
+
+mod clusters;
+mod disks;
+mod links;
+mod paths;
+mod people;
