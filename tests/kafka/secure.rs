@@ -14,7 +14,6 @@ use tanist::adapters::kafka::wire::{
     Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions, TlsOptions,
     TopicFilter, WireError,
 };
-#[cfg(feature = "soak")]
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist_lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, Login, NodeId, secrets};
 #[cfg(feature = "soak")]

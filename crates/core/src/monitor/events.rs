@@ -340,9 +340,8 @@ mod tests {
     fn new_and_deleted_topics_are_not_listed_by_partition() {
         check(
             "p0..p3 led b1 of 1,2 isr 1,2\np0..p1 led b1 of 1 isr 1 internal\n",
-            "broker b3\np0..p5 led b1 of 1,3 isr 1\n",
+            "p0..p5 led b1 of 1,3 isr 1\n",
             &[
-                r#"{"broker_restarted":{"broker":3}}"#,
                 r#"{"topic_deleted":{"topic":"t9"}}"#,
                 r#"{"partitions_added":{"topic":"t1","from":4,"to":6}}"#,
                 r#"{"left_isr":{"broker":2,"partitions":{"t1":[[0,3]]}}}"#,
@@ -360,7 +359,7 @@ mod tests {
         after.topic_settings = state(BROKERS).topic_settings;
         let changes = changes(&state(&text), &after);
         let [ClusterChange::TopicSetting { topic, name, from, to }] = &changes[..] else { panic!("{changes:?}") };
-        assert_eq!([topic, name, from, to].map(String::as_str), ["t1", "retention.ms", "102", "81"]);
+        assert_eq!([topic, name, from, to].map(String::as_str), ["t1", "retention.ms", "72", "51"]);
     }
 
     #[test]

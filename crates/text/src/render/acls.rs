@@ -279,9 +279,6 @@ mod tests {
             # Recommended: Tanist then also knows min.insync.replicas.
                   - resource: { type: topic, name: "*", patternType: literal }
                     operations: [DescribeConfigs]
-            # Recommended: Tanist then notices changes of the cluster earlier.
-                  - resource: { type: cluster }
-                    operations: [ClusterAction]
             # Optional: only `tanist change` needs these.
                   - resource: { type: cluster }
                     operations: [Create, AlterConfigs]

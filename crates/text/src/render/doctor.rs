@@ -230,18 +230,17 @@ mod tests {
               their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.
 
             What would help
-              Grant ClusterAction on the cluster, so that Tanist can notice changes within milliseconds.
+              Grant DescribeConfigs on all topics, so that Tanist can know min.insync.replicas of each topic.
               `tanist doctor --acls` prints the commands that grant missing rights.
 
             What Tanist can do on this cluster
             ABILITY                                                     POSSIBLE
             see brokers, partitions and ISRs                            yes
-            know min.insync.replicas of each topic                      yes
+            know min.insync.replicas of each topic                      no: the user lacks DescribeConfigs on all topics
             see how far replicas lag                                    yes
             tell a dead broker from one that only clients cannot reach  yes
             see reassignments                                           yes
             see disks that fail or fill up                              yes
-            notice changes within milliseconds                          no: the user lacks ClusterAction on the cluster
             move leadership                                             yes
             take a failed broker out of the ISR                         yes
             add partitions (tanist change)                              yes

@@ -270,7 +270,7 @@ mod tests {
                 2026-11-22 03:11:00  b2 is out of sync for 408 partitions: orders-0..399, payments-0, payments-2,
                                      payments-4, payments-6, payments-8 and 3 more
                 2026-11-22 03:12:00  k103 is the active controller (before: k101)
-                2026-11-22 03:12:00  b2 has restarted
+                2026-11-22 03:12:00  the process of b2 has ended
                 2026-11-22 03:12:00  b2 is back
                 2026-11-22 03:12:00  b2 leads clicks-3 (before: no leader)
                 2026-11-22 03:13:00  topic new\u{1b}[2J was created with 1 partition

@@ -354,6 +354,7 @@ impl World {
     /// Kills the broker. This node and the second one notice it.
     pub(super) fn kill(&mut self) {
         self.lose(VICTIM);
+        self.report_topology();
         self.peers_say(REFUSED);
     }
 

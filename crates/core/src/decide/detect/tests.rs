@@ -120,7 +120,7 @@ fn refusing_broker_that_has_caught_up_again_is_recovering() {
             BrokerRecovering b1: n1 Unreachable, n2 Unreachable, n3 Undecided
         "#]],
     );
-    let fenced = b1_with("refused", "caught-up records 2").replace("epoch 101", "epoch 101 fenced");
+    let fenced = b1_with("refused", "caught-up records 2").replace("b1 rack a", "b1 rack a fenced");
     check(
         &fenced,
         expect![[r#"
@@ -217,7 +217,7 @@ fn reachable_broker_that_lags_by_four_records_is_reported() {
 #[test]
 fn reachable_broker_that_is_unregistered_is_reported() {
     check(
-        &PLAIN.replace("epoch 103", "epoch 103 unregistered"),
+        &PLAIN.replace("rack c", "rack c unregistered"),
         expect![[r#"
             UnregisteredButRunning b3: n1 Undecided, n2 Undecided, n3 Undecided
         "#]],
@@ -382,7 +382,6 @@ fn newer_metadata_is_awaited_after_a_refused_connection() {
     };
     assert_eq!(awaiting("single-source\ntopology-age 100ms\n"), [BrokerId(1)].into());
     assert!(awaiting("single-source\ntopology-age 60ms\n").is_empty());
-    assert!(awaiting("topology-age 100ms\n").is_empty());
     let long = "n1 sees b1 refused 1s\nn2 sees b1 refused 1s\nsingle-source\ntopology-age 2s\n";
     assert!(awaiting(long).is_empty());
 }

@@ -53,7 +53,7 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
         [] => "-".to_owned(),
         ids => ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
     };
-    let mut text: String = (1..=brokers).map(|id| format!("broker b{id} rack r{} epoch {id}\n", id % 2)).collect();
+    let mut text: String = (1..=brokers).map(|id| format!("broker b{id} rack r{}\n", id % 2)).collect();
     for (number, (order, factor, in_sync, leader, min_isr)) in partitions.iter().enumerate() {
         let replicas = &order[..*factor];
         let chosen = |bits: usize| -> Vec<usize> {

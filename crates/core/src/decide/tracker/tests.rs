@@ -143,7 +143,11 @@ fn two_refused_connections_make_a_broker_unreachable() {
     story.probes.clear();
     story.connection_event(50, ConnectionEvent::Refused);
     assert_eq!(story.reachability(), Reachability::Refused);
-    assert_eq!(story.probes, [ProbeRequest::Quorum { excluded: [BrokerId(1)].into() }]);
+    let excluded = || [BrokerId(1)].into();
+    assert_eq!(
+        story.probes,
+        [ProbeRequest::Quorum { excluded: excluded() }, ProbeRequest::Topology { excluded: excluded(), attempt: 0 }]
+    );
     assert_eq!(story.sees(80).unchanged_for, Duration::from_millis(30));
 }
 
