@@ -5,13 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{
-    Acks, Configured, Connection, Endpoint, Options, Rights, TopicPartition, TopicView,
-};
+use tanist::adapters::kafka::wire::{Configured, Connection, Endpoint, Options, Rights, TopicPartition, TopicView};
 use tanist::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe};
 use tanist::ports::ApplyError;
 use tanist_core::control::event::NodeRole;
-use tanist_lab::{BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
+use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, KraftMode, LabRequests, Listener, NodeId};
 use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
 use tanist_model::ids::{PartitionId, Term, TopicId};
 use tanist_model::plan::{Action, Step, StepCondition};

@@ -12,10 +12,12 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
-    Acks, Answer, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Endpoints, FetchFrom,
-    METADATA_TOPIC_ID, NewTopic, Operation, Options, Order, PartitionView, ReplicaSide, ReplicationFactorChange,
-    ResponseError, Rights, TopicFilter, TopicPartition, TopicView, WireError, batches,
+    Answer, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Endpoints, NewTopic, Operation, Options,
+    Order, PartitionView, ReplicaSide, ReplicationFactorChange, ResponseError, Rights, TopicFilter, TopicPartition,
+    TopicView, WireError,
 };
+use tanist_lab::requests::{FetchFrom, METADATA_TOPIC_ID};
+use tanist_lab::{Acks, LabRequests};
 use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId};
 use tanist_model::topic_setting::TOPIC_SETTINGS;
 
@@ -286,7 +288,7 @@ async fn produced_records_can_be_fetched(kafka: &KafkaConnections) {
     };
     let fetched = body(kafka.brokers[0].fetch(&from, WITHIN).await);
     assert_eq!((fetched.error, fetched.high_watermark), (None, Some(5)));
-    let records: Vec<_> = batches(fetched.records).unwrap().into_iter().flat_map(|batch| batch.records).collect();
+    let records: Vec<_> = fetched.batches.into_iter().flat_map(|batch| batch.records).collect();
     let values: Vec<_> = records.iter().map(|record| (record.offset, record.value.as_deref().unwrap())).collect();
     assert_eq!(values[0], (1, b"record 1".as_slice()));
     assert_eq!(values.len(), 4);
@@ -394,7 +396,7 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
     println!("copying 5.4 MB with a limit of 1 MB/s took {took:?}");
     assert!(Duration::from_secs(2) < took, "the throttle had no effect: {took:?}");
     throttle(kafka, None).await;
-    assert_eq!(body(kafka.any().delete_topics(&[name.to_owned()], WITHIN).await)[0].error, None);
+    assert_eq!(body(kafka.any().delete_topics(&[name.to_owned()], WITHIN).await), None);
 }
 
 async fn observer_can_read_the_metadata_log(cluster: &Cluster, kafka: &KafkaConnections) {
@@ -415,7 +417,7 @@ async fn observer_can_read_the_metadata_log(cluster: &Cluster, kafka: &KafkaConn
     while from.offset < high_watermark {
         let fetched = body(active.fetch(&from, WITHIN).await);
         assert_eq!((fetched.error, fetched.snapshot, fetched.diverging), (None, None, None));
-        for batch in batches(fetched.records).unwrap() {
+        for batch in fetched.batches {
             assert_eq!(batch.base_offset, from.offset);
             from.offset = batch.next_offset;
             from.last_fetched_epoch = Some(batch.leader_epoch);
@@ -496,7 +498,7 @@ async fn dead_broker_can_be_unregistered(cluster: &Cluster, kafka: &KafkaConnect
 
 async fn topic_can_be_deleted(kafka: &KafkaConnections) {
     let deleted = body(kafka.any().delete_topics(&[TOPIC.to_owned()], WITHIN).await);
-    assert_eq!(deleted[0].error, None);
+    assert_eq!(deleted, None);
     eventually("the topic is deleted", || async {
         (kafka.topic().await.error == Some(ResponseError::UnknownTopicOrPartition)).then_some(())
     })

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tanist::adapters::kafka::wire::Acks;
+use tanist_lab::Acks;
 use tanist_lab::Fault;
 use tanist_lab::trio::NODE_IDS;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

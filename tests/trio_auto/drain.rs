@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Acks, Configured, Connection, Endpoint, Options, Rights, TopicPartition};
+use tanist::adapters::kafka::wire::{Configured, Connection, Endpoint, Options, Rights, TopicPartition};
+use tanist_lab::{Acks, LabRequests};
 use tanist_lab::{BrokerId, Listener, TopicPlan};
 use tanist_model::change::{ChangeId, ChangeStatus, ChangeStep, ChangeView};
 use tanist_model::ids::NodeId;

@@ -3,9 +3,8 @@
 use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::Acks;
 use tanist_lab::trio::NODE_IDS;
-use tanist_lab::{Fault, FaultKind};
+use tanist_lab::{Acks, Fault, FaultKind};
 use tanist_model::ids::BrokerEpoch;
 use tanist_model::operator::view::StatusView;
 use tanist_model::plan::Origin;

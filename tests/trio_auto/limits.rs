@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::Acks;
+use tanist_lab::Acks;
 use tanist_lab::{BrokerId, Fault, TopicPlan};
 use tanist_model::ids::{NodeId, PartitionId, TopicId};
 use tanist_model::notification::{AlertLevel, Notification};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::Acks;
+use tanist_lab::Acks;
 use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, KraftMode, TopicPlan};
 use tanist_model::ids::Rack;
 use tanist_model::notification::Notification;

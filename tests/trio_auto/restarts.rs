@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use tanist::adapters::kafka::wire::{Acks, PartitionView};
+use tanist::adapters::kafka::wire::PartitionView;
 use tanist_lab::trio::NODE_IDS;
-use tanist_lab::{Fault, FaultKind};
+use tanist_lab::{Acks, Fault, FaultKind};
 use tanist_model::finding::FindingKind;
 use tanist_model::record::Body;
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Acks, TopicView};
+use tanist::adapters::kafka::wire::TopicView;
 use tanist::config;
 use tanist_core::decide::evaluate::{ReplayResult, replay};
 use tanist_lab::client::{LoadOptions, Probe, SteadyLoad, final_read};
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
-use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, FaultKind, Listener, TopicPlan};
+use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, FaultKind, Listener, TopicPlan};
 use tanist_model::ids::{IncidentId, NodeId};
 use tanist_model::observation::Reachability;
 use tanist_model::operator::AuditEntry;

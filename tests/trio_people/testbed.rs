@@ -6,9 +6,9 @@ use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Acks, TopicView};
+use tanist::adapters::kafka::wire::TopicView;
 use tanist_lab::client::{LoadOptions, Probe, SteadyLoad, final_read};
-use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, TopicPlan};
+use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, Listener, TopicPlan};
 use tokio::runtime::Runtime;
 
 use crate::alone::alone;

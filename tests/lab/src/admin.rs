@@ -9,7 +9,7 @@ use tokio::time;
 
 use crate::cluster::Cluster;
 use crate::secrets;
-use crate::{BrokerId, LabError, Listener};
+use crate::{BrokerId, LabError, LabRequests, Listener};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Connection, ElectionKind, Endpoint, NewTopic, Options, Order, PartitionOutcome, PartitionView, Reassigning,
@@ -89,7 +89,7 @@ impl Cluster {
         let failed = |answer: String| LabError::Kafka { action: "set a password".to_owned(), answer };
         let broker = self.connect_any_broker().await?;
         let answer = broker.set_password(secrets::USER, mechanism, password, CALL_TIMEOUT).await;
-        match answer.map_err(|error| failed(error_chain(&error)))?.body.into_iter().flatten().next() {
+        match answer.map_err(|error| failed(error_chain(&error)))?.body {
             Some(error) => Err(failed(error.to_string())),
             None => Ok(()),
         }

@@ -16,6 +16,7 @@ pub mod error;
 pub mod jars;
 pub mod link;
 pub mod options;
+pub mod requests;
 pub mod secrets;
 pub mod trio;
 
@@ -38,7 +39,9 @@ pub use cluster::Cluster;
 pub use error::LabError;
 pub use model_server::ModelServer;
 pub use options::{Authorization, ClusterOptions, DiskKind, KafkaTimeouts, KraftMode, Login};
+pub use requests::LabRequests;
 pub use tanist_model::ids::{BrokerId, ControllerId, NodeId};
 pub use tanist_sim::kafka::fault::{
     AffectedListeners, Direction, Fault, FaultKind, FaultTarget, Listener, TANIST_NODES,
 };
+pub use tanist_sim::kafka::protocol::Acks;

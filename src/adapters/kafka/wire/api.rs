@@ -29,19 +29,20 @@ pub enum Api {
     ListGroups,
     /// The positions of consumer groups.
     OffsetFetch,
-    Fetch,
-    Produce,
     CreateTopics,
-    DeleteTopics,
     /// Adds partitions to a topic.
     CreatePartitions,
     ElectLeaders,
     AlterPartitionReassignments,
     IncrementalAlterConfigs,
-    /// Sets the password of a user. Only the lab sends it.
-    AlterUserScramCredentials,
     UnregisterBroker,
-    /// A heartbeat in the name of a broker, which fences it. Only the lab sends it.
+    // Only the lab can encode the following requests. They are listed so that its connections check rights and versions too.
+    Fetch,
+    Produce,
+    DeleteTopics,
+    /// Sets the password of a user.
+    AlterUserScramCredentials,
+    /// A heartbeat in the name of a broker, which fences it.
     BrokerHeartbeat,
 }
 

@@ -73,21 +73,21 @@ impl<T> Answer<T> {
 }
 
 /// A decoded answer: the fields that most answers have, and the body.
-pub(super) struct Decoded<T> {
-    pub(super) throttle_ms: i32,
-    pub(super) error: Option<ResponseError>,
-    pub(super) message: Option<String>,
-    pub(super) body: T,
+pub struct Decoded<T> {
+    pub throttle_ms: i32,
+    pub error: Option<ResponseError>,
+    pub message: Option<String>,
+    pub body: T,
 }
 
 impl<T> Decoded<T> {
-    pub(super) fn of(throttle_ms: i32, body: T) -> Self {
+    pub fn of(throttle_ms: i32, body: T) -> Self {
         Self { throttle_ms, error: None, message: None, body }
     }
 }
 
 /// Decodes the body of an answer in the given version.
-pub(super) type Decoder<T> = fn(&mut Reader, i16) -> Result<Decoded<T>, Malformed>;
+pub type Decoder<T> = fn(&mut Reader, i16) -> Result<Decoded<T>, Malformed>;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct VersionedApi {
@@ -246,7 +246,7 @@ impl Connection {
     }
 
     /// Sends a request in the negotiated version and decodes its answer.
-    pub(super) async fn call<T>(
+    pub async fn call<T>(
         &self,
         api: Api,
         request: &impl Encodable,

@@ -10,9 +10,12 @@ use super::connection::{Decoded, Decoder, read_answer};
 use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
-    Api, Operation, acls, admin, batches, cluster, fetch, groups, lab_requests, log_dirs, login, moves, offsets,
-    produce, quorum, topics, topology, unregister, versions,
+    Api, Operation, acls, admin, cluster, groups, log_dirs, login, moves, offsets, quorum, topics, topology,
+    unregister, versions,
 };
+
+const LAB_REQUESTS: [Api; 5] =
+    [Api::Fetch, Api::Produce, Api::DeleteTopics, Api::AlterUserScramCredentials, Api::BrokerHeartbeat];
 
 fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
     fn decode_to_text<T: std::fmt::Debug>(
@@ -28,7 +31,6 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::ApiVersions => decode_to_text(api, version, bytes, versions::read),
         Api::SaslHandshake => decode_to_text(api, version, bytes, login::decode_handshake),
         Api::SaslAuthenticate => decode_to_text(api, version, bytes, login::decode_authenticate),
-        Api::AlterUserScramCredentials => decode_to_text(api, version, bytes, lab_requests::decode_passwords),
         Api::Metadata => decode_to_text(api, version, bytes, topology::decode),
         Api::DescribeTopicPartitions => decode_to_text(api, version, bytes, topics::decode),
         Api::DescribeCluster => decode_to_text(api, version, bytes, cluster::decode),
@@ -40,16 +42,13 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::DescribeAcls => decode_to_text(api, version, bytes, acls::decode),
         Api::ListGroups => decode_to_text(api, version, bytes, groups::decode_groups),
         Api::OffsetFetch => decode_to_text(api, version, bytes, groups::decode_topics),
-        Api::Fetch => decode_to_text(api, version, bytes, fetch::decode_fetch),
-        Api::Produce => decode_to_text(api, version, bytes, produce::decode),
         Api::CreateTopics => decode_to_text(api, version, bytes, admin::decode_create),
-        Api::DeleteTopics => decode_to_text(api, version, bytes, lab_requests::decode_delete),
         Api::CreatePartitions => decode_to_text(api, version, bytes, admin::decode_create_partitions),
         Api::ElectLeaders => decode_to_text(api, version, bytes, moves::decode_elect),
         Api::AlterPartitionReassignments => decode_to_text(api, version, bytes, moves::decode_reassign),
         Api::IncrementalAlterConfigs => decode_to_text(api, version, bytes, admin::decode_altered),
         Api::UnregisterBroker => decode_to_text(api, version, bytes, unregister::decode_unregister),
-        Api::BrokerHeartbeat => decode_to_text(api, version, bytes, lab_requests::decode_fence),
+        _ => panic!("only the lab decodes {api}"),
     }
 }
 
@@ -60,7 +59,6 @@ fn sample_of_each_answer_is_decoded_completely() {
         ApiVersions v3: Features { offered: {3: (0, 13)}, finalized: {"eligible.leader.replicas.version": 1} } throttle=0 error=None message=None
         SaslHandshake v1: ["PLAIN", "SCRAM-SHA-512"] throttle=0 error=Some(UnsupportedSaslMechanism) message=None
         SaslAuthenticate v2: AuthenticateAnswer { message: b"\x01\x02", session: Some(5s) } throttle=0 error=None message=Some("")
-        AlterUserScramCredentials v0: [Some(ResourceNotFound)] throttle=0 error=None message=None
         Metadata v12: Topology { cluster_id: Some("c"), brokers: [BrokerNode { id: 1, endpoint: Endpoint { host: "h", port: 9092 }, rack: Some("a") }, BrokerNode { id: 2, endpoint: Endpoint { host: "h", port: 9092 }, rack: None }], topics: [TopicView { name: "orders", id: 00000000-0000-0000-0000-000000000009, internal: false, error: None, partitions: [PartitionView { index: 0, error: None, leader: Some(1), leader_epoch: Some(7), replicas: [1, 2], isr: [2], offline: [1] }, PartitionView { index: 1, error: Some(LeaderNotAvailable), leader: None, leader_epoch: Some(7), replicas: [1, 2], isr: [2], offline: [1] }] }] } throttle=3 error=None message=None
         DescribeTopicPartitions v0: Page { topics: [TopicView { name: "t", id: 00000000-0000-0000-0000-000000000002, internal: false, error: None, partitions: [PartitionView { index: 3, error: None, leader: None, leader_epoch: Some(4), replicas: [1, 2, 3], isr: [], elr: [2], last_known_elr: [], offline: [1] }] }], next: Some(TopicPartition { topic: "t", partition: 4 }) } throttle=0 error=None message=None
         DescribeCluster v1: ClusterView { cluster_id: "c", controller: None, nodes: [RegisteredBroker { id: 5, endpoint: Endpoint { host: "h", port: 1 }, rack: None, fenced: false }], includes_fenced: false } throttle=0 error=None message=None
@@ -75,17 +73,13 @@ fn sample_of_each_answer_is_decoded_completely() {
         DescribeAcls v3: {Cluster, Topic("*"), TopicsWithPrefix("audit-")} throttle=0 error=None message=Some("")
         ListGroups v3: ["readers"] throttle=0 error=None message=None
         OffsetFetch v8: [("readers", ["orders"])] throttle=0 error=None message=None
-        Fetch v13: Fetched { error: None, high_watermark: Some(8), log_start: None, leader: Some((1, 4)), diverging: Some(EpochEnd { epoch: 3, end_offset: 5 }), snapshot: Some(SnapshotId { end_offset: 6, epoch: 2 }), records: b"abc" } throttle=0 error=None message=None
-        Produce v9: [Appended { partition: TopicPartition { topic: "t", partition: 0 }, offset: Ok(12) }, Appended { partition: TopicPartition { topic: "t", partition: 1 }, offset: Err(NotEnoughReplicas) }] throttle=0 error=None message=None
         CreateTopics v7: [TopicOutcome { name: Some("t"), id: 00000000-0000-0000-0000-000000000003, error: None, message: Some("") }] throttle=0 error=None message=None
-        DeleteTopics v6: [TopicOutcome { name: Some("t"), id: 00000000-0000-0000-0000-000000000003, error: None, message: None }] throttle=0 error=None message=None
         CreatePartitions v3: [TopicOutcome { name: Some("t"), id: 00000000-0000-0000-0000-000000000000, error: Some(InvalidPartitions), message: Some("no") }] throttle=0 error=None message=None
         ElectLeaders v2: [PartitionOutcome { partition: TopicPartition { topic: "t", partition: 0 }, error: Some(ElectionNotNeeded), message: Some("not needed") }] throttle=0 error=None message=None
         AlterPartitionReassignments v0: [PartitionOutcome { partition: TopicPartition { topic: "t", partition: 2 }, error: None, message: None }] throttle=0 error=None message=Some("")
         AlterPartitionReassignments v1: [PartitionOutcome { partition: TopicPartition { topic: "t", partition: 2 }, error: None, message: None }] throttle=0 error=None message=Some("")
         IncrementalAlterConfigs v1: [Altered { of: Topic("t"), error: None, message: Some("") }, Altered { of: Broker(3), error: Some(InvalidRequest), message: Some("no") }] throttle=0 error=None message=None
         UnregisterBroker v0: () throttle=0 error=Some(BrokerIdNotRegistered) message=Some("")
-        BrokerHeartbeat v0: Fenced { caught_up: false, fenced: true, should_shut_down: false } throttle=0 error=None message=None
     "#]]);
 }
 
@@ -119,7 +113,7 @@ fn permissions_are_decoded_from_kafkas_bits() {
 #[test]
 fn decoding_samples_cover_every_supported_version() {
     let samples = samples();
-    for api in Api::ALL {
+    for api in Api::ALL.into_iter().filter(|api| !LAB_REQUESTS.contains(api)) {
         let versions = api.versions();
         for version in [versions.min, versions.max] {
             assert!(samples.iter().any(|s| s.api == api && s.version == version), "{api} v{version}");
@@ -162,7 +156,6 @@ proptest! {
         for Sample { api, version, .. } in samples() {
             let _ = read(api, version, bytes.clone().into());
         }
-        let _ = batches(bytes.into());
     }
 
     #[test]
@@ -178,35 +171,5 @@ proptest! {
             bytes[at] = byte;
         }
         let _ = read(*api, *version, bytes.into());
-    }
-
-    #[test]
-    fn corrupted_batch_is_refused(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
-        let original = produce::batch(&Bytes::from_static(b"a value"), 17).unwrap();
-        let mut bytes = original.to_vec();
-        let at = at.index(bytes.len());
-        bytes[at] = byte;
-        let read = batches(bytes.into());
-        // The checksum covers all bytes from here on.
-        if 17 <= at && byte != original[at] {
-            prop_assert!(read.is_err());
-        }
-    }
-}
-
-#[test]
-fn complete_batches_are_decoded_and_incomplete_one_ignored() {
-    let batch = produce::batch(&Bytes::from_static(b"a value"), 17).unwrap();
-    let two = [batch.as_ref(), batch.as_ref()].concat();
-    let read = batches(two.clone().into()).unwrap();
-    assert_eq!(read.len(), 2);
-    assert_eq!((read[0].base_offset, read[0].next_offset, read[0].control), (0, 1, false));
-    assert_eq!(read[0].records[0].value.as_deref(), Some(b"a value".as_slice()));
-    for missing in 1..batch.len() {
-        assert_eq!(
-            batches(two[..two.len() - missing].to_vec().into()).unwrap().len(),
-            1,
-            "the last {missing} bytes are missing"
-        );
     }
 }

@@ -287,7 +287,7 @@ impl UserCallback {
 }
 
 /// Applies PBKDF2 to a password, with the hash function of the SCRAM mechanism.
-pub(super) fn salt_password(mechanism: SaslMechanism, password: &[u8], salt: &[u8], rounds: NonZeroU32) -> Vec<u8> {
+pub fn salt_password(mechanism: SaslMechanism, password: &[u8], salt: &[u8], rounds: NonZeroU32) -> Vec<u8> {
     let (algorithm, length) = match mechanism {
         SaslMechanism::ScramSha256 => (pbkdf2::PBKDF2_HMAC_SHA256, 32),
         SaslMechanism::ScramSha512 | SaslMechanism::Plain | SaslMechanism::OauthBearer => {

@@ -95,11 +95,11 @@ impl Connection {
 }
 
 /// Converts a time limit for Kafka, so that the controller stops when the caller does.
-pub(super) fn millis(within: Duration) -> i32 {
+pub fn millis(within: Duration) -> i32 {
     i32::try_from(within.as_millis()).unwrap_or(i32::MAX)
 }
 
-pub(super) fn topic_name(name: &str) -> TopicName {
+pub fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 

@@ -8,14 +8,12 @@ use std::time::Duration;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, Endpoint, ResponseError, WireError};
 
-pub const METADATA_TOPIC: &str = "__cluster_metadata";
-pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
+const METADATA_TOPIC: &str = "__cluster_metadata";
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Quorum {

@@ -33,12 +33,8 @@ impl Reader {
         Self { bytes }
     }
 
-    pub fn remaining(&self) -> usize {
-        self.bytes.len()
-    }
-
-    pub fn rest(&self) -> &[u8] {
-        &self.bytes
+    pub fn take_rest(&mut self) -> Bytes {
+        std::mem::take(&mut self.bytes)
     }
 
     pub fn malformed(&self, what: &'static str) -> Malformed {
@@ -51,7 +47,6 @@ impl Reader {
         i16 -> i16, try_get_i16;
         u16 -> u16, try_get_u16;
         i32 -> i32, try_get_i32;
-        u32 -> u32, try_get_u32;
         i64 -> i64, try_get_i64;
         u128 -> u128, try_get_u128;
     }
@@ -65,32 +60,12 @@ impl Reader {
     }
 
     pub fn uvarint(&mut self) -> Result<u32, Malformed> {
-        let wide = self.uvarlong_up_to(5)?;
-        u32::try_from(wide).map_err(|_wide| self.malformed("a varint is wider than 32 bits"))
-    }
-
-    pub fn varint(&mut self) -> Result<i32, Malformed> {
-        let raw = self.uvarint()?;
-        Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
-    }
-
-    pub fn varlong(&mut self) -> Result<i64, Malformed> {
-        let raw = self.uvarlong_up_to(10)?;
-        Ok((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
-    }
-
-    fn uvarlong_up_to(&mut self, bytes_max: u32) -> Result<u64, Malformed> {
         let mut value = 0_u64;
-        for position in 0..bytes_max {
+        for position in 0..5 {
             let byte = u64::from(self.u8()?);
-            let bits = byte & 0x7f;
-            let shifted = bits << (7 * position);
-            if shifted >> (7 * position) != bits {
-                return Err(self.malformed("a varint is wider than 64 bits"));
-            }
-            value |= shifted;
+            value |= (byte & 0x7f) << (7 * position);
             if byte & 0x80 == 0 {
-                return Ok(value);
+                return u32::try_from(value).map_err(|_wide| self.malformed("a varint is wider than 32 bits"));
             }
         }
         Err(self.malformed("a varint does not end"))

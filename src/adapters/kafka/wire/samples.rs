@@ -2,13 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsResponse, AlterUserScramCredentialsResponse, ApiKey, ApiVersionsResponse,
-    BrokerHeartbeatResponse, BrokerId, CreatePartitionsResponse, CreateTopicsResponse, DeleteTopicsResponse,
-    DescribeAclsResponse, DescribeClusterResponse, DescribeConfigsResponse, DescribeLogDirsResponse,
-    DescribeQuorumResponse, DescribeTopicPartitionsResponse, ElectLeadersResponse, FetchResponse, GroupId,
+    AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsResponse, BrokerId, CreatePartitionsResponse,
+    CreateTopicsResponse, DescribeAclsResponse, DescribeClusterResponse, DescribeConfigsResponse,
+    DescribeLogDirsResponse, DescribeQuorumResponse, DescribeTopicPartitionsResponse, ElectLeadersResponse, GroupId,
     IncrementalAlterConfigsResponse, ListGroupsResponse, ListOffsetsResponse, ListPartitionReassignmentsResponse,
-    MetadataResponse, OffsetFetchResponse, ProduceResponse, ProducerId, SaslAuthenticateResponse,
-    SaslHandshakeResponse, TopicName, UnregisterBrokerResponse,
+    MetadataResponse, OffsetFetchResponse, SaslAuthenticateResponse, SaslHandshakeResponse, TopicName,
+    UnregisterBrokerResponse,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use uuid::Uuid;
@@ -175,37 +174,6 @@ fn settings() -> DescribeConfigsResponse {
     DescribeConfigsResponse::default().with_results(vec![found.with_configs(vec![entry]), refused.with_error_code(31)])
 }
 
-fn fetched() -> FetchResponse {
-    use kafka_protocol::messages::fetch_response::{
-        AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, PartitionData, SnapshotId,
-    };
-    let aborted = AbortedTransaction::default().with_producer_id(ProducerId(1)).with_first_offset(2);
-    let partition = PartitionData::default()
-        .with_high_watermark(8)
-        .with_last_stable_offset(8)
-        .with_log_start_offset(-1)
-        .with_diverging_epoch(EpochEndOffset::default().with_epoch(3).with_end_offset(5))
-        .with_current_leader(LeaderIdAndEpoch::default().with_leader_id(BrokerId(1)).with_leader_epoch(4))
-        .with_snapshot_id(SnapshotId::default().with_end_offset(6).with_epoch(2))
-        .with_aborted_transactions(Some(vec![aborted]))
-        .with_records(Some(Bytes::from_static(b"abc")));
-    FetchResponse::default().with_responses(vec![
-        FetchableTopicResponse::default().with_topic_id(Uuid::from_u128(1)).with_partitions(vec![partition]),
-    ])
-}
-
-fn appended() -> ProduceResponse {
-    use kafka_protocol::messages::produce_response::{
-        BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
-    };
-    let yes = PartitionProduceResponse::default().with_base_offset(12);
-    let wrong = BatchIndexAndErrorMessage::default().with_batch_index_error_message(Some(text("bad")));
-    let no = PartitionProduceResponse::default().with_index(1).with_error_code(19).with_record_errors(vec![wrong]);
-    ProduceResponse::default().with_responses(vec![
-        TopicProduceResponse::default().with_name(topic("t")).with_partition_responses(vec![yes, no]),
-    ])
-}
-
 fn created() -> CreateTopicsResponse {
     use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
     let config = CreatableTopicConfigs::default().with_name(text("n")).with_value(Some(text("v")));
@@ -235,12 +203,6 @@ fn altered() -> IncrementalAlterConfigsResponse {
         .with_error_code(42)
         .with_error_message(Some(text("no")));
     IncrementalAlterConfigsResponse::default().with_responses(vec![done, refused])
-}
-
-fn deleted() -> DeleteTopicsResponse {
-    use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
-    let gone = DeletableTopicResult::default().with_name(Some(topic("t"))).with_topic_id(Uuid::from_u128(3));
-    DeleteTopicsResponse::default().with_responses(vec![gone])
 }
 
 fn elected() -> ElectLeadersResponse {
@@ -293,12 +255,6 @@ fn logged_in() -> SaslAuthenticateResponse {
     SaslAuthenticateResponse::default().with_auth_bytes(vec![1, 2].into()).with_session_lifetime_ms(5_000)
 }
 
-fn passwords_set() -> AlterUserScramCredentialsResponse {
-    use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
-    let refused = AlterUserScramCredentialsResult::default().with_user(text("u")).with_error_code(91);
-    AlterUserScramCredentialsResponse::default().with_results(vec![refused])
-}
-
 fn acls() -> DescribeAclsResponse {
     use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
     let acl = AclDescription::default().with_principal(text("User:a")).with_host(text("*"));
@@ -337,14 +293,12 @@ fn positions() -> OffsetFetchResponse {
 
 pub(super) fn samples() -> Vec<Sample> {
     let bare = ApiVersionsResponse::default().with_api_keys(offered().api_keys);
-    let fenced = BrokerHeartbeatResponse::default().with_is_fenced(true);
     let kept = reassigned();
     vec![
         sample(Api::ApiVersions, 0, &bare),
         sample(Api::ApiVersions, 3, &offered()),
         sample(Api::SaslHandshake, 1, &offered_mechanisms()),
         sample(Api::SaslAuthenticate, 2, &logged_in()),
-        sample(Api::AlterUserScramCredentials, 0, &passwords_set()),
         sample(Api::Metadata, 12, &metadata()),
         sample(Api::DescribeTopicPartitions, 0, &eligible()),
         sample(Api::DescribeCluster, 1, &nodes(1)),
@@ -359,16 +313,12 @@ pub(super) fn samples() -> Vec<Sample> {
         sample(Api::DescribeAcls, 3, &acls()),
         sample(Api::ListGroups, 3, &groups()),
         sample(Api::OffsetFetch, 8, &positions()),
-        sample(Api::Fetch, 13, &fetched()),
-        sample(Api::Produce, 9, &appended()),
         sample(Api::CreateTopics, 7, &created()),
-        sample(Api::DeleteTopics, 6, &deleted()),
         sample(Api::CreatePartitions, 3, &extended()),
         sample(Api::ElectLeaders, 2, &elected()),
         sample(Api::AlterPartitionReassignments, 0, &kept),
         sample(Api::AlterPartitionReassignments, 1, &reassigned().with_allow_replication_factor_change(false)),
         sample(Api::IncrementalAlterConfigs, 1, &altered()),
         sample(Api::UnregisterBroker, 0, &UnregisterBrokerResponse::default().with_error_code(102)),
-        sample(Api::BrokerHeartbeat, 0, &fenced),
     ]
 }

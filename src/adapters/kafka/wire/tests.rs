@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use super::fake_broker::{FakeBroker, Peer, all_versions, frame};
 use super::{
-    Acks, Api, CloseReason, Connection, Endpoint, Obstacle, Options, ResponseError, Rights, Sent, TopicFilter,
-    TopicPartition, WireError,
+    Api, CloseReason, Connection, Endpoint, Obstacle, Options, ResponseError, Rights, Sent, TopicFilter, WireError,
 };
-use tanist_model::login::SaslMechanism;
 use tokio::io::AsyncWriteExt;
 
 const SHORT: Duration = Duration::from_millis(200);
@@ -159,8 +157,8 @@ async fn request_behind_a_blocked_one_is_not_sent() {
     .await;
     let options = Options::new(Rights::ReadWrite);
     let connection = Connection::open(&broker.endpoint, &options).await.unwrap();
-    let large = vec![(TopicPartition::new("t", 0), bytes::Bytes::from(vec![0; 12 << 20]))];
-    let first = connection.produce(&large, Acks::All, SHORT).await.unwrap_err();
+    let large = vec!["g".repeat(1 << 10); 12 << 10];
+    let first = connection.topics_of_groups(&large, SHORT).await.unwrap_err();
     assert!(matches!(first, WireError::Unanswered { .. }), "{first}");
     let second = connection.log_dirs(SHORT).await.unwrap_err();
     assert!(matches!(second, WireError::Unreachable { why: Obstacle::NeverItsTurn, .. }), "{second}");
@@ -253,18 +251,18 @@ async fn read_only_connection_refuses_requests_that_change_kafka() {
     })
     .await;
     let connection = open(&broker).await;
-    let refused = [
+    let mut refused = vec![
         connection.elect(super::ElectionKind::Preferred, &[], LONG).await.unwrap_err(),
         connection.reassign(&[], super::ReplicationFactorChange::Forbidden, LONG).await.unwrap_err(),
         connection.unregister(1, LONG).await.unwrap_err(),
-        connection.fence(1, 1, 1, LONG).await.unwrap_err(),
-        connection.produce(&[], Acks::All, LONG).await.unwrap_err(),
         connection.create_topics(&[], LONG).await.unwrap_err(),
-        connection.delete_topics(&[], LONG).await.unwrap_err(),
         connection.create_partitions("t", 2, &[], LONG).await.unwrap_err(),
         connection.alter(&super::Configured::Broker(1), &[], LONG).await.unwrap_err(),
-        connection.set_password("u", SaslMechanism::ScramSha512, None, LONG).await.unwrap_err(),
     ];
+    let body = kafka_protocol::messages::ApiVersionsRequest::default();
+    for api in [Api::Produce, Api::DeleteTopics, Api::AlterUserScramCredentials, Api::BrokerHeartbeat] {
+        refused.push(connection.call(api, &body, super::versions::read, LONG).await.unwrap_err());
+    }
     let changing = Api::ALL.iter().filter(|api| api.touch() == super::Touch::Changes).count();
     assert_eq!(refused.len(), changing, "a request that changes Kafka is missing from this test");
     for error in refused {

@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use crate::admin::{self, error_chain};
 use crate::cluster::Cluster;
-use crate::{BrokerId, LabError, Listener};
-use tanist::adapters::kafka::wire::{Connection, FetchFrom, PartitionView, TopicView, batches};
+use crate::requests::FetchFrom;
+use crate::{BrokerId, LabError, LabRequests, Listener};
+use tanist::adapters::kafka::wire::{Connection, PartitionView, TopicView};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordLocation {
@@ -160,12 +161,11 @@ async fn read_to_end(connection: &Connection, topic: &TopicView, partition: i32)
         }
         let end = fetched.high_watermark.ok_or("no high watermark")?;
         (replica_log.log_start, replica_log.high_watermark) = (fetched.log_start, Some(end));
-        let batches = batches(fetched.records).map_err(|error| error_chain(&error))?;
-        let Some(next) = batches.last().map(|batch| batch.next_offset) else {
+        let Some(next) = fetched.batches.last().map(|batch| batch.next_offset) else {
             // An empty response before the end would hide lost records.
             return if end <= offset { Ok(replica_log) } else { Err(format!("nothing at offset {offset} of {end}")) };
         };
-        for batch in &batches {
+        for batch in &fetched.batches {
             replica_log.batches.push((batch.base_offset, batch.next_offset, batch.leader_epoch));
             for record in &batch.records {
                 let value = record.value.as_ref().and_then(|value| std::str::from_utf8(value).ok());

@@ -16,8 +16,9 @@ use tokio::time;
 
 use crate::admin;
 use crate::client::leader_map::{self, LeaderMap};
+use crate::{Acks, LabRequests};
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Acks, Connection, TopicPartition};
+use tanist::adapters::kafka::wire::{Connection, TopicPartition};
 
 #[derive(Debug, Clone)]
 pub struct Probe {

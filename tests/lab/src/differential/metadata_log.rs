@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::metadata_records::{self as records, MetadataRecord};
-use crate::LabError;
 use crate::admin::error_chain;
-use tanist::adapters::kafka::wire::{Connection, FetchFrom, METADATA_TOPIC_ID, WireError, batches};
+use crate::requests::{FetchFrom, METADATA_TOPIC_ID};
+use crate::{LabError, LabRequests};
+use tanist::adapters::kafka::wire::{Connection, WireError};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::topology::BrokerState;
 use tanist_sim::differential::reading::{ObservedPartition, ObservedRegistration, PartitionMetadata};
@@ -75,7 +76,7 @@ impl MetadataLog {
                 let answer = format!("{:?} {:?} {:?}", fetched.error, fetched.snapshot, fetched.diverging);
                 return Err(LabError::Kafka { action: "read the metadata log from its beginning".to_owned(), answer });
             }
-            for batch in batches(fetched.records).map_err(|malformed| invalid(&malformed))? {
+            for batch in fetched.batches {
                 if !batch.control {
                     for value in batch.records.into_iter().filter_map(|record| record.value) {
                         self.apply(records::decode_record(value).map_err(|malformed| invalid(&malformed))?);

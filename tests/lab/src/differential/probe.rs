@@ -8,11 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time;
 
-use crate::Listener;
 use crate::cluster::Cluster;
+use crate::{Acks, LabRequests, Listener};
 use tanist::adapters::kafka::wire::{
-    Acks, Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide, ResponseError, Rights,
-    TopicFilter, TopicPartition, TopicView, WireError,
+    Connection, Endpoint, Obstacle, Options, PartitionView, Quorum, ReplicaSide, ResponseError, Rights, TopicFilter,
+    TopicPartition, TopicView, WireError,
 };
 use tanist_model::ids::BrokerId;
 use tanist_sim::differential::Action;

@@ -2,6 +2,7 @@
 
 use super::batch_runner::CALL_TIMEOUT;
 use super::metadata_log::MetadataLog;
+use crate::LabRequests;
 use tanist::adapters::kafka::wire::{
     Configured, Connection, NewTopic, Order, PartitionOutcome, ResponseError, TopicPartition, WireError,
 };
@@ -47,7 +48,7 @@ pub(super) async fn send_and_name_result(
         }
         ScriptRequest::DeleteTopic => {
             let deleted = controller.delete_topics(&[topic], CALL_TIMEOUT).await;
-            answer_name(deleted.map(|answer| answer.body.first().and_then(|outcome| outcome.error)))
+            answer_name(deleted.map(|answer| answer.body))
         }
         ScriptRequest::Fence(broker, incarnation) => fence(controller, metadata_log, *broker, *incarnation).await,
         ScriptRequest::ThrottleAllReplicas => {

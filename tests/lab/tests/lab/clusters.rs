@@ -5,9 +5,9 @@ use std::fs::File;
 use std::time::Duration;
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Acks, Connection, Endpoint, Options, Rights, TopicView};
+use tanist::adapters::kafka::wire::{Connection, Endpoint, Options, Rights, TopicView};
 use tanist_lab::client::{LoadOptions, LoadReport, Probe, RecordLocation, Recovery, SteadyLoad, final_read};
-use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId, TopicPlan};
+use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId, TopicPlan};
 
 use crate::alone::alone;
 use crate::paths;

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::Acks;
 use tanist_lab::client::Probe;
-use tanist_lab::{BrokerId, Cluster, ClusterOptions, DiskKind, Fault, KraftMode, LabError, Listener, TopicPlan};
+use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, DiskKind, Fault, KraftMode, LabError, Listener, TopicPlan};
 
 use crate::alone::alone;
 use crate::skip::skip;

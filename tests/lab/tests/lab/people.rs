@@ -5,10 +5,9 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::Acks;
 use tanist_lab::client::Probe;
 use tanist_lab::control::Description;
-use tanist_lab::{Listener, NodeId};
+use tanist_lab::{Acks, Listener, NodeId};
 
 use crate::alone::alone;
 

@@ -21,9 +21,9 @@ use crate::admin::{self, TopicPlan};
 use crate::bench::environment::BenchEnvironment;
 use crate::cluster::Cluster;
 use crate::options::{ClusterOptions, KafkaTimeouts};
-use crate::{BrokerId, Fault, LabError, Listener};
+use crate::{Acks, BrokerId, Fault, LabError, LabRequests, Listener};
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Acks, TopicPartition, TopicView};
+use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
 
 /// The broker that fails. It leads all partitions of the topic.
 pub(super) const VICTIM: BrokerId = BrokerId(1);
