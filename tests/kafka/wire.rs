@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
+use strum::IntoEnumIterator as _;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Answer, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Endpoints, NewTopic, Operation, Options,
@@ -129,7 +130,7 @@ async fn all_requests_work_on_a_real_cluster() {
 
 fn all_required_requests_are_supported(kafka: &KafkaConnections) {
     let controllers_only = BTreeSet::from([Api::BrokerHeartbeat]);
-    for api in Api::ALL.into_iter().filter(|api| !controllers_only.contains(api)) {
+    for api in Api::iter().filter(|api| !controllers_only.contains(api)) {
         assert!(kafka.any().features().agreed(api).is_some(), "brokers do not support {api}");
     }
     for api in [Api::BrokerHeartbeat, Api::Fetch, Api::DescribeQuorum, Api::UnregisterBroker] {
@@ -437,7 +438,9 @@ async fn killed_broker_is_noticed_at_once(cluster: &Cluster, kafka: &KafkaConnec
     assert!(matches!(end.reason, CloseReason::Finished | CloseReason::Reset));
     let error = kafka.brokers[2].ping(WITHIN).await.unwrap_err();
     assert!(matches!(error, WireError::Closed { .. }), "{error}");
-    eventually("the port is closed", || async { Connection::knock(kafka.brokers[2].peer(), WITHIN).await.err() }).await;
+    let Endpoint { host, port } = kafka.brokers[2].peer();
+    eventually("the port is closed", || async { tokio::net::TcpStream::connect((host.as_str(), *port)).await.err() })
+        .await;
 }
 
 /// Tanist's failover names each partition three times, which Kafka does not document. A release that refuses this, or that

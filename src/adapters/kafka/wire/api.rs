@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::Display, strum::EnumIter)]
 pub enum Api {
     /// Returns the supported versions. Also used as ping.
     ApiVersions,
@@ -75,34 +75,6 @@ impl fmt::Display for Versions {
 }
 
 impl Api {
-    pub const ALL: [Self; 25] = [
-        Self::ApiVersions,
-        Self::SaslHandshake,
-        Self::SaslAuthenticate,
-        Self::Metadata,
-        Self::DescribeTopicPartitions,
-        Self::DescribeCluster,
-        Self::DescribeQuorum,
-        Self::ListOffsets,
-        Self::DescribeLogDirs,
-        Self::ListPartitionReassignments,
-        Self::DescribeConfigs,
-        Self::DescribeAcls,
-        Self::ListGroups,
-        Self::OffsetFetch,
-        Self::Fetch,
-        Self::Produce,
-        Self::CreateTopics,
-        Self::DeleteTopics,
-        Self::CreatePartitions,
-        Self::ElectLeaders,
-        Self::AlterPartitionReassignments,
-        Self::IncrementalAlterConfigs,
-        Self::AlterUserScramCredentials,
-        Self::UnregisterBroker,
-        Self::BrokerHeartbeat,
-    ];
-
     /// Returns Kafka's number, the supported versions, and whether the request changes Kafka.
     ///
     /// Each range begins with a version that Kafka 3.7 supports, and ends where newer versions contain nothing that
@@ -159,17 +131,8 @@ impl Api {
     }
 }
 
-impl fmt::Display for Api {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, f)
-    }
-}
-
 impl Rights {
     pub fn permit(self, api: Api) -> bool {
-        match (self, api.touch()) {
-            (Self::ReadOnly, Touch::Changes) => false,
-            (Self::ReadOnly, Touch::Looks) | (Self::ReadWrite, Touch::Looks | Touch::Changes) => true,
-        }
+        self == Self::ReadWrite || api.touch() == Touch::Looks
     }
 }

@@ -1,11 +1,11 @@
-//! `DescribeCluster`: the registered brokers or the controllers, and the permissions of the caller.
+//! `DescribeCluster` and `UnregisterBroker`: the registered brokers or the controllers, and the permissions of the caller.
 //!
 //! Fenced brokers are listed from Kafka 4.0 on. In older versions, a registered broker that is missing in `Metadata` is
 //! fenced.
 
 use std::time::Duration;
 
-use kafka_protocol::messages::DescribeClusterRequest;
+use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, UnregisterBrokerRequest};
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
@@ -108,6 +108,14 @@ impl Connection {
             .with_include_cluster_authorized_operations(true);
         self.call(Api::DescribeCluster, &request, decode_allowed, within).await
     }
+
+    /// Unregisters a broker: it leaves every ISR and loses its leaderships until its process restarts.
+    ///
+    /// Returns [`WireError::Refused`] with `BrokerIdNotRegistered` if the broker is not registered.
+    pub async fn unregister(&self, broker: i32, within: Duration) -> Result<Answer<()>, WireError> {
+        let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
+        self.call(Api::UnregisterBroker, &request, decode_unregister, within).await
+    }
 }
 
 impl Endpoints {
@@ -150,4 +158,12 @@ fn read(reader: &mut Reader, version: i16) -> Result<Decoded<(ClusterView, Allow
     reader.tags()?;
     let view = ClusterView { cluster_id, controller, nodes, includes_fenced };
     Ok(Decoded { throttle_ms, error, message, body: (view, allowed) })
+}
+
+pub(super) fn decode_unregister(reader: &mut Reader, _version: i16) -> Result<Decoded<()>, Malformed> {
+    let throttle_ms = reader.i32()?;
+    let error = ResponseError::try_from_code(reader.i16()?);
+    let message = reader.nullable_string()?;
+    reader.tags()?;
+    Ok(Decoded { throttle_ms, error, message, body: () })
 }

@@ -70,6 +70,13 @@ impl<T> Answer<T> {
             round_trip: self.round_trip,
         }
     }
+
+    /// Adds the times of a further request for the same data, and returns its body.
+    pub(super) fn add_times<U>(&mut self, next: Answer<U>) -> U {
+        self.round_trip = self.round_trip.saturating_add(next.round_trip);
+        self.throttled_for = self.throttled_for.max(next.throttled_for);
+        next.body
+    }
 }
 
 /// A decoded answer: the fields that most answers have, and the body.
@@ -88,12 +95,6 @@ impl<T> Decoded<T> {
 
 /// Decodes the body of an answer in the given version.
 pub type Decoder<T> = fn(&mut Reader, i16) -> Result<Decoded<T>, Malformed>;
-
-#[derive(Debug, Clone, Copy)]
-pub(super) struct VersionedApi {
-    pub(super) api: Api,
-    pub(super) version: i16,
-}
 
 #[derive(Debug)]
 pub struct Connection {
@@ -171,11 +172,6 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Checks whether a port is open, without sending a request.
-    pub async fn knock(peer: &Endpoint, within: Duration) -> Result<(), WireError> {
-        transport::knock(peer, within).await
-    }
-
     pub fn peer(&self) -> &Endpoint {
         &self.peer
     }
@@ -232,7 +228,7 @@ impl Connection {
                 .with_client_software_name(StrBytes::from_static_str("tanist"))
                 .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
         }
-        self.exchange(VersionedApi { api: Api::ApiVersions, version }, &request, versions::read, within).await
+        self.exchange(Api::ApiVersions, version, &request, versions::read, within).await
     }
 
     /// Returns the highest version that both sides support.
@@ -253,25 +249,24 @@ impl Connection {
         decode: Decoder<T>,
         within: Duration,
     ) -> Result<Answer<T>, WireError> {
-        let version = self.version(api)?;
-        self.exchange(VersionedApi { api, version }, request, decode, within).await
+        self.exchange(api, self.version(api)?, request, decode, within).await
     }
 
     async fn exchange<T>(
         &self,
-        request_version: VersionedApi,
+        api: Api,
+        version: i16,
         request: &impl Encodable,
         decode: Decoder<T>,
         within: Duration,
     ) -> Result<Answer<T>, WireError> {
-        let VersionedApi { api, version } = request_version;
         // Every request passes here, so a read-only connection cannot change Kafka.
         if !self.rights.permit(api) {
             return Err(WireError::ReadOnly { peer: self.peer.clone(), api });
         }
         let asked_at = clock::now();
         let correlation = self.next_correlation.fetch_add(1, Ordering::Relaxed);
-        let frame = encode_frame(request_version, correlation, &self.client_id, request)
+        let frame = encode_frame(api, version, correlation, &self.client_id, request)
             .map_err(|what| WireError::Unsendable { api, version, what })?;
         let answer = self.deliver(api, correlation, frame, within).await?;
         let round_trip = asked_at.elapsed();
@@ -352,7 +347,8 @@ fn closed_early(peer: &Endpoint, security: &Security, why: CloseReason) -> WireE
 
 /// Encodes a request with its header and its length. Errors: what cannot be encoded.
 pub(super) fn encode_frame(
-    VersionedApi { api, version }: VersionedApi,
+    api: Api,
+    version: i16,
     correlation: i32,
     client_id: &StrBytes,
     request: &impl Encodable,

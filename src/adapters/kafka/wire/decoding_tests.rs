@@ -5,13 +5,13 @@
 use bytes::Bytes;
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
+use strum::IntoEnumIterator as _;
 
 use super::connection::{Decoded, Decoder, read_answer};
 use super::reader::Malformed;
 use super::samples::{Sample, nodes_allowing, samples};
 use super::{
-    Api, Operation, acls, admin, cluster, groups, log_dirs, login, moves, offsets, quorum, topics, topology,
-    unregister, versions,
+    Api, Operation, acls, admin, cluster, groups, log_dirs, login, moves, offsets, quorum, topics, topology, versions,
 };
 
 const LAB_REQUESTS: [Api; 5] =
@@ -47,7 +47,7 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::ElectLeaders => decode_to_text(api, version, bytes, moves::decode_elect),
         Api::AlterPartitionReassignments => decode_to_text(api, version, bytes, moves::decode_reassign),
         Api::IncrementalAlterConfigs => decode_to_text(api, version, bytes, admin::decode_altered),
-        Api::UnregisterBroker => decode_to_text(api, version, bytes, unregister::decode_unregister),
+        Api::UnregisterBroker => decode_to_text(api, version, bytes, cluster::decode_unregister),
         _ => panic!("only the lab decodes {api}"),
     }
 }
@@ -113,7 +113,7 @@ fn permissions_are_decoded_from_kafkas_bits() {
 #[test]
 fn decoding_samples_cover_every_supported_version() {
     let samples = samples();
-    for api in Api::ALL.into_iter().filter(|api| !LAB_REQUESTS.contains(api)) {
+    for api in Api::iter().filter(|api| !LAB_REQUESTS.contains(api)) {
         let versions = api.versions();
         for version in [versions.min, versions.max] {
             assert!(samples.iter().any(|s| s.api == api && s.version == version), "{api} v{version}");

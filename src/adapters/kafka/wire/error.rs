@@ -71,32 +71,17 @@ impl WireError {
     pub fn code(&self) -> Option<ResponseError> {
         match self {
             Self::Denied { code, .. } | Self::Refused { code, .. } => Some(*code),
-            Self::Unreachable { .. }
-            | Self::ConnectionCapped { .. }
-            | Self::LoginFailed { .. }
-            | Self::Unanswered { .. }
-            | Self::Closed { .. }
-            | Self::Unsupported { .. }
-            | Self::Malformed { .. }
-            | Self::ReadOnly { .. }
-            | Self::Unsendable { .. } => None,
+            _ => None,
         }
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
 pub enum Sent {
+    #[strum(to_string = "not sent")]
     No,
+    #[strum(to_string = "possibly sent")]
     Maybe,
-}
-
-impl std::fmt::Display for Sent {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::No => "not sent",
-            Self::Maybe => "possibly sent",
-        })
-    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

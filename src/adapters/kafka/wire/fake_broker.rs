@@ -1,8 +1,7 @@
 //! A fake broker for tests, which answers with any bytes.
 
-use std::future::Future;
-
 use bytes::{BufMut, Bytes, BytesMut};
+use strum::IntoEnumIterator as _;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -10,8 +9,8 @@ use tokio::task::JoinHandle;
 use super::{Api, Endpoint};
 
 /// Stops listening when it is dropped.
-pub(in crate::adapters::kafka) struct FakeBroker {
-    pub(in crate::adapters::kafka) endpoint: Endpoint,
+pub(crate) struct FakeBroker {
+    pub(crate) endpoint: Endpoint,
     task: JoinHandle<()>,
 }
 
@@ -23,7 +22,7 @@ impl Drop for FakeBroker {
 
 impl FakeBroker {
     /// Listens, and runs `script` for each connection.
-    pub(in crate::adapters::kafka) async fn start<S, F>(script: S) -> Self
+    pub(crate) async fn start<S, F>(script: S) -> Self
     where
         S: Fn(Peer) -> F + Send + 'static,
         F: Future<Output = ()> + Send + 'static,
@@ -40,21 +39,21 @@ impl FakeBroker {
 }
 
 #[derive(Debug, Clone)]
-pub(in crate::adapters::kafka) struct ReceivedRequest {
-    pub(in crate::adapters::kafka) key: i16,
-    pub(in crate::adapters::kafka) version: i16,
-    pub(in crate::adapters::kafka) correlation: i32,
+pub(crate) struct ReceivedRequest {
+    pub(crate) key: i16,
+    pub(crate) version: i16,
+    pub(crate) correlation: i32,
     /// The whole request, including its header.
-    pub(in crate::adapters::kafka) bytes: Bytes,
+    pub(crate) bytes: Bytes,
 }
 
-pub(in crate::adapters::kafka) struct Peer {
-    pub(in crate::adapters::kafka) stream: TcpStream,
+pub(crate) struct Peer {
+    pub(crate) stream: TcpStream,
 }
 
 impl Peer {
     /// Reads one request. Returns `None` after the client has closed the connection.
-    pub(in crate::adapters::kafka) async fn request(&mut self) -> Option<ReceivedRequest> {
+    pub(crate) async fn request(&mut self) -> Option<ReceivedRequest> {
         let length = self.stream.read_i32().await.ok()?;
         let mut frame = vec![0; usize::try_from(length).unwrap()];
         self.stream.read_exact(&mut frame).await.ok()?;
@@ -65,30 +64,30 @@ impl Peer {
     }
 
     /// Sends an answer. `body` must include the header tags.
-    pub(in crate::adapters::kafka) async fn answer(&mut self, correlation: i32, body: &[u8]) {
+    pub(crate) async fn answer(&mut self, correlation: i32, body: &[u8]) {
         self.stream.write_all(&frame(correlation, body)).await.unwrap();
     }
 
     /// Answers `ApiVersions` with all versions that Tanist supports.
-    pub(in crate::adapters::kafka) async fn negotiate(&mut self) {
+    pub(crate) async fn negotiate(&mut self) {
         let request = self.request().await.unwrap();
         self.answer(request.correlation, &all_versions()).await;
     }
 
     /// Closes the connection with RST instead of FIN.
-    pub(in crate::adapters::kafka) fn reset(self) {
+    pub(crate) fn reset(self) {
         self.stream.set_zero_linger().unwrap();
         drop(self.stream);
     }
 
     /// Does not answer until the client closes the connection.
-    pub(in crate::adapters::kafka) async fn hang(mut self) {
+    pub(crate) async fn hang(mut self) {
         let mut ignored = [0; 256];
         while self.stream.read(&mut ignored).await.is_ok_and(|read| 0 < read) {}
     }
 }
 
-pub(in crate::adapters::kafka) fn frame(correlation: i32, body: &[u8]) -> Vec<u8> {
+pub(crate) fn frame(correlation: i32, body: &[u8]) -> Vec<u8> {
     let mut frame = BytesMut::new();
     frame.put_i32(i32::try_from(body.len() + 4).unwrap());
     frame.put_i32(correlation);
@@ -97,11 +96,11 @@ pub(in crate::adapters::kafka) fn frame(correlation: i32, body: &[u8]) -> Vec<u8
 }
 
 /// Returns the body of an `ApiVersions` answer (version 3) with all versions that Tanist supports.
-pub(in crate::adapters::kafka) fn all_versions() -> Vec<u8> {
+pub(crate) fn all_versions() -> Vec<u8> {
     let mut body = BytesMut::new();
     body.put_i16(0);
-    body.put_u8(u8::try_from(Api::ALL.len() + 1).unwrap());
-    for api in Api::ALL {
+    body.put_u8(u8::try_from(Api::iter().len() + 1).unwrap());
+    for api in Api::iter() {
         body.put_i16(api.key());
         body.put_i16(api.versions().min);
         body.put_i16(api.versions().max);

@@ -19,7 +19,7 @@ use rsasl::property::{AuthId, OAuthBearerKV, OAuthBearerToken, Password};
 use secrecy::{ExposeSecret as _, SecretString};
 
 use super::SECTION;
-use super::connection::{Decoded, Decoder, VersionedApi, encode_frame, read_answer};
+use super::connection::{Decoded, Decoder, encode_frame, read_answer};
 use super::link::Link;
 use super::reader::{Malformed, Reader};
 use super::security::{Credentials, LoginError, SaslOptions};
@@ -153,7 +153,7 @@ impl Login {
     ) -> Result<Decoded<T>, LoginEnd> {
         let version = api.versions().max;
         let invalid = |what: String| LoginError::new(LoginFailure::InvalidAnswer, what);
-        let frame = encode_frame(VersionedApi { api, version }, CORRELATION, &self.client_id, request)
+        let frame = encode_frame(api, version, CORRELATION, &self.client_id, request)
             .map_err(|what| invalid(format!("cannot encode {api}: {what}")))?;
         let answer = link.exchange(CORRELATION, frame).await?;
         let decoded = read_answer(api, version, answer, decode);

@@ -27,7 +27,6 @@ mod token;
 mod topics;
 mod topology;
 mod transport;
-mod unregister;
 mod versions;
 
 #[cfg(test)]
@@ -61,7 +60,7 @@ pub use tls::certificate_file_expiry;
 pub use token::{ClientEncoding, TokenOptions};
 pub use topology::{BrokerNode, PartitionView, TopicFilter, TopicView, Topology};
 pub use transport::Endpoint;
-pub use versions::{ApiRange, Features};
+pub use versions::Features;
 
 /// The section of the settings that error messages name.
 const SECTION: &str = "kafka.brokers_security";

@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError};
+use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError, topic_name};
 
 const LATEST: i64 = -1;
 
@@ -57,8 +56,7 @@ impl Connection {
             );
         }
         let topics = by_topic.into_iter().map(|(topic, partitions)| {
-            let name = TopicName(StrBytes::from_string(topic.to_owned()));
-            ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
+            ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
         });
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(replica)).with_topics(topics.collect());
         self.call(Api::ListOffsets, &request, decode, within).await

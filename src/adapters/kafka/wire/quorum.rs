@@ -5,13 +5,12 @@
 
 use std::time::Duration;
 
+use kafka_protocol::messages::DescribeQuorumRequest;
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, Endpoint, ResponseError, WireError};
+use super::{Answer, Api, Connection, Endpoint, ResponseError, WireError, topic_name};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
@@ -52,17 +51,11 @@ impl Connection {
     /// `NotLeaderOrFollower`.
     pub async fn quorum(&self, within: Duration) -> Result<Answer<Quorum>, WireError> {
         let topic = TopicData::default()
-            .with_topic_name(TopicName(StrBytes::from_static_str(METADATA_TOPIC)))
+            .with_topic_name(topic_name(METADATA_TOPIC))
             .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         self.call(Api::DescribeQuorum, &request, decode, within).await
     }
-}
-
-struct Part {
-    error: Option<ResponseError>,
-    message: Option<String>,
-    quorum: Quorum,
 }
 
 pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum>, Malformed> {
@@ -81,11 +74,10 @@ pub(super) fn decode(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum
         return Ok(Decoded { throttle_ms: 0, error, message, body: Quorum::default() });
     }
     let Some(part) = part else { return Err(reader.malformed("the metadata partition is missing in the answer")) };
-    let body = Quorum { nodes, ..part.quorum };
-    Ok(Decoded { throttle_ms: 0, error: part.error, message: part.message, body })
+    Ok(Decoded { body: Quorum { nodes, ..part.body }, ..part })
 }
 
-fn partition(reader: &mut Reader, version: i16) -> Result<Part, Malformed> {
+fn partition(reader: &mut Reader, version: i16) -> Result<Decoded<Quorum>, Malformed> {
     let _index = reader.i32()?;
     let error = ResponseError::try_from_code(reader.i16()?);
     let message = if 2 <= version { reader.nullable_string()? } else { None };
@@ -95,8 +87,8 @@ fn partition(reader: &mut Reader, version: i16) -> Result<Part, Malformed> {
     let voters = reader.array(29, |r| replica(r, version))?;
     let observers = reader.array(29, |r| replica(r, version))?;
     reader.tags()?;
-    let quorum = Quorum { leader, leader_epoch, high_watermark, voters, observers, nodes: Vec::new() };
-    Ok(Part { error, message, quorum })
+    let body = Quorum { leader, leader_epoch, high_watermark, voters, observers, nodes: Vec::new() };
+    Ok(Decoded { throttle_ms: 0, error, message, body })
 }
 
 fn replica(reader: &mut Reader, version: i16) -> Result<QuorumReplica, Malformed> {

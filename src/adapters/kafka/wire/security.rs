@@ -160,23 +160,22 @@ impl SecurityOptions {
         });
         tls.flatten().chain(self.sasl.iter().map(|sasl| &sasl.password_file))
     }
+}
 
-    /// Returns the contents of a file.
-    ///
-    /// `key` is the name of the setting in the section.
-    pub(super) fn content<'a>(&self, files: &'a FileContents, key: &str, path: &Path) -> Result<&'a [u8], LoginError> {
-        let problem = match files.get(path) {
-            Some(Ok(content)) => return Ok(content),
-            Some(Err(error)) => error.as_str(),
-            None => "it was not read",
-        };
-        let text = format!(
-            "this node cannot read {} ({problem}): correct the file and its permissions, or {}.{key}",
-            path.display(),
-            SECTION
-        );
-        Err(LoginError::new(LoginFailure::UnusableFile, text))
-    }
+/// Returns the contents of a file.
+///
+/// `key` is the name of the setting in the section.
+pub(super) fn file_content<'a>(files: &'a FileContents, key: &str, path: &Path) -> Result<&'a [u8], LoginError> {
+    let problem = match files.get(path) {
+        Some(Ok(content)) => return Ok(content),
+        Some(Err(error)) => error.as_str(),
+        None => "it was not read",
+    };
+    let text = format!(
+        "this node cannot read {} ({problem}): correct the file and its permissions, or {SECTION}.{key}",
+        path.display()
+    );
+    Err(LoginError::new(LoginFailure::UnusableFile, text))
 }
 
 fn read_files(options: &SecurityOptions) -> FileContents {
@@ -196,32 +195,22 @@ fn digest(files: &FileContents) -> [u8; 32] {
 impl Credentials {
     fn from_files(options: &SecurityOptions, files: &FileContents) -> Result<Self, LoginError> {
         let mut certificate_expiry = Vec::new();
-        let tls = match &options.tls {
-            Some(tls) => Some(tls::connector(options, tls, files, &mut certificate_expiry)?),
-            None => None,
-        };
-        let password = match &options.sasl {
-            Some(sasl) => Some(password(options, sasl, files)?),
-            None => None,
-        };
+        let tls = options.tls.as_ref().map(|tls| tls::connector(tls, files, &mut certificate_expiry)).transpose()?;
+        let password = options.sasl.as_ref().map(|sasl| password(sasl, files)).transpose()?;
         Ok(Self { tls, password, salted_password: Mutex::default(), certificate_expiry })
     }
 }
 
 /// Returns the password. A newline at the end of its file does not count.
-fn password(
-    options: &SecurityOptions,
-    sasl: &SaslOptions,
-    files: &FileContents,
-) -> Result<SecretSlice<u8>, LoginError> {
+fn password(sasl: &SaslOptions, files: &FileContents) -> Result<SecretSlice<u8>, LoginError> {
     let is_token = sasl.mechanism == SaslMechanism::OauthBearer && sasl.token.is_none();
     let key = if is_token { "oauth.token_url" } else { "sasl.password_file" };
-    let content = options.content(files, key, &sasl.password_file)?;
+    let content = file_content(files, key, &sasl.password_file)?;
     let line = content.strip_suffix(b"\n").unwrap_or(content);
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     if line.is_empty() {
         let path = sasl.password_file.display();
-        let text = format!("{path} is empty: it must contain the password or token ({}.{key})", SECTION);
+        let text = format!("{path} is empty: it must contain the password or token ({SECTION}.{key})");
         return Err(LoginError::new(LoginFailure::UnusableFile, text));
     }
     Ok(SecretSlice::from(line.to_vec()))

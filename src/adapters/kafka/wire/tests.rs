@@ -6,6 +6,7 @@ use super::fake_broker::{FakeBroker, Peer, all_versions, frame};
 use super::{
     Api, CloseReason, Connection, Endpoint, Obstacle, Options, ResponseError, Rights, Sent, TopicFilter, WireError,
 };
+use strum::IntoEnumIterator as _;
 use tokio::io::AsyncWriteExt;
 
 const SHORT: Duration = Duration::from_millis(200);
@@ -172,7 +173,7 @@ async fn closed_port_is_reported_as_refused() {
     drop(broker);
     let closed = async {
         // The port closes when the task of the fake broker has ended.
-        while Connection::knock(&endpoint, LONG).await.is_ok() {
+        while tokio::net::TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await.is_ok() {
             tokio::task::yield_now().await;
         }
     };
@@ -263,7 +264,7 @@ async fn read_only_connection_refuses_requests_that_change_kafka() {
     for api in [Api::Produce, Api::DeleteTopics, Api::AlterUserScramCredentials, Api::BrokerHeartbeat] {
         refused.push(connection.call(api, &body, super::versions::read, LONG).await.unwrap_err());
     }
-    let changing = Api::ALL.iter().filter(|api| api.touch() == super::Touch::Changes).count();
+    let changing = Api::iter().filter(|api| api.touch() == super::Touch::Changes).count();
     assert_eq!(refused.len(), changing, "a request that changes Kafka is missing from this test");
     for error in refused {
         assert!(matches!(error, WireError::ReadOnly { .. }), "{error}");
@@ -302,8 +303,7 @@ async fn answer_with_extra_bytes_is_refused() {
 
 #[tokio::test]
 async fn dropped_connection_closes_the_socket() {
-    let (seen_close, closed) = tokio::sync::mpsc::channel(1);
-    let mut closed = closed;
+    let (seen_close, mut closed) = tokio::sync::mpsc::channel(1);
     let broker = negotiated(move |mut peer| {
         let seen_close = seen_close.clone();
         async move {

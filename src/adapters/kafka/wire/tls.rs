@@ -22,7 +22,7 @@ use tokio_rustls::rustls::{
 };
 
 use super::SECTION;
-use super::security::{FileContents, HostNameCheck, LoginError, SecurityOptions, TlsOptions};
+use super::security::{FileContents, HostNameCheck, LoginError, SecurityOptions, TlsOptions, file_content};
 use super::{Endpoint, Security};
 use tanist_model::login::{CertificateExpiry, LoginFailure};
 
@@ -30,14 +30,13 @@ pub(super) use tokio_rustls::TlsConnector;
 
 /// Builds the shared TLS settings. Adds the expiry of this node's certificates to `expiry`.
 pub(super) fn connector(
-    options: &SecurityOptions,
     tls: &TlsOptions,
     files: &FileContents,
     expiry: &mut Vec<CertificateExpiry>,
 ) -> Result<TlsConnector, LoginError> {
     let unusable = |text: String| LoginError::new(LoginFailure::UnusableFile, text);
     let mut certificates = |key: &str, path: &Path| {
-        let content = options.content(files, key, path)?;
+        let content = file_content(files, key, path)?;
         let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(content).collect();
         let certificates = certificates.ok().filter(|certificates| !certificates.is_empty()).ok_or_else(|| {
             unusable(format!("{} contains no certificate in PEM format: correct {SECTION}.{key}", path.display()))
@@ -75,7 +74,7 @@ pub(super) fn connector(
         None => config.with_no_client_auth(),
         Some((certificate, key)) => {
             let chain = certificates("tls.cert", certificate)?;
-            let key_content = options.content(files, "tls.key", key)?;
+            let key_content = file_content(files, "tls.key", key)?;
             let private_key =
                 PrivateKeyDer::from_pem_slice(key_content).map_err(|_error| unusable(key_problem(key, key_content)))?;
             config.with_client_auth_cert(chain, private_key).map_err(|error| {

@@ -4,13 +4,12 @@
 
 use std::time::Duration;
 
+use kafka_protocol::messages::DescribeTopicPartitionsRequest;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
-use kafka_protocol::messages::{DescribeTopicPartitionsRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, PartitionView, ResponseError, TopicPartition, TopicView, WireError};
+use super::{Answer, Api, Connection, PartitionView, ResponseError, TopicPartition, TopicView, WireError, topic_name};
 
 /// Number of partitions in one answer. This is also the broker's default limit.
 const PARTITIONS_PER_PAGE: i32 = 2_000;
@@ -33,11 +32,9 @@ impl Connection {
         for _ in 0..PAGES_MAX {
             let Some(position) = cursor.take() else { return Ok(result) };
             let remaining = within.saturating_sub(result.asked_at.elapsed());
-            let page = self.eligibility_page(names, Some(&position), remaining).await?;
-            result.round_trip = result.round_trip.saturating_add(page.round_trip);
-            result.throttled_for = result.throttled_for.max(page.throttled_for);
-            result.body.extend(page.body.topics);
-            cursor = page.body.next;
+            let page = result.add_times(self.eligibility_page(names, Some(&position), remaining).await?);
+            result.body.extend(page.topics);
+            cursor = page.next;
             if cursor.as_ref().is_some_and(|next| next <= &position) {
                 break;
             }
@@ -52,12 +49,11 @@ impl Connection {
         cursor: Option<&TopicPartition>,
         within: Duration,
     ) -> Result<Answer<Page>, WireError> {
-        let name = |name: &str| TopicName(StrBytes::from_string(name.to_owned()));
         let to_cursor = |position: &TopicPartition| {
-            Cursor::default().with_topic_name(name(&position.topic)).with_partition_index(position.partition)
+            Cursor::default().with_topic_name(topic_name(&position.topic)).with_partition_index(position.partition)
         };
         let request = DescribeTopicPartitionsRequest::default()
-            .with_topics(names.iter().map(|topic| TopicRequest::default().with_name(name(topic))).collect())
+            .with_topics(names.iter().map(|topic| TopicRequest::default().with_name(topic_name(topic))).collect())
             .with_response_partition_limit(PARTITIONS_PER_PAGE)
             .with_cursor(cursor.map(to_cursor));
         self.call(Api::DescribeTopicPartitions, &request, decode, within).await

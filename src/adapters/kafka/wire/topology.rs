@@ -4,14 +4,13 @@
 
 use std::time::Duration;
 
+use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, TopicName};
-use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Allowed, Answer, Api, Connection, Endpoint, ResponseError, WireError};
+use super::{Allowed, Answer, Api, Connection, Endpoint, ResponseError, WireError, topic_name};
 
 /// Number of topics in one request. The answer for 1,000 topics with 12 partitions each has about 1 MB.
 const TOPICS_PER_REQUEST: usize = 1_000;
@@ -80,10 +79,8 @@ impl Connection {
                 let mut answer = self.topology_of(Some(chunks.next().unwrap_or_default()), within).await?;
                 for chunk in chunks {
                     let remaining = within.saturating_sub(answer.asked_at.elapsed());
-                    let more = self.topology_of(Some(chunk), remaining).await?;
-                    answer.round_trip = answer.round_trip.saturating_add(more.round_trip);
-                    answer.throttled_for = answer.throttled_for.max(more.throttled_for);
-                    answer.body.topics.extend(more.body.topics);
+                    let more = answer.add_times(self.topology_of(Some(chunk), remaining).await?);
+                    answer.body.topics.extend(more.topics);
                 }
                 Ok(answer)
             }
@@ -102,8 +99,7 @@ impl Connection {
 }
 
 fn metadata_request(names: Option<&[String]>) -> MetadataRequest {
-    let requested_topic =
-        |name: &String| MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(name.clone()))));
+    let requested_topic = |name: &String| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
     MetadataRequest::default()
         .with_topics(names.map(|names| names.iter().map(requested_topic).collect()))
         .with_allow_auto_topic_creation(false)

@@ -60,11 +60,6 @@ pub(super) async fn dial(
     }
 }
 
-/// Opens and closes a TCP connection to check whether the port is open.
-pub(super) async fn knock(peer: &Endpoint, within: Duration) -> Result<(), WireError> {
-    dial_tcp(peer, within).await.map(drop)
-}
-
 async fn dial_tcp(peer: &Endpoint, within: Duration) -> Result<TcpStream, WireError> {
     let unreachable = |why| WireError::Unreachable { peer: peer.clone(), why };
     let connecting = tokio::time::timeout(within, TcpStream::connect((peer.host.as_str(), peer.port)));

@@ -6,12 +6,6 @@ use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Api, ResponseError, Versions};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ApiRange {
-    pub key: i16,
-    pub versions: Versions,
-}
-
 /// The supported requests of a node and the enabled features of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Features {
@@ -56,7 +50,7 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
         let count = usize::try_from(count).map_err(|_negative| reader.malformed("an array length is negative"))?;
         reader.elements(count, 6, range)?
     };
-    features.offered = ranges.into_iter().map(|r| (r.key, (r.versions.min, r.versions.max))).collect();
+    features.offered = ranges.into_iter().collect();
     if 3 <= version {
         throttle_ms = reader.i32()?;
         reader.tagged(|tag, value| {
@@ -69,8 +63,8 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
     Ok(Decoded::of(throttle_ms, features))
 }
 
-fn range(reader: &mut Reader) -> Result<ApiRange, Malformed> {
-    Ok(ApiRange { key: reader.i16()?, versions: Versions { min: reader.i16()?, max: reader.i16()? } })
+fn range(reader: &mut Reader) -> Result<(i16, (i16, i16)), Malformed> {
+    Ok((reader.i16()?, (reader.i16()?, reader.i16()?)))
 }
 
 fn finalized(reader: &mut Reader) -> Result<(String, i16), Malformed> {
