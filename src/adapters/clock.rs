@@ -26,8 +26,11 @@ pub fn utc() -> jiff::civil::DateTime {
 
 /// Converts milliseconds since 1970 to a time in UTC.
 pub fn utc_of(wall_ms: u64) -> jiff::civil::DateTime {
-    let since_1970 = i64::try_from(wall_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    since_1970.unwrap_or_default().to_zoned_datetime(jiff::tz::TimeZone::UTC).datetime()
+    wall_time(wall_ms).to_zoned_datetime(jiff::tz::TimeZone::UTC).datetime()
+}
+
+pub(super) fn wall_time(wall_ms: u64) -> jiff::Timestamp {
+    i64::try_from(wall_ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()).unwrap_or_default()
 }
 
 /// Returns the time since the machine booted, including time in suspend.

@@ -1,6 +1,6 @@
 //! What all HTTP clients of Tanist have in common.
 
-use reqwest::{Client, ClientBuilder, redirect, retry};
+use reqwest::{Client, ClientBuilder, Response, redirect, retry};
 
 /// Returns a builder for requests to `url`. Requests carry secrets and may change something, so the client follows no
 /// redirect and repeats nothing by itself.
@@ -19,4 +19,23 @@ pub fn http_client(url: &str) -> ClientBuilder {
 pub fn install_ring() {
     // It fails only if there is a provider already.
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
+}
+
+/// Reads the body of a response, but stops soon after `bytes_max`.
+pub(super) async fn read_body(mut response: Response, bytes_max: usize) -> Result<Vec<u8>, reqwest::Error> {
+    let mut body = Vec::new();
+    while body.len() <= bytes_max
+        && let Some(chunk) = response.chunk().await?
+    {
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body)
+}
+
+/// Returns the innermost cause, such as "connection refused". reqwest's own message says little and contains the URL.
+pub(super) fn root_cause(mut error: &dyn std::error::Error) -> String {
+    while let Some(cause) = error.source() {
+        error = cause;
+    }
+    error.to_string()
 }

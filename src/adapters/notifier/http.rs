@@ -1,12 +1,11 @@
 //! Sends one request to a receiver of alerts. Errors say what to do, and contain no secrets.
 
-use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::adapters::http_client::http_client;
+use crate::adapters::http_client::{http_client, read_body, root_cause};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
-use reqwest::{Certificate, Client, Method, Response, Url};
+use reqwest::{Certificate, Client, Method, Url};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value as Json;
 
@@ -99,7 +98,8 @@ pub(super) async fn send(request: Request<'_>, ca: Option<&Path>) -> Result<Stri
     let sent = client.request(request.method, url).headers(headers).body(request.body).send().await;
     let response = sent.map_err(|error| transport_error(&host, error))?;
     let (status, retry_after) = (response.status(), retry_after(response.headers()));
-    let answer = read(response).await.map_err(|error| transport_error(&host, error))?;
+    let answer = read_body(response, ANSWER_BYTES_MAX).await.map_err(|error| transport_error(&host, error))?;
+    let answer = String::from_utf8_lossy(&answer).into_owned();
     if status.is_success() {
         return Ok(answer);
     }
@@ -165,12 +165,7 @@ fn transport_error(host: &str, error: reqwest::Error) -> DeliveryError {
     if error.is_timeout() && !error.is_connect() {
         return DeliveryError::Unanswered { host };
     }
-    // The last cause is the most exact one, such as "connection refused". The first one contains the URL.
-    let mut cause: &dyn Error = &error;
-    while let Some(next) = cause.source() {
-        cause = next;
-    }
-    let why = if error.is_timeout() { "no connection in time".to_owned() } else { cause.to_string() };
+    let why = if error.is_timeout() { "no connection in time".to_owned() } else { root_cause(&error) };
     DeliveryError::Unreachable { host, why: shorten(&why, QUOTED_CHARS_MAX) }
 }
 
@@ -179,23 +174,12 @@ fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     Some(Duration::from_secs(seconds))
 }
 
-async fn read(mut response: Response) -> Result<String, reqwest::Error> {
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
-        body.extend_from_slice(&chunk);
-        if ANSWER_BYTES_MAX < body.len() {
-            break;
-        }
-    }
-    Ok(String::from_utf8_lossy(&body).into_owned())
-}
-
 /// Returns the beginning of an answer without the parts of the URL that may be secret, in case the server repeats them.
 fn quote(answer: &str, url: &str) -> String {
     let secrets = url.split(['/', '?', '&', '=']).skip(3).filter(|part| 8 <= part.len());
     let answer = secrets.fold(answer.to_owned(), |text, secret| text.replace(secret, "..."));
-    let words: Vec<&str> = answer.split(|letter: char| letter.is_whitespace() || letter.is_control()).collect();
-    let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
+    let words = answer.split(|letter: char| letter.is_whitespace() || letter.is_control());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     shorten(&words.join(" "), QUOTED_CHARS_MAX)
 }
 

@@ -9,10 +9,9 @@ mod webhook;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use jiff::Timestamp;
-
 use super::http::DeliveryError;
 use super::progress::{Change, Updates, Wishes};
+use crate::adapters::clock;
 use tanist_model::notification::AlertLevel;
 use tanist_model::sent_alert::{Delivery, SentAlert};
 
@@ -176,15 +175,11 @@ fn severity(level: AlertLevel) -> &'static str {
     }
 }
 
-fn timestamp(wall_ms: u64) -> Timestamp {
-    i64::try_from(wall_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default()
-}
-
 /// Returns a wall-clock time in the format of RFC 3339.
 pub(super) fn rfc3339(wall_ms: u64) -> String {
-    timestamp(wall_ms).to_string()
+    clock::wall_time(wall_ms).to_string()
 }
 
 fn utc(wall_ms: u64) -> String {
-    timestamp(wall_ms).strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
+    clock::wall_time(wall_ms).strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
 }

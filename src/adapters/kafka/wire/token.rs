@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use form_urlencoded::Serializer;
-use reqwest::{Certificate, Client, Response, StatusCode};
+use reqwest::{Certificate, Client, StatusCode};
 use secrecy::SecretString;
 use serde::Deserialize;
 
 use super::SECTION;
 use super::security::{LoginError, SaslOptions};
 use crate::adapters::clock;
-use crate::adapters::http_client::http_client;
+use crate::adapters::http_client::{http_client, read_body, root_cause};
 use tanist_model::login::LoginFailure;
 
 /// Limits one request to the identity provider.
@@ -105,7 +105,7 @@ pub(super) async fn fetch(sasl: &SaslOptions, options: &TokenOptions, secret: &[
     let asked_at = clock::now();
     let response = request.send().await.map_err(unreachable)?;
     let status = response.status();
-    let body = read(response).await.map_err(unreachable)?;
+    let body = read_body(response, ANSWER_BYTES_MAX).await.map_err(unreachable)?;
     if !status.is_success() {
         return Err(refusal(sasl, options, status, &body));
     }
@@ -146,19 +146,6 @@ async fn client(options: &TokenOptions) -> Result<Client, FetchError> {
     builder.build().map_err(|error| unusable(format!("no HTTP client can be built ({})", root_cause(&error))))
 }
 
-/// Reads an answer up to its limit.
-async fn read(mut response: Response) -> Result<Vec<u8>, reqwest::Error> {
-    let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
-        body.extend_from_slice(&chunk);
-        if ANSWER_BYTES_MAX < body.len() {
-            // It is no token, and parsing the part will say so.
-            break;
-        }
-    }
-    Ok(body)
-}
-
 fn refusal(sasl: &SaslOptions, options: &TokenOptions, status: StatusCode, body: &[u8]) -> FetchError {
     let is_code = |text: &String| text.len() <= 64 && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
     let code = serde_json::from_slice(body).ok().map(|answer: ErrorAnswer| answer.error).filter(is_code);
@@ -184,14 +171,6 @@ fn refresh_delay(lifetime: Duration) -> Duration {
         Some(early) => most.min(early),
         None => most,
     }
-}
-
-/// Returns the innermost cause, because reqwest's own messages say little.
-fn root_cause(mut error: &dyn std::error::Error) -> String {
-    while let Some(cause) = error.source() {
-        error = cause;
-    }
-    error.to_string()
 }
 
 #[cfg(test)]
