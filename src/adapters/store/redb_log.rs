@@ -91,8 +91,7 @@ impl RaftStore {
     /// Reads the state from which a peer starts, with at most `bytes_max` of entries before the snapshot. The peer
     /// checks whether the state is consistent.
     pub fn recover(&self, bytes_max: u64) -> Result<RecoveredState, StoreError> {
-        let doing = "reading the log";
-        let failed = |error: redb::Error| StoreError::redb(&self.dir, doing, error);
+        let failed = |error: redb::Error| StoreError::redb(&self.dir, "reading the log", error);
         let transaction = self.database.begin_read().map_err(|e| failed(e.into()))?;
         let state = transaction.open_table(STATE).map_err(|e| failed(e.into()))?;
         let hard_state = rows::hard_state(&read_state(&self.dir, &state, HARD_STATE)?);
@@ -119,12 +118,15 @@ impl RaftStore {
     ///
     /// After an error the store cannot be used any more. Open it again and repeat the write.
     pub fn persist(&mut self, persist: &Persist) -> Result<(), StoreError> {
+        self.write(|store| store.try_persist(persist))
+    }
+
+    /// Runs `write`, unless an earlier write has failed.
+    fn write(&mut self, write: impl FnOnce(&mut Self) -> Result<(), StoreError>) -> Result<(), StoreError> {
         if self.failed {
             return Err(StoreError::Stopped);
         }
-        let outcome = self.try_persist(persist);
-        self.failed = outcome.is_err();
-        outcome
+        write(self).inspect_err(|_| self.failed = true)
     }
 
     fn try_persist(&mut self, persist: &Persist) -> Result<(), StoreError> {
@@ -174,12 +176,7 @@ impl RaftStore {
 
     /// Stores a note and syncs it. After an error the store cannot be used any more.
     pub fn put_note(&mut self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
-        if self.failed {
-            return Err(StoreError::Stopped);
-        }
-        let outcome = self.try_put_note(name, bytes);
-        self.failed = outcome.is_err();
-        outcome
+        self.write(|store| store.try_put_note(name, bytes))
     }
 
     fn try_put_note(&mut self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {

@@ -137,8 +137,9 @@ impl Folder {
         match error {
             EngineError::Locked => OpenError::Locked { path: self.store() },
             EngineError::Io { what, kind, message } => self.refused(what, &io::Error::new(kind, message)),
-            EngineError::Damaged(why) | EngineError::SyncFailed(why) => OpenError::Unusable { path: self.store(), why },
-            EngineError::SledStopped(why) => OpenError::Unusable { path: self.store(), why },
+            EngineError::Damaged(why) | EngineError::SyncFailed(why) | EngineError::SledStopped(why) => {
+                OpenError::Unusable { path: self.store(), why }
+            }
         }
     }
 

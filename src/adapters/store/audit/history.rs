@@ -4,7 +4,6 @@
 //! damaged. Records after the expected head may exist or not. The only repair is to remove the rest of an unfinished
 //! append.
 
-use std::ops::RangeInclusive;
 use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
@@ -258,6 +257,9 @@ impl IndexChecksum {
 fn indexes(tree: &Tree, query: &AuditQuery, head: ChainHead, max: usize) -> sled::Result<Vec<RecordIndex>> {
     let within = query.from.max(RecordIndex(1))..=query.to.min(head.index);
     let (from, to) = (*within.start(), *within.end());
+    let key_range = |first: &[u8], last: &[u8], from, to| layout::entry_key(first, from)..=layout::entry_key(last, to);
+    let with_prefix = |prefix: &[u8]| key_range(prefix, prefix, from, to);
+    let between = |first: &[u8], last: &[u8]| key_range(first, last, RecordIndex(0), RecordIndex(u64::MAX));
     let keys = match query.filter {
         RecordFilter::All => {
             let all = from.0..=to.0;
@@ -267,27 +269,15 @@ fn indexes(tree: &Tree, query: &AuditQuery, head: ChainHead, max: usize) -> sled
             });
         }
         RecordFilter::Openings => return openings(tree, from, to, max),
-        RecordFilter::Incident(incident) => {
-            key_range(&layout::incident_prefix(incident), &layout::incident_prefix(incident), from, to)
+        RecordFilter::Incident(incident) => with_prefix(&layout::incident_prefix(incident)),
+        RecordFilter::Broker(broker) => with_prefix(&layout::broker_prefix(broker)),
+        RecordFilter::Partition(id) => with_prefix(&layout::partition_prefix(id)),
+        RecordFilter::LogTime { from: first, to: last } => {
+            between(&layout::log_time_prefix(first), &layout::log_time_prefix(last))
         }
-        RecordFilter::Broker(broker) => {
-            key_range(&layout::broker_prefix(broker), &layout::broker_prefix(broker), from, to)
+        RecordFilter::WallTime { from_ms, to_ms } => {
+            between(&layout::wall_time_prefix(from_ms), &layout::wall_time_prefix(to_ms))
         }
-        RecordFilter::Partition(id) => {
-            key_range(&layout::partition_prefix(id), &layout::partition_prefix(id), from, to)
-        }
-        RecordFilter::LogTime { from: first, to: last } => key_range(
-            &layout::log_time_prefix(first),
-            &layout::log_time_prefix(last),
-            RecordIndex(0),
-            RecordIndex(u64::MAX),
-        ),
-        RecordFilter::WallTime { from_ms, to_ms } => key_range(
-            &layout::wall_time_prefix(from_ms),
-            &layout::wall_time_prefix(to_ms),
-            RecordIndex(0),
-            RecordIndex(u64::MAX),
-        ),
     };
     if keys.is_empty() {
         return Ok(Vec::new());
@@ -318,8 +308,4 @@ fn openings(tree: &Tree, from: RecordIndex, to: RecordIndex, max: usize) -> sled
         end = layout::incident_prefix(incident);
     }
     Ok(found)
-}
-
-fn key_range(first: &[u8], last: &[u8], from: RecordIndex, to: RecordIndex) -> RangeInclusive<Vec<u8>> {
-    layout::entry_key(first, from)..=layout::entry_key(last, to)
 }

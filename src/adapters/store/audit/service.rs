@@ -13,6 +13,8 @@ use tanist_model::chain::ChainHead;
 
 pub(super) type Job = Box<dyn FnOnce(&mut Service) + Send>;
 
+type Opened = Result<(History, OpenedStore), OpenError>;
+
 pub(super) struct Service {
     folder: Folder,
     identity: Identity,
@@ -96,42 +98,31 @@ impl Service {
             State::Down { why: "it is being reopened".to_owned(), distrusted: false },
         );
         if let State::Down { why, distrusted: true } = &previous {
-            let why = why.clone();
             // After a failed sync, the page cache may show data that is not on the disk.
-            return self.start_empty(&why, expected);
+            return self.start_empty(why, expected);
         }
         drop(previous);
-        match open(&self.folder, &self.identity, expected) {
-            Ok((history, opened)) => {
-                self.state = State::Open(history);
-                Ok(opened)
-            }
-            Err(error) => {
-                self.state = State::Down { why: error.to_string(), distrusted: false };
-                Err(error)
-            }
-        }
+        self.use_opened(open(&self.folder, &self.identity, expected), false)
     }
 
     pub(super) fn start_empty(&mut self, why: &str, expected: ChainHead) -> Result<OpenedStore, OpenError> {
         self.state = State::Down { why: why.to_owned(), distrusted: true };
         let result = require_space(&self.folder)
             .and_then(|()| quarantine(&self.folder, &self.identity, expected, why.to_owned()));
-        match result {
-            Ok((history, opened)) => {
-                self.state = State::Open(history);
-                Ok(opened)
-            }
-            Err(error) => {
-                // If the store was moved away, only the empty one is missing, and a new attempt can create it.
-                self.state = State::Down { why: error.to_string(), distrusted: self.folder.has_store() };
-                Err(error)
-            }
-        }
+        // If the store was moved away, only the empty one is missing, and a new attempt can create it.
+        self.use_opened(result, self.folder.has_store())
+    }
+
+    /// Uses the store if it was opened. `distrusted` applies otherwise.
+    fn use_opened(&mut self, result: Opened, distrusted: bool) -> Result<OpenedStore, OpenError> {
+        let (history, opened) =
+            result.inspect_err(|error| self.state = State::Down { why: error.to_string(), distrusted })?;
+        self.state = State::Open(history);
+        Ok(opened)
     }
 }
 
-fn open(folder: &Folder, identity: &Identity, expected: ChainHead) -> Result<(History, OpenedStore), OpenError> {
+fn open(folder: &Folder, identity: &Identity, expected: ChainHead) -> Opened {
     folder.prepare()?;
     require_space(folder)?;
     match folder.inspect(identity)? {
@@ -148,23 +139,13 @@ fn open(folder: &Folder, identity: &Identity, expected: ChainHead) -> Result<(Hi
     }
 }
 
-fn quarantine(
-    folder: &Folder,
-    identity: &Identity,
-    expected: ChainHead,
-    why: String,
-) -> Result<(History, OpenedStore), OpenError> {
+fn quarantine(folder: &Folder, identity: &Identity, expected: ChainHead, why: String) -> Opened {
     let moved_to = folder.quarantine(&why)?;
     tracing::error!(moved_to = %moved_to.display(), %why, "moved the damaged audit log away; it will be restored");
     create(folder, identity, expected, StoreCondition::Quarantined { moved_to, why })
 }
 
-fn create(
-    folder: &Folder,
-    identity: &Identity,
-    expected: ChainHead,
-    condition: StoreCondition,
-) -> Result<(History, OpenedStore), OpenError> {
+fn create(folder: &Folder, identity: &Identity, expected: ChainHead, condition: StoreCondition) -> Opened {
     folder.create(identity)?;
     let history = History::open(&folder.store(), ChainHead::GENESIS).map_err(|error| folder.engine_refused(error))?;
     let opened = OpenedStore::new(history.head(), expected, condition);

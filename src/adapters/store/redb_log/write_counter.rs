@@ -32,7 +32,7 @@ impl WriteCounter {
     pub(super) fn create(path: &Path, store_id: [u8; 16], count: u64) -> Result<(), StoreError> {
         let failed = |source| StoreError::io("creating the write counter file", source);
         let mut file = OpenOptions::new().write(true).create_new(true).open(path).map_err(failed)?;
-        let mut slot = record(store_id, count).to_vec();
+        let mut slot = record(store_id, count);
         slot.resize(usize::try_from(SLOT_BYTES).unwrap_or(slot.len()), 0);
         for _ in 0..SLOTS {
             file.write_all(&slot).map_err(failed)?;
@@ -69,26 +69,14 @@ impl WriteCounter {
     }
 }
 
-fn record(store_id: [u8; 16], count: u64) -> [u8; RECORD_BYTES] {
-    let content = content(store_id, count);
-    let mut record = [0; RECORD_BYTES];
-    for (target, source) in record.iter_mut().zip(content.iter().copied().chain(Sha256::digest(content))) {
-        *target = source;
-    }
+fn record(store_id: [u8; 16], count: u64) -> Vec<u8> {
+    let mut record = [MAGIC.as_slice(), &store_id, &count.to_be_bytes()].concat();
+    record.extend(Sha256::digest(&record));
     record
 }
 
-fn content(store_id: [u8; 16], count: u64) -> [u8; CONTENT_BYTES] {
-    let mut content = [0; CONTENT_BYTES];
-    let parts = MAGIC.iter().copied().chain(store_id).chain(count.to_be_bytes());
-    for (target, source) in content.iter_mut().zip(parts) {
-        *target = source;
-    }
-    content
-}
-
 fn read(bytes: &[u8; RECORD_BYTES], store_id: [u8; 16]) -> Option<u64> {
-    let count = bytes.get(CONTENT_BYTES.checked_sub(8)?..CONTENT_BYTES)?;
+    let count = bytes.get(CONTENT_BYTES - 8..CONTENT_BYTES)?;
     let count = u64::from_be_bytes(count.try_into().ok()?);
     (record(store_id, count) == *bytes).then_some(count)
 }
