@@ -1,6 +1,5 @@
 //! The thread that writes to the disk. It finishes one write before it starts the next.
 
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -33,18 +32,17 @@ enum DiskRequest {
 pub(super) struct Disk {
     requests: mpsc::UnboundedSender<DiskRequest>,
     pub(super) results: mpsc::UnboundedReceiver<DiskResult>,
-    _thread: JoinHandle<()>,
 }
 
 impl Disk {
     pub(super) fn start(store: RaftStore) -> std::io::Result<Self> {
         let (requests, request_receiver) = mpsc::unbounded_channel();
         let (result_sender, results) = mpsc::unbounded_channel();
-        let thread = std::thread::Builder::new().name("raft-disk".to_owned()).spawn(move || {
+        std::thread::Builder::new().name("raft-disk".to_owned()).spawn(move || {
             let _guard = EndOnPanic;
             run(store, request_receiver, &result_sender);
         })?;
-        Ok(Self { requests, results, _thread: thread })
+        Ok(Self { requests, results })
     }
 
     pub(super) fn persist(&self, persist: Persist) {

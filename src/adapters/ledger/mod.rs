@@ -4,24 +4,26 @@
 //! observation of brokers.
 
 mod disk;
-mod leadership_transfer;
 mod task;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
-pub use self::leadership_transfer::transfer_leadership;
 use crate::adapters::peers::{LinkEvent, LinkStatus, PeerFrame, PeerLinks};
 use crate::adapters::store::redb_log::{RaftStore, StoreError};
 use crate::adapters::vital::vital;
 use crate::ports::{Ledger, LedgerEvent, PeerMessage};
-use tanist_core::consensus::{Members, Peer, PeerOptions, PeerStatus, StartError};
+use tanist_core::consensus::{Members, Peer, PeerOptions, PeerStatus, RaftRole, StartError};
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{NodeId, RaftIndex};
+use tanist_model::trio::NodeRole;
 
 const CHECKPOINT_NOTE: &str = "audit-checkpoint";
+
+/// How long a node delays its shutdown for the transfer.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone)]
 pub struct LedgerOptions {
@@ -44,14 +46,14 @@ pub struct Checkpoint {
 #[derive(Debug, Clone)]
 pub struct LedgerStatus {
     pub peer: PeerStatus,
-    pub links: std::collections::BTreeMap<NodeId, LinkStatus>,
+    pub links: BTreeMap<NodeId, LinkStatus>,
     /// The last refusal between this node and each other node.
-    pub refusals: std::collections::BTreeMap<NodeId, String>,
+    pub refusals: BTreeMap<NodeId, String>,
 }
 
 #[derive(Debug)]
 pub struct RaftLedger {
-    commands: mpsc::UnboundedSender<LedgerCommand>,
+    handle: LedgerHandle,
     events: mpsc::UnboundedReceiver<LedgerEvent>,
 }
 
@@ -111,8 +113,8 @@ fn store_id_note(node: NodeId) -> String {
 pub fn known_store_ids(
     store: &RaftStore,
     peers: impl IntoIterator<Item = NodeId>,
-) -> Result<std::collections::BTreeMap<NodeId, [u8; 16]>, LedgerError> {
-    let mut known = std::collections::BTreeMap::new();
+) -> Result<BTreeMap<NodeId, [u8; 16]>, LedgerError> {
+    let mut known = BTreeMap::new();
     for node in peers {
         if let Some(id) = store.note(&store_id_note(node))?.and_then(|bytes| <[u8; 16]>::try_from(bytes.as_ref()).ok())
         {
@@ -139,25 +141,48 @@ pub fn start(
     let (history_sender, history) = mpsc::channel(HISTORY_QUEUE_MAX);
     let task = task::LedgerTask::new(peer, disk, links, (event_sender, history_sender), options.configured_members);
     tokio::spawn(vital(task.run(first_outputs, tick, command_receiver, inbound)));
-    let ledger = RaftLedger { commands: commands.clone(), events };
-    Ok(StartedLedger { ledger, handle: LedgerHandle { commands }, members, history })
+    let handle = LedgerHandle { commands };
+    let ledger = RaftLedger { handle: handle.clone(), events };
+    Ok(StartedLedger { ledger, handle, members, history })
+}
+
+/// Transfers the leadership to another node, so that the trio does not have to wait for an election.
+///
+/// Returns at once if this node does not lead. If the transfer takes too long, the node stops anyway and the other
+/// nodes elect a leader. `role` is this node's role as reported to its driver.
+pub async fn transfer_leadership(ledger: &LedgerHandle, me: NodeId, mut role: watch::Receiver<NodeRole>) {
+    let Some(status) = ledger.status(TRANSFER_TIMEOUT).await else { return };
+    if status.peer.leadership.role != RaftRole::Leading {
+        return;
+    }
+    // Choose the reachable voter with the longest log, because it catches up fastest.
+    let up = |node: &NodeId| *node != me && status.links.get(node).is_some_and(|link| link.up);
+    let votes = |node: &NodeId| status.peer.members.voters.contains(node);
+    let candidates = status.peer.matched.iter().filter(|(node, _)| up(node) && votes(node));
+    let Some((target, _)) = candidates.max_by_key(|(node, index)| (**index, **node)) else { return };
+    tracing::info!("transferring the Raft leadership to {target}");
+    ledger.command(LedgerCommand::TransferLeadership(*target));
+    let another_leads = role.wait_for(|role| matches!(role, NodeRole::Follower { .. }));
+    if tokio::time::timeout(TRANSFER_TIMEOUT, another_leads).await.is_err() {
+        tracing::warn!("{target} did not take over the Raft leadership in time; the other nodes will elect a leader");
+    }
 }
 
 impl Ledger for RaftLedger {
     fn propose(&mut self, entries: Vec<Vec<u8>>) {
-        self.command(LedgerCommand::Propose(entries));
+        self.handle.command(LedgerCommand::Propose(entries));
     }
 
     fn send(&mut self, to: NodeId, message: PeerMessage) {
-        self.command(LedgerCommand::SendMessage(to, message));
+        self.handle.command(LedgerCommand::SendMessage(to, message));
     }
 
     fn transfer_leadership(&mut self, to: NodeId) {
-        self.command(LedgerCommand::TransferLeadership(to));
+        self.handle.command(LedgerCommand::TransferLeadership(to));
     }
 
     fn save_snapshot(&mut self, index: RaftIndex, state: Vec<u8>) {
-        self.command(LedgerCommand::SaveSnapshot { index, state });
+        self.handle.command(LedgerCommand::SaveSnapshot { index, state });
     }
 
     async fn next(&mut self) -> Option<LedgerEvent> {
@@ -165,17 +190,15 @@ impl Ledger for RaftLedger {
     }
 }
 
-impl RaftLedger {
+impl LedgerHandle {
     fn command(&self, command: LedgerCommand) {
         // If the task has ended, it has reported why, and the driver stops at the next event.
         let _ = self.commands.send(command);
     }
-}
 
-impl LedgerHandle {
     /// Stores a checkpoint of the audit log. Raft entries up to it may then be deleted.
     pub fn set_checkpoint(&self, checkpoint: Checkpoint) {
-        let _ = self.commands.send(LedgerCommand::Checkpoint(checkpoint));
+        self.command(LedgerCommand::Checkpoint(checkpoint));
     }
 
     /// Reads the last record of the checkpoint from the disk. Returns the start of the chain if there is no checkpoint,
@@ -189,16 +212,12 @@ impl LedgerHandle {
 
     /// Sends a history frame to another node. It may be lost.
     pub fn send(&self, to: NodeId, frame: PeerFrame) {
-        let _ = self.commands.send(LedgerCommand::SendFrame(to, frame));
+        self.command(LedgerCommand::SendFrame(to, frame));
     }
 
     /// Sends a message to another node. It may be lost.
     pub fn send_message(&self, to: NodeId, message: PeerMessage) {
-        let _ = self.commands.send(LedgerCommand::SendMessage(to, message));
-    }
-
-    fn transfer_leadership(&self, to: NodeId) {
-        let _ = self.commands.send(LedgerCommand::TransferLeadership(to));
+        self.command(LedgerCommand::SendMessage(to, message));
     }
 
     /// Returns the status of the ledger, or `None` if it does not answer in time.

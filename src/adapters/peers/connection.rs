@@ -47,14 +47,14 @@ impl PeerConnection {
         tcp.set_nodelay(true)?;
         let stream = tls.connector.connect(server_name(node).map_err(io::Error::other)?, tcp).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
-        Ok(Self::new(stream, certificate.map(|c| c.into_owned())))
+        Ok(Self::new(stream, certificate))
     }
 
     pub(super) async fn accept(tls: &LoadedTls, tcp: TcpStream) -> io::Result<Self> {
         tcp.set_nodelay(true)?;
         let stream = tls.acceptor.accept(tcp).await?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()).cloned();
-        Ok(Self::new(stream, certificate.map(|c| c.into_owned())))
+        Ok(Self::new(stream, certificate))
     }
 
     fn new(stream: impl ByteStream + 'static, certificate: Option<rustls_pki_types::CertificateDer<'static>>) -> Self {
@@ -92,11 +92,8 @@ impl PeerConnection {
 
     /// Returns the next frame. Safe to cancel.
     pub(super) async fn next(&mut self) -> io::Result<Frame> {
-        match self.framed.next().await {
-            None => Err(io::ErrorKind::UnexpectedEof.into()),
-            Some(Err(error)) => Err(error),
-            Some(Ok(bytes)) => decode(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),
-        }
+        let bytes = self.framed.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
+        decode(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
     pub(super) async fn refuse(&mut self, refusal: &Refusal) {

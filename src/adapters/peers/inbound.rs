@@ -59,12 +59,10 @@ async fn perform_handshake(shared: &Shared, tcp: TcpStream) -> Option<(NodeId, P
         connection.refuse(&Refusal::new(Reason::Malformed, "it did not start with a hello")).await;
         return None;
     };
-    let admitted = match shared.identity.check(&hello) {
-        // Check the certificate first, because `admit` remembers the store ID of an unknown node.
-        Ok(peer) => match connection.verify_node(peer.node) {
-            Ok(()) => shared.admit(&peer).await.map(|()| peer.node),
-            Err(refusal) => Err(refusal),
-        },
+    // Check the certificate first, because `admit` remembers the store ID of an unknown node.
+    let verified = shared.identity.check(&hello).and_then(|peer| connection.verify_node(peer.node).map(|()| peer));
+    let admitted = match verified {
+        Ok(peer) => shared.admit(&peer).await.map(|()| peer.node),
         Err(refusal) => Err(refusal),
     };
     match admitted {
