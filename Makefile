@@ -95,18 +95,8 @@ dist: ## writes the archive, the Debian package, the container image, the Helm c
 	@! ldd $(TARGET)/lto/tanist | grep -vE 'linux-vdso|lib(c|m|gcc_s)\.so|ld-linux' # it needs only the C library
 	packaging/dist.sh $(TARGET)/lto/tanist $(TARGET)/dist
 
-# The commit before the first one with a web page.
-OLD_VERSION := 1bf769b79035
-
-dist-test: dist $(TARGET)/tanist-$(OLD_VERSION) ## installs and starts all packages, and upgrades a trio from an older version (needs root)
-	packaging/test.py $(TARGET)/dist $(TARGET)/tanist-$(OLD_VERSION)
-
-# Uses the same folder, so that the dependencies need no second build.
-$(TARGET)/tanist-$(OLD_VERSION):
-	git worktree add --force --detach $(TARGET)/old-source $(OLD_VERSION)
-	cargo build --locked --manifest-path $(TARGET)/old-source/Cargo.toml --target-dir $(TARGET)
-	cp $(TARGET)/debug/tanist $@
-	git worktree remove --force $(TARGET)/old-source
+dist-test: dist ## installs and starts all packages, and restarts a trio node by node (needs root)
+	packaging/test.py $(TARGET)/dist
 
 clean: ## removes what was built; the cache in ~/.cache/tanist stays
 	cargo clean

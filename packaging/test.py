@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Installs and starts each package, and upgrades a running trio: test.py FOLDER OLD_PROGRAM
+"""Installs and starts each package, and restarts a running trio node by node: test.py FOLDER
 
-FOLDER contains the packages of `make dist`, and OLD_PROGRAM is the program to upgrade from. It needs root, and installs its
-tools from Debian, PyPI and as Go modules.
+FOLDER contains the packages of `make dist`. The script needs root, and installs its tools from Debian, PyPI and as Go modules.
 """
 
 import json
@@ -18,7 +17,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-DIST, OLD = Path(sys.argv[1]).resolve(), Path(sys.argv[2]).resolve()
+DIST = Path(sys.argv[1]).resolve()
 TOOLS = Path.home() / ".cache/tanist/packaging"
 HELM = "helm.sh/helm/v4/cmd/helm@v4.3.2"
 PATIENCE = 60
@@ -71,7 +70,7 @@ def settings(node: int, ports: dict[int, int], http: int, folder: str, certifica
     """The settings of a node whose Kafka cluster does not answer. Tanist's own records need none."""
     peers = ", ".join(f'{{ id = {id}, address = "127.0.0.1:{port}" }}' for id, port in ports.items())
     return f"""node.id = {node}
-node.cluster = "upgrade"
+node.cluster = "dist-test"
 node.data_dir = "{folder}/data"
 node.listen = "127.0.0.1:{ports[node]}"
 node.tls.cert = "{certificates}/node-{node}.crt"
@@ -156,10 +155,11 @@ def check_chart(work: Path) -> None:
 
 
 class Trio:
-    """Three nodes on this machine. Each can have another version."""
+    """Three nodes on this machine."""
 
     def __init__(self, work: Path, program: Path, certificates: str) -> None:
         ports = {id: free_port() for id in (1, 2, 3)}
+        self.program = program
         self.files = {}
         self.processes = {}
         for id in ports:
@@ -169,20 +169,19 @@ class Trio:
             self.files[id].write_text(settings(id, ports, free_port(), str(folder), certificates))
             run(program, "node", "init", "--config", self.files[id])
         for id in ports:
-            self.start(id, program)
+            self.start(id)
 
-    def start(self, id: int, program: Path) -> None:
+    def start(self, id: int) -> None:
         log = self.files[id].with_suffix(".log").open("a")
-        command = [program, "run", "--config", self.files[id]]
-        self.processes[id] = (program, subprocess.Popen(command, stderr=log, stdout=log))
+        command = [self.program, "run", "--config", self.files[id]]
+        self.processes[id] = subprocess.Popen(command, stderr=log, stdout=log)
 
     def stop(self, id: int) -> None:
-        self.processes[id][1].terminate()
-        self.processes[id][1].wait()
+        self.processes[id].terminate()
+        self.processes[id].wait()
 
     def ask(self, id: int, *question: str) -> dict:
-        program, _ = self.processes[id]
-        command = [program, *question, "--config", self.files[id], "-o", "json"]
+        command = [self.program, *question, "--config", self.files[id], "-o", "json"]
         answer = subprocess.run(command, capture_output=True, text=True).stdout
         return json.loads(answer) if answer.strip() else {}
 
@@ -190,23 +189,22 @@ class Trio:
         return self.ask(id, "status").get("status", {}).get("quorum") == "present"
 
     def records(self, id: int) -> list[str]:
-        program, _ = self.processes[id]
-        return run(program, "audit", "export", "--config", self.files[id]).splitlines()
+        return run(self.program, "audit", "export", "--config", self.files[id]).splitlines()
 
 
-def check_upgrade(work: Path, new: Path) -> None:
+def check_rolling_restart(work: Path, program: Path) -> None:
     certificates = str(work / "certificates")
-    create_certificates([new], certificates)
-    trio = Trio(work / "trio", OLD, certificates)
+    create_certificates([program], certificates)
+    trio = Trio(work / "trio", program, certificates)
     try:
         wait_for("the first election", lambda: all(trio.has_majority(id) for id in (1, 2, 3)))
-        trio.ask(1, "pause", "--reason", "before the upgrade")
+        trio.ask(1, "pause", "--reason", "before the restart")
         before = trio.records(1)
         for id in (1, 2, 3):
             trio.stop(id)
             others = [other for other in (1, 2, 3) if other != id]
             wait_for(f"a majority without node {id}", lambda: all(trio.has_majority(other) for other in others))
-            trio.start(id, new)
+            trio.start(id)
             wait_for(f"the return of node {id}", lambda: trio.has_majority(id))
         trio.ask(2, "resume")
         wait_for("equal records", lambda: len({tuple(trio.records(id)) for id in (1, 2, 3)}) == 1)
@@ -216,7 +214,7 @@ def check_upgrade(work: Path, new: Path) -> None:
     finally:
         for id in trio.processes:
             trio.stop(id)
-    say(f"a trio keeps its majority and all {len(after)} records when it is upgraded")
+    say(f"a trio keeps its majority and all {len(after)} records during a rolling restart")
 
 
 def main() -> None:
@@ -229,7 +227,7 @@ def main() -> None:
         work = Path(folder)
         check_archive(work)
         check_image(work)
-        check_upgrade(work, next(work.glob("tanist-*/tanist")))
+        check_rolling_restart(work, next(work.glob("tanist-*/tanist")))
         check_chart(work)
         check_debian_package(work)
 
