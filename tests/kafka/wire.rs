@@ -43,7 +43,7 @@ impl KafkaConnections {
             let address = cluster.broker_address(id, Listener::Tanist(NodeId(1))).unwrap();
             kafka.brokers.push(connect(address, Rights::ReadWrite).await);
         }
-        for address in cluster.controller_addresses(Listener::Tanist(NodeId(1))) {
+        for address in cluster.controller_addresses() {
             kafka.controllers.push(connect(address, Rights::ReadWrite).await);
         }
         kafka

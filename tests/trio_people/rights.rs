@@ -36,7 +36,7 @@ async fn change_cluster_acls(cluster: &Cluster, permission: i8, operations: &[i8
             .with_permission_type(permission)
     });
     // Ask the controller itself. A broker without CLUSTER_ACTION cannot forward the request.
-    create_acls(cluster.controller_addresses(Listener::Tanist(NodeId(1)))[0], acls.collect()).await;
+    create_acls(cluster.controller_addresses()[0], acls.collect()).await;
 }
 
 /// Returns the operations that this Kafka node allows to node 1, or `None` if it refuses to tell.
@@ -72,8 +72,7 @@ fn missing_rights_are_reported_before_they_are_needed() {
             ..ClusterOptions::default()
         };
         let cluster = Cluster::start(with_acls).await.unwrap();
-        let (brokers, controllers) =
-            (cluster.bootstrap(Listener::Tanist(NodeId(1))), cluster.controller_addresses(Listener::Tanist(NodeId(1))));
+        let (brokers, controllers) = (cluster.bootstrap(Listener::Tanist(NodeId(1))), cluster.controller_addresses());
         let folder = tempfile::tempdir().unwrap();
         let trio = Trio::prepare(&cluster, folder.path(), options("auto")).unwrap();
         let nodes = TestTrio::begin(trio, folder).await;

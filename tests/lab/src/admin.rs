@@ -64,7 +64,7 @@ pub struct AdminClient {
 impl Cluster {
     pub async fn admin_client(&self) -> Result<AdminClient, LabError> {
         let mut answers = Vec::new();
-        for address in self.controller_addresses(Listener::Clients) {
+        for address in self.controller_addresses() {
             match connect(address).await {
                 Ok(controller) => match controller.quorum(VIEW_TIMEOUT).await {
                     Ok(_) => return Ok(AdminClient { controller }),

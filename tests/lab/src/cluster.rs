@@ -16,7 +16,7 @@ use crate::disk::Volume;
 use crate::folder::Folder;
 use crate::format;
 use crate::jars::Jars;
-use crate::links::{Caller, Links, NodePort, Route};
+use crate::links::{Links, Route};
 use crate::options::{ClusterOptions, DiskKind};
 use crate::process::{HIGH_PRIORITY, Process, ProcessSpawner};
 use crate::secrets::Secrets;
@@ -112,33 +112,24 @@ impl Cluster {
 
     /// Returns a broker's advertised address on this listener, or `None` if there is no such broker.
     pub fn broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
-        self.links.advertised(Route::Client(broker, listener)).ok()
+        self.links.advertised(Route::Client(broker, listener))
     }
 
-    /// Returns the address of each controller. A Tanist node gets proxies that faults can affect; clients get the
-    /// direct address.
-    pub fn controller_addresses(&self, listener: Listener) -> Vec<SocketAddr> {
-        self.controller_ids()
-            .into_iter()
-            .filter_map(|controller| match listener {
-                Listener::Tanist(node) => {
-                    self.links.advertised(Route::Controller(controller, Caller::Tanist(node))).ok()
-                }
-                Listener::Clients => self.links.port_address(NodePort::Quorum(controller)).ok(),
-            })
-            .collect()
+    /// Returns the direct address of each controller. Network faults do not affect it.
+    pub fn controller_addresses(&self) -> Vec<SocketAddr> {
+        self.links.controllers().map(|(_, address)| address).collect()
     }
 
     /// Returns a broker's direct address on this listener. Network faults do not affect it.
     pub fn direct_broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
-        self.links.port_address(NodePort::Client(broker, listener)).ok()
+        self.links.direct(Route::Client(broker, listener))
     }
 
     pub fn broker_request_count(&self, broker: BrokerId, listener: Listener) -> Option<u64> {
         self.links.request_count(Route::Client(broker, listener))
     }
 
-    /// Returns how many connections a Tanist node has opened to brokers and controllers.
+    /// Returns how many connections a Tanist node has opened to brokers.
     pub fn connection_count(&self, node: NodeId) -> u64 {
         self.links.connection_count(node)
     }
@@ -255,7 +246,7 @@ impl Cluster {
             let write = |name: &str, text: String| {
                 fs::write(node_folder.join(name), text).map_err(LabError::file("write", node_folder.join(name)))
             };
-            write("node.properties", settings::properties(&options, &links, id, (&node_folder, &secrets.path("")))?)?;
+            write("node.properties", settings::properties(&options, &links, (id, role), &node_folder, &secrets))?;
             write("hosts", settings::hosts(&options, id))?;
             nodes.insert(id, Node { roles: role, folder: node_folder, incarnation: Mutex::new(None), volume });
         }

@@ -74,7 +74,7 @@ pub struct BrokerEntry {
 pub struct ControllerEntry {
     pub id: ControllerId,
     pub pid: Option<u32>,
-    /// Addresses by client: `tanist1` to `tanist3` through proxies, and `clients` directly.
+    /// Only `clients`, which is the direct address.
     pub listeners: BTreeMap<String, SocketAddr>,
 }
 
@@ -88,14 +88,10 @@ impl Description {
                 .filter_map(|listener| Some((listener.to_string(), cluster.broker_address(id, listener)?)))
                 .collect(),
         });
-        let controllers = cluster.controller_ids().into_iter().enumerate().map(|(index, id)| ControllerEntry {
+        let controllers = cluster.links.controllers().map(|(id, address)| ControllerEntry {
             id,
             pid: cluster.controller_pid(id),
-            listeners: Listener::all()
-                .filter_map(|listener| {
-                    Some((listener.to_string(), *cluster.controller_addresses(listener).get(index)?))
-                })
-                .collect(),
+            listeners: [(Listener::Clients.to_string(), address)].into(),
         });
         Self {
             cluster_id: cluster.cluster_id().to_owned(),

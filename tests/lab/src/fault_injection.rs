@@ -10,7 +10,7 @@ use tokio::time;
 use crate::cluster::Cluster;
 use crate::disk::Volume;
 use crate::link::{Gate, LinkMode};
-use crate::links::{Caller, Route};
+use crate::links::Route;
 use crate::process::Process;
 use crate::{BrokerId, Fault, FaultKind, FaultTarget, LabError};
 use tanist::adapters::clock;
@@ -158,10 +158,9 @@ fn affects(kind: FaultKind, target: FaultTarget, route: Route) -> bool {
             Route::Client(broker, listener),
         ) => faulty == broker && listeners.includes(listener),
         (FaultKind::ReplicationFreeze(_), FaultTarget::Broker(faulty), Route::Replication(broker)) => faulty == broker,
-        (FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut, _, Route::Controller(_, caller)) => match caller {
-            Caller::Broker(broker) => target == FaultTarget::Broker(broker),
-            Caller::Tanist(node) => target == FaultTarget::Tanist(node),
-        },
+        (FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut, _, Route::Controller(_, broker)) => {
+            target == FaultTarget::Broker(broker)
+        }
         _ => false,
     }
 }

@@ -11,13 +11,7 @@ use tokio::runtime::Handle;
 use crate::link::{Link, LinkMode};
 use crate::reserved_port::ReservedPort;
 use crate::settings::ProcessRoles;
-use crate::{BrokerId, ControllerId, LabError, Listener, NodeId, TANIST_NODES};
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Caller {
-    Broker(BrokerId),
-    Tanist(NodeId),
-}
+use crate::{BrokerId, ControllerId, LabError, Listener, NodeId};
 
 /// A connection path with its own proxy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +19,8 @@ pub(crate) enum Route {
     Client(BrokerId, Listener),
     /// From the other brokers to a broker's replication listener.
     Replication(BrokerId),
-    Controller(ControllerId, Caller),
+    /// From a broker to a controller.
+    Controller(ControllerId, BrokerId),
 }
 
 impl Route {
@@ -37,25 +32,17 @@ impl Route {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Links {
     links: BTreeMap<Route, Link>,
-    /// The ports on which the nodes themselves listen.
-    ports: BTreeMap<NodePort, ReservedPort>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum NodePort {
-    Client(BrokerId, Listener),
-    Replication(BrokerId),
-    /// A controller's port for brokers and the other controllers.
-    Quorum(ControllerId),
-    Tanist(ControllerId, NodeId),
+    /// The ports on which the brokers themselves listen, by the route that leads there.
+    broker_ports: BTreeMap<Route, ReservedPort>,
+    controller_ports: BTreeMap<ControllerId, ReservedPort>,
 }
 
 impl Links {
     pub(crate) fn open(runtime: &Handle, nodes: &BTreeMap<i32, ProcessRoles>) -> Result<Self, LabError> {
-        let mut links = Self { links: BTreeMap::new(), ports: BTreeMap::new() };
+        let mut links = Self::default();
         let brokers: Vec<BrokerId> =
             nodes.iter().filter(|(_, role)| role.is_broker()).map(|(id, _)| BrokerId(*id)).collect();
         for (id, role) in nodes {
@@ -70,10 +57,13 @@ impl Links {
     }
 
     fn open_broker(&mut self, runtime: &Handle, broker: BrokerId) -> Result<(), LabError> {
-        for listener in Listener::all() {
-            self.open_pair(runtime, NodePort::Client(broker, listener), Route::Client(broker, listener))?;
+        for route in Listener::all().map(|listener| Route::Client(broker, listener)).chain([Route::Replication(broker)])
+        {
+            let reserved = ReservedPort::any()?;
+            self.links.insert(route, Link::open(runtime, reserved.address())?);
+            self.broker_ports.insert(route, reserved);
         }
-        self.open_pair(runtime, NodePort::Replication(broker), Route::Replication(broker))
+        Ok(())
     }
 
     fn open_controller(
@@ -82,59 +72,41 @@ impl Links {
         controller: ControllerId,
         brokers: &[BrokerId],
     ) -> Result<(), LabError> {
-        for node in TANIST_NODES {
-            self.open_pair(
-                runtime,
-                NodePort::Tanist(controller, node),
-                Route::Controller(controller, Caller::Tanist(node)),
-            )?;
-        }
         let proxy_addresses: Vec<Ipv4Addr> = brokers.iter().copied().map(controller_proxy_address).collect();
         let (quorum, proxies) = ReservedPort::on_all_addresses(&proxy_addresses)?;
         for (broker, reserved) in brokers.iter().zip(proxies) {
             // In combined mode, a node connects to its own controller directly.
             if broker.0 != controller.0 {
                 let link = Link::on_port(runtime, reserved, quorum.address());
-                self.links.insert(Route::Controller(controller, Caller::Broker(*broker)), link);
+                self.links.insert(Route::Controller(controller, *broker), link);
             }
         }
-        self.ports.insert(NodePort::Quorum(controller), quorum);
+        self.controller_ports.insert(controller, quorum);
         Ok(())
     }
 
-    fn open_pair(&mut self, runtime: &Handle, port: NodePort, route: Route) -> Result<(), LabError> {
-        let reserved = ReservedPort::any()?;
-        self.links.insert(route, Link::open(runtime, reserved.address())?);
-        self.ports.insert(port, reserved);
-        Ok(())
-    }
-
-    pub(crate) fn port_address(&self, port: NodePort) -> Result<SocketAddr, LabError> {
-        self.ports
-            .get(&port)
-            .map(ReservedPort::address)
-            .ok_or_else(|| LabError::Usage(format!("this cluster has no port {port:?}")))
+    /// Returns the address of the broker behind a route's proxy.
+    pub(crate) fn direct(&self, route: Route) -> Option<SocketAddr> {
+        self.broker_ports.get(&route).map(ReservedPort::address)
     }
 
     /// Returns the proxy's address.
-    pub(crate) fn advertised(&self, route: Route) -> Result<SocketAddr, LabError> {
-        self.links
-            .get(&route)
-            .map(Link::address)
-            .ok_or_else(|| LabError::Usage(format!("this cluster has no route {route:?}")))
+    pub(crate) fn advertised(&self, route: Route) -> Option<SocketAddr> {
+        self.links.get(&route).map(Link::address)
+    }
+
+    /// Returns the address on which each controller itself listens.
+    pub(crate) fn controllers(&self) -> impl Iterator<Item = (ControllerId, SocketAddr)> {
+        self.controller_ports.iter().map(|(id, port)| (*id, port.address()))
     }
 
     pub(crate) fn request_count(&self, route: Route) -> Option<u64> {
         self.links.get(&route).map(Link::request_count)
     }
 
-    /// Returns how many connections this Tanist node has opened to brokers and controllers.
+    /// Returns how many connections this Tanist node has opened to brokers.
     pub(crate) fn connection_count(&self, node: NodeId) -> u64 {
-        let is_from_node = |route: &Route| match route {
-            Route::Client(_, listener) => *listener == Listener::Tanist(node),
-            Route::Controller(_, caller) => *caller == Caller::Tanist(node),
-            Route::Replication(_) => false,
-        };
+        let is_from_node = |route: &Route| matches!(route, Route::Client(_, Listener::Tanist(from)) if *from == node);
         self.links.iter().filter(|(route, _)| is_from_node(route)).map(|(_, link)| link.connection_count()).sum()
     }
 

@@ -132,7 +132,7 @@ pub enum Authorization {
     Acls,
 }
 
-/// How a Tanist node logs in to the brokers and controllers.
+/// How a Tanist node logs in to the brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Login {
     /// The listener uses plain text.

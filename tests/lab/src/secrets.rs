@@ -1,17 +1,17 @@
 //! Certificates and passwords for clusters whose listeners need a login.
 //!
-//! All files are in one folder: `ca.crt`, `kafka.pem` for the brokers and controllers, and `tanist.crt`, `tanist.key`
+//! All files are in one folder: `ca.crt`, `kafka.pem` for the brokers, and `tanist.crt`, `tanist.key`
 //! and `tanist.password` for Tanist's nodes.
 
 use std::fmt::{self, Write as _};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, date_time_ymd};
 
-use crate::LabError;
 use crate::options::Login;
+use crate::{LabError, Listener};
 use tanist_model::login::SaslMechanism;
 
 /// The user of Tanist's nodes in Kafka.
@@ -96,19 +96,19 @@ pub(crate) fn protocol(login: Login) -> &'static str {
     }
 }
 
-/// Returns the settings of a listener of a Kafka node.
+/// Returns the settings of a broker's listener.
 ///
 /// A listener with SASL offers all mechanisms, whatever Tanist's node uses.
-pub(crate) fn listener_settings(folder: &Path, listener: &str, login: Login) -> Vec<String> {
+pub(crate) fn listener_settings(secrets: &Secrets, listener: Listener, login: Login) -> Vec<String> {
     if login == Login::None {
         return Vec::new();
     }
     let security = "org.apache.kafka.common.security";
     let mut settings = vec![
         "ssl.keystore.type=PEM".to_owned(),
-        format!("ssl.keystore.location={}", folder.join("kafka.pem").display()),
+        format!("ssl.keystore.location={}", secrets.path("kafka.pem").display()),
         "ssl.truststore.type=PEM".to_owned(),
-        format!("ssl.truststore.location={}", folder.join("ca.crt").display()),
+        format!("ssl.truststore.location={}", secrets.path("ca.crt").display()),
     ];
     if login == Login::Certificate {
         settings.push("ssl.client.auth=required".to_owned());
@@ -127,11 +127,10 @@ pub(crate) fn listener_settings(folder: &Path, listener: &str, login: Login) -> 
             "plain.sasl.jaas.config={security}.plain.PlainLoginModule required user_{USER}=\"{password}\";"
         ));
     }
-    let prefix = format!("listener.name.{}", listener.to_lowercase());
-    settings.into_iter().map(|setting| format!("{prefix}.{setting}")).collect()
+    settings.into_iter().map(|setting| format!("listener.name.{listener}.{setting}")).collect()
 }
 
-/// Returns the settings of a Tanist node that describe this login. The controllers accept the same one.
+/// Returns the settings of a Tanist node that describe this login.
 pub(crate) fn tanist_settings(secrets: &Secrets, login: Login, token_url: Option<&str>) -> String {
     let mut text = String::new();
     let mut line = |key: &str, value: &str| {

@@ -7,14 +7,17 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::links::{Caller, Links, NodePort, Route, controller_proxy_address};
+use crate::links::{Links, Route, controller_proxy_address};
 use crate::options::{Authorization, ClusterOptions, KafkaTimeouts, KraftMode};
-use crate::{BrokerId, ControllerId, LabError, Listener, NodeId, TANIST_NODES, secrets};
+use crate::secrets::{self, Secrets};
+use crate::{BrokerId, ControllerId, Listener, TANIST_NODES};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum ProcessRoles {
     Broker,
     Controller,
+    #[strum(serialize = "broker,controller")]
     Both,
 }
 
@@ -56,42 +59,24 @@ pub(crate) fn rack(broker: BrokerId) -> char {
 pub(crate) fn properties(
     options: &ClusterOptions,
     links: &Links,
-    id: i32,
-    (node, secrets): (&Path, &Path),
-) -> Result<String, LabError> {
-    let nodes = nodes(options);
-    let role = nodes.get(&id).copied().ok_or_else(|| LabError::Usage(format!("this cluster has no node {id}")))?;
-    let mut own = Vec::new();
-    let mut advertised = Vec::new();
-    if role.is_broker() {
-        broker_listeners(links, BrokerId(id), &mut own, &mut advertised)?;
-    }
-    if role.is_controller() {
-        controller_listeners(links, ControllerId(id), &mut own, &mut advertised)?;
-    }
-    let controllers: Vec<i32> = nodes.iter().filter(|(_, role)| role.is_controller()).map(|(id, _)| *id).collect();
-    let voters = controllers
-        .iter()
-        .map(|id| {
-            Ok(format!(
-                "{id}@{}:{}",
-                controller_name(*id),
-                links.port_address(NodePort::Quorum(ControllerId(*id)))?.port()
-            ))
-        })
-        .collect::<Result<Vec<_>, LabError>>()?;
+    (id, role): (i32, ProcessRoles),
+    node: &Path,
+    secrets: &Secrets,
+) -> String {
+    let (own, advertised): (Vec<String>, Vec<String>) = listeners(links, id).into_iter().unzip();
+    let voters: Vec<String> = links
+        .controllers()
+        .map(|(id, address)| format!("{}@{}:{}", id.0, controller_name(id.0), address.port()))
+        .collect();
     let log_directories: Vec<String> =
         options.log_directories(node).iter().map(|folder| folder.display().to_string()).collect();
     let mut lines = vec![
-        format!("process.roles={}", process_roles(role)),
+        format!("process.roles={role}"),
         format!("node.id={id}"),
         format!("controller.quorum.voters={}", voters.join(",")),
         format!("listeners={}", own.join(",")),
         format!("advertised.listeners={}", advertised.join(",")),
-        format!(
-            "controller.listener.names={}",
-            if role.is_controller() { controller_listener_names() } else { CONTROLLER_LISTENER.to_owned() }
-        ),
+        format!("controller.listener.names={CONTROLLER_LISTENER}"),
         format!("listener.security.protocol.map={}", security_protocols(options)),
         format!("log.dirs={}", log_directories.join(",")),
     ];
@@ -99,10 +84,6 @@ pub(crate) fn properties(
         lines.push(format!("inter.broker.listener.name={REPLICATION_LISTENER}"));
         lines.push(format!("broker.rack={}", rack(BrokerId(id))));
     }
-    let tuned: &[&str] = match options.timeouts {
-        KafkaTimeouts::Stock => &[],
-        KafkaTimeouts::Tuned => &TUNED_TIMEOUTS,
-    };
     let copies = options.brokers.min(3);
     // The benchmarks use two of three. A smaller cluster has fewer replicas.
     let in_sync = (copies + 1) / 2;
@@ -112,25 +93,21 @@ pub(crate) fn properties(
         lines.push(format!("{internal}.replication.factor={copies}"));
     }
     lines.push(format!("transaction.state.log.min.isr={in_sync}"));
-    let access: &[&str] = match options.authorization {
-        Authorization::Disabled => &[],
-        Authorization::Acls => &ACL_SETTINGS,
-    };
-    lines.extend(access.iter().map(ToString::to_string));
-    for node in TANIST_NODES {
-        let login = options.login(node);
-        if role.is_broker() {
-            let listener = client_listener_name(Listener::Tanist(node));
-            lines.extend(secrets::listener_settings(secrets, &listener, login));
-        }
-        if role.is_controller() {
-            lines.extend(secrets::listener_settings(secrets, &tanist_listener_name(node), login));
+    if options.authorization == Authorization::Acls {
+        lines.extend(ACL_SETTINGS.map(str::to_owned));
+    }
+    if role.is_broker() {
+        for node in TANIST_NODES {
+            lines.extend(secrets::listener_settings(secrets, Listener::Tanist(node), options.login(node)));
         }
     }
-    lines.extend(SMALL_MACHINE_SETTINGS.iter().chain(tuned).map(ToString::to_string));
+    lines.extend(SMALL_MACHINE_SETTINGS.map(str::to_owned));
+    if options.timeouts == KafkaTimeouts::Tuned {
+        lines.extend(TUNED_TIMEOUTS.map(str::to_owned));
+    }
     lines.extend(options.settings.iter().cloned());
     lines.push(String::new());
-    Ok(lines.join("\n"))
+    lines.join("\n")
 }
 
 /// Settings that let six JVMs run on two cores and start within ten seconds. None of them affects failover.
@@ -160,30 +137,12 @@ const ACL_SETTINGS: [&str; 2] = [
 const CONTROLLER_LISTENER: &str = "CONTROLLER";
 const REPLICATION_LISTENER: &str = "REPLICATION";
 
-fn process_roles(role: ProcessRoles) -> &'static str {
-    match role {
-        ProcessRoles::Broker => "broker",
-        ProcessRoles::Controller => "controller",
-        ProcessRoles::Both => "broker,controller",
-    }
-}
-
 fn controller_name(id: i32) -> String {
     format!("controller-{id}")
 }
 
-fn tanist_listener_name(node: NodeId) -> String {
-    format!("CONTROLLER_TANIST{}", node.0)
-}
-
 fn client_listener_name(listener: Listener) -> String {
     listener.to_string().to_uppercase()
-}
-
-fn controller_listener_names() -> String {
-    let mut names = vec![CONTROLLER_LISTENER.to_owned()];
-    names.extend(TANIST_NODES.map(tanist_listener_name));
-    names.join(",")
 }
 
 fn security_protocols(options: &ClusterOptions) -> String {
@@ -192,59 +151,25 @@ fn security_protocols(options: &ClusterOptions) -> String {
     let mut protocols: Vec<String> = plain.iter().map(|name| format!("{name}:PLAINTEXT")).collect();
     for node in TANIST_NODES {
         let protocol = secrets::protocol(options.login(node));
-        for name in [tanist_listener_name(node), client_listener_name(Listener::Tanist(node))] {
-            protocols.push(format!("{name}:{protocol}"));
-        }
+        protocols.push(format!("{}:{protocol}", client_listener_name(Listener::Tanist(node))));
     }
     protocols.join(",")
 }
 
-fn broker_listeners(
-    links: &Links,
-    broker: BrokerId,
-    own: &mut Vec<String>,
-    advertised: &mut Vec<String>,
-) -> Result<(), LabError> {
-    own.push(format!("{REPLICATION_LISTENER}://{}", links.port_address(NodePort::Replication(broker))?));
-    advertised.push(format!("{REPLICATION_LISTENER}://{}", links.advertised(Route::Replication(broker))?));
-    for listener in Listener::all() {
-        own.push(format!(
-            "{}://{}",
-            client_listener_name(listener),
-            links.port_address(NodePort::Client(broker, listener))?
-        ));
-        advertised.push(format!(
-            "{}://{}",
-            client_listener_name(listener),
-            links.advertised(Route::Client(broker, listener))?
-        ));
-    }
-    Ok(())
-}
-
-fn controller_listeners(
-    links: &Links,
-    controller: ControllerId,
-    own: &mut Vec<String>,
-    advertised: &mut Vec<String>,
-) -> Result<(), LabError> {
-    let quorum = format!(
-        "{CONTROLLER_LISTENER}://{}:{}",
-        controller_name(controller.0),
-        links.port_address(NodePort::Quorum(controller))?.port()
-    );
-    own.push(quorum.clone());
-    advertised.push(quorum);
-    for node in TANIST_NODES {
-        own.push(format!(
-            "{}://{}",
-            tanist_listener_name(node),
-            links.port_address(NodePort::Tanist(controller, node))?
-        ));
-        let route = Route::Controller(controller, Caller::Tanist(node));
-        advertised.push(format!("{}://{}", tanist_listener_name(node), links.advertised(route)?));
-    }
-    Ok(())
+/// Returns a node's entries for `listeners` and for `advertised.listeners`, in pairs.
+fn listeners(links: &Links, id: i32) -> Vec<(String, String)> {
+    let broker = BrokerId(id);
+    let clients = Listener::all().map(|listener| (client_listener_name(listener), Route::Client(broker, listener)));
+    let routes = [(REPLICATION_LISTENER.to_owned(), Route::Replication(broker))].into_iter().chain(clients);
+    // A node that is only a controller has none of these routes.
+    let of_broker = routes.filter_map(|(name, route)| {
+        Some((format!("{name}://{}", links.direct(route)?), format!("{name}://{}", links.advertised(route)?)))
+    });
+    let of_controller = links.controllers().filter(|(own, _)| *own == ControllerId(id)).map(|(_, address)| {
+        let listener = format!("{CONTROLLER_LISTENER}://{}:{}", controller_name(id), address.port());
+        (listener.clone(), listener)
+    });
+    of_broker.chain(of_controller).collect()
 }
 
 /// Returns a node's hosts file. A broker finds the controllers at its proxies, and a controller finds all of them at

@@ -93,7 +93,7 @@ impl DemoTestbed {
         );
         if args.secure {
             println!(
-                "Tanist logs in to all brokers and controllers over SASL_SSL with SCRAM-SHA-512.\n\
+                "Tanist logs in to all brokers over SASL_SSL with SCRAM-SHA-512.\n\
                  The demo's own clients, and the brokers among themselves, use plain text on this machine."
             );
         }

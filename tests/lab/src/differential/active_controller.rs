@@ -13,7 +13,7 @@ use super::batch_runner::POLL_INTERVAL;
 use super::probe::ANSWER_TIMEOUT;
 use crate::admin;
 use crate::cluster::Cluster;
-use crate::{BrokerId, ControllerId, Fault, LabError, Listener};
+use crate::{BrokerId, ControllerId, Fault, LabError};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::Connection;
 use tanist_sim::differential::ControllerLocation;
@@ -32,8 +32,7 @@ pub(super) async fn find_active_controller(
 ) -> Result<(ControllerId, Connection), LabError> {
     let deadline = clock::now() + within;
     loop {
-        let all = cluster.controller_ids().into_iter().zip(cluster.controller_addresses(Listener::Clients));
-        let others = all.filter(|(id, _)| Some(*id) != excluded);
+        let others = cluster.links.controllers().filter(|(id, _)| Some(*id) != excluded);
         let mut requests: FuturesUnordered<_> = others.map(|(id, address)| ask_if_active(id, address)).collect();
         while let Some(answer) = requests.next().await {
             if let Some(active) = answer {

@@ -71,7 +71,7 @@ enum Arm {
     Stock,
     /// Kafka alone, with session timeout 3 s, heartbeat 0.5 s and replica lag 5 s
     Tuned,
-    /// Tanist with its default settings in mode `auto`, and without access to the controllers
+    /// Tanist with its default settings in mode `auto`
     Tanist,
 }
 
