@@ -249,22 +249,22 @@ impl AdminClient {
     }
 
     /// Puts a broker last in the topic's replica lists. This alone changes no leader.
-    pub async fn move_replica_last(&self, broker: BrokerId, topic: &TopicView) -> Result<(), LabError> {
+    async fn move_replica_last(&self, broker: BrokerId, topic: &TopicView) -> Result<(), LabError> {
         let orders = reassignments(topic, |replicas| {
             let (last, mut first): (Vec<i32>, Vec<i32>) = replicas.iter().copied().partition(|id| *id == broker.0);
             first.extend(last);
             first
         });
-        self.reassign(&orders, ReplicationFactorChange::Forbidden).await
+        self.reassign(&orders).await
     }
 
     /// Sets the topic's replica lists to those in `topic`. This alone changes no leader.
     pub async fn restore_replica_order(&self, topic: &TopicView) -> Result<(), LabError> {
-        self.reassign(&reassignments(topic, <[i32]>::to_vec), ReplicationFactorChange::Forbidden).await
+        self.reassign(&reassignments(topic, <[i32]>::to_vec)).await
     }
 
-    async fn reassign(&self, orders: &[Order], factor_change: ReplicationFactorChange) -> Result<(), LabError> {
-        let answer = self.controller.reassign(orders, factor_change, CALL_TIMEOUT).await;
+    async fn reassign(&self, orders: &[Order]) -> Result<(), LabError> {
+        let answer = self.controller.reassign(orders, ReplicationFactorChange::Forbidden, CALL_TIMEOUT).await;
         check_outcomes("reassign", answer.map(|answer| answer.body))
     }
 }

@@ -138,31 +138,10 @@ impl UpArgs {
 /// Runs the command line. Returns 0 if the command succeeded, 1 if it failed, and 2 for wrong usage.
 pub fn run() -> ExitCode {
     let command = Cli::parse().command;
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return fail(&LabError::Socket { action: "start".to_owned(), source: error }),
-    };
-    match runtime.block_on(execute(command)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(&error),
-    }
-}
-
-fn fail(error: &LabError) -> ExitCode {
-    eprintln!("tanist-lab: {}", error_chain(error));
-    match error {
-        LabError::Usage(_) => ExitCode::from(2),
-        LabError::ProgramMissing { .. }
-        | LabError::Jars { .. }
-        | LabError::File { .. }
-        | LabError::Socket { .. }
-        | LabError::Command { .. }
-        | LabError::ProcessEnded { .. }
-        | LabError::TimedOut { .. }
-        | LabError::UnsupportedFault { .. }
-        | LabError::Skipped(_)
-        | LabError::Kafka { .. } => ExitCode::FAILURE,
-    }
+    let runtime = tokio::runtime::Runtime::new().map_err(LabError::socket("start"));
+    let Err(error) = runtime.and_then(|runtime| runtime.block_on(execute(command))) else { return ExitCode::SUCCESS };
+    eprintln!("tanist-lab: {}", error_chain(&error));
+    if matches!(error, LabError::Usage(_)) { ExitCode::from(2) } else { ExitCode::FAILURE }
 }
 
 async fn execute(command: Command) -> Result<(), LabError> {

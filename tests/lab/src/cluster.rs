@@ -44,7 +44,7 @@ pub struct Cluster {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) roles: ProcessRoles,
-    folder: PathBuf,
+    pub(crate) folder: PathBuf,
     incarnation: Mutex<Option<ProcessIncarnation>>,
     /// Declared after `incarnation`, so that it is dropped after the process that writes to it.
     pub(crate) volume: Option<Volume>,
@@ -61,14 +61,13 @@ impl Cluster {
     /// Starts a cluster and waits until every broker serves clients.
     pub async fn start(options: ClusterOptions) -> Result<Self, LabError> {
         options.check()?;
-        let within = options.start_within;
         let cluster = tokio::task::spawn_blocking(move || Self::prepare(options))
             .await
             .map_err(|error| LabError::Usage(format!("the task that prepares the cluster panicked: {error}")))??;
         for id in cluster.nodes.keys() {
             cluster.spawn(*id)?;
         }
-        let deadline = clock::now() + within;
+        let deadline = clock::now() + START_TIMEOUT;
         for id in cluster.nodes.keys() {
             cluster.await_node_ready(*id, deadline.saturating_duration_since(clock::now())).await?;
         }
@@ -161,11 +160,11 @@ impl Cluster {
     /// Starts a stopped broker and waits until it serves clients.
     pub async fn restart(&self, broker: BrokerId) -> Result<(), LabError> {
         self.spawn(broker.0)?;
-        self.await_node_ready(broker.0, self.options.start_within).await
+        self.await_ready(broker).await
     }
 
     pub async fn await_ready(&self, broker: BrokerId) -> Result<(), LabError> {
-        self.await_node_ready(broker.0, self.options.start_within).await
+        self.await_node_ready(broker.0, START_TIMEOUT).await
     }
 
     pub async fn await_exit(&self, broker: BrokerId) -> Result<(), LabError> {
@@ -215,7 +214,7 @@ impl Cluster {
 
     /// Creates folders, ports, proxies and settings files. Blocks the thread.
     fn prepare(options: ClusterOptions) -> Result<Self, LabError> {
-        let jars = Jars::ensure(&options.kafka, options.cache.as_deref())?;
+        let jars = Jars::ensure(&options.kafka)?;
         let folder = Folder::make(options.dir.as_deref(), options.temporary_parent.as_deref())?;
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
@@ -250,9 +249,7 @@ impl Cluster {
             write("hosts", settings::hosts(&options, id))?;
             nodes.insert(id, Node { roles: role, folder: node_folder, incarnation: Mutex::new(None), volume });
         }
-        let data: BTreeMap<i32, (ProcessRoles, &Path)> =
-            nodes.iter().map(|(id, node)| (*id, (node.roles, node.folder.as_path()))).collect();
-        let cluster_id = format::format_log_folders(&jars, &data, &options)?;
+        let cluster_id = format::format_log_folders(&jars, &nodes, &options)?;
         Ok(Self { options, links, nodes, cluster_id, secrets, jars, spawner, runtime: Some(runtime), folder })
     }
 
@@ -308,6 +305,8 @@ impl Drop for Cluster {
     }
 }
 
+/// Time limit for the start of all nodes together. Long, because builds may run on the same cores.
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 /// Long, because a controlled shutdown waits for the slowest broker to read the metadata log.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A broker logs this once it is unfenced and its listeners are open.

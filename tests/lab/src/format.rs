@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::LabError;
-use crate::cluster::JVM_OPTIONS;
+use crate::cluster::{JVM_OPTIONS, Node};
 use crate::jars::Jars;
 use crate::options::ClusterOptions;
 use crate::settings::ProcessRoles;
@@ -17,14 +17,14 @@ use crate::settings::ProcessRoles;
 /// because each run of the tool starts another JVM.
 pub(crate) fn format_log_folders(
     jars: &Jars,
-    nodes: &BTreeMap<i32, (ProcessRoles, &Path)>,
+    nodes: &BTreeMap<i32, Node>,
     options: &ClusterOptions,
 ) -> Result<String, LabError> {
     let cluster_id = random_kafka_id();
-    let Some((first_id, (_, first))) = nodes.iter().find(|(_, (role, _))| role.is_controller()) else {
+    let Some((first_id, first)) = nodes.iter().find(|(_, node)| node.roles.is_controller()) else {
         return Err(LabError::Usage("a cluster needs a controller".to_owned()));
     };
-    let properties = first.join("node.properties");
+    let properties = first.folder.join("node.properties");
     let output = Command::new("java")
         .args(JVM_OPTIONS)
         .args(jars.java_arguments())
@@ -39,10 +39,10 @@ pub(crate) fn format_log_folders(
             output: format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr)),
         });
     }
-    let formatted = options.log_directories(first);
-    for (id, (role, node)) in nodes.iter().filter(|(id, _)| *id != first_id) {
-        for (from, to) in formatted.iter().zip(options.log_directories(node)) {
-            copy_formatted(from, *first_id, &to, (*id, *role))?;
+    let formatted = options.log_directories(&first.folder);
+    for (id, node) in nodes.iter().filter(|(id, _)| *id != first_id) {
+        for (from, to) in formatted.iter().zip(options.log_directories(&node.folder)) {
+            copy_formatted(from, *first_id, &to, (*id, node.roles))?;
         }
     }
     Ok(cluster_id)

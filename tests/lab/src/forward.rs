@@ -3,6 +3,7 @@
 //! FIN is forwarded as FIN and RST as RST, because Tanist detects dead processes by them. A frozen connection holds
 //! back both, like a network that drops packets.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
@@ -13,17 +14,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::time;
 
 use crate::Direction;
-use crate::frame_counter::{FrameCounter, FrameParser};
 use crate::link::{Gate, LinkMode};
 use tanist::adapters::clock;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ConnectionEnd {
-    /// Both sides have sent FIN.
-    Closed,
-    /// One side has reset the connection, or the link was cut. Both sides get RST.
-    Reset,
-}
 
 #[derive(Debug)]
 enum StreamEvent {
@@ -38,28 +30,27 @@ const CHUNK_BYTES: usize = 16 * 1024;
 /// Up to 1 MiB is in flight in each direction, as on a fast network with high latency.
 const CHUNKS_MAX: usize = 64;
 
-/// Forwards data until both sides have sent FIN, one side is gone, or the link is cut. Counts the client's requests in
-/// `requests`.
+/// Forwards data until both sides have sent FIN, one side is gone, or the link is cut. In the last two cases, both sides
+/// get RST. Counts the client's requests in `requests`.
 pub(crate) async fn forward_connection(
     (mut client, mut server): (TcpStream, TcpStream),
     mode: watch::Receiver<LinkMode>,
-    requests: &FrameCounter,
-) -> ConnectionEnd {
-    let ending = {
+    requests: &AtomicU64,
+) {
+    let closed_by_both = {
         let (client_read, client_write) = client.split();
         let (server_read, server_write) = server.split();
         let inbound = forward_one_way(client_read, server_write, (Direction::Inbound, Some(requests)), mode.clone());
         let outbound = forward_one_way(server_read, client_write, (Direction::Outbound, None), mode.clone());
         tokio::select! {
-            both = async { tokio::try_join!(inbound, outbound) } => both.map_or(ConnectionEnd::Reset, |_| ConnectionEnd::Closed),
-            () = await_cut(mode) => ConnectionEnd::Reset,
+            both = async { tokio::try_join!(inbound, outbound) } => both.is_ok(),
+            () = await_cut(mode) => false,
         }
     };
-    if ending == ConnectionEnd::Reset {
+    if !closed_by_both {
         reset(client);
         reset(server);
     }
-    ending
 }
 
 pub(crate) fn reset(stream: TcpStream) {
@@ -80,7 +71,7 @@ struct PeerGone;
 async fn forward_one_way(
     from: ReadHalf<'_>,
     to: WriteHalf<'_>,
-    (direction, counter): (Direction, Option<&FrameCounter>),
+    (direction, counter): (Direction, Option<&AtomicU64>),
     mode: watch::Receiver<LinkMode>,
 ) -> Result<(), PeerGone> {
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
@@ -95,7 +86,7 @@ async fn read(
     mut from: ReadHalf<'_>,
     sender: mpsc::Sender<StreamEvent>,
     mode: watch::Receiver<LinkMode>,
-    counter: Option<&FrameCounter>,
+    counter: Option<&AtomicU64>,
 ) {
     let mut frames = FrameParser::default();
     let mut chunk = BytesMut::new();
@@ -105,7 +96,7 @@ async fn read(
             Ok(0) => StreamEvent::Fin,
             Ok(_) => {
                 if let Some(counter) = counter {
-                    counter.add(frames.count_started(&chunk));
+                    counter.fetch_add(frames.count_started(&chunk), Ordering::Relaxed);
                 }
                 StreamEvent::Bytes(clock::now() + mode.borrow().delay, chunk.split().freeze())
             }
@@ -151,5 +142,59 @@ impl LinkMode {
             let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
             Duration::from_micros(bytes.saturating_mul(1_000_000) / limit.get())
         })
+    }
+}
+
+/// The position of a connection within its current frame: a length of four bytes (big-endian) and that many bytes.
+#[derive(Debug, Default)]
+struct FrameParser {
+    /// The bytes of the length field that have arrived so far.
+    length: Vec<u8>,
+    /// Bytes of the frame's body that have not arrived yet.
+    body_left: usize,
+}
+
+const LENGTH_BYTES: usize = 4;
+
+impl FrameParser {
+    /// Reads the next bytes of a connection. Returns in how many frames the length field has become complete.
+    fn count_started(&mut self, bytes: &[u8]) -> u64 {
+        let (mut rest, mut begun) = (bytes, 0);
+        while !rest.is_empty() {
+            if 0 < self.body_left {
+                let passed = self.body_left.min(rest.len());
+                self.body_left -= passed;
+                rest = rest.get(passed..).unwrap_or_default();
+                continue;
+            }
+            let (head, tail) = rest.split_at(rest.len().min(LENGTH_BYTES.saturating_sub(self.length.len())));
+            self.length.extend_from_slice(head);
+            rest = tail;
+            if let Ok(length) = <[u8; LENGTH_BYTES]>::try_from(self.length.as_slice()) {
+                self.body_left = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
+                self.length.clear();
+                begun += 1;
+            }
+        }
+        begun
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frames_in_chunks_of_any_size_are_counted() {
+        let frames: Vec<u8> = [0_u32, 1, 300, 7]
+            .iter()
+            .flat_map(|length| length.to_be_bytes().into_iter().chain(vec![0xAB; usize::try_from(*length).unwrap()]))
+            .collect();
+        for size in 1..frames.len() {
+            let mut parser = FrameParser::default();
+            let counted: u64 = frames.chunks(size).map(|chunk| parser.count_started(chunk)).sum();
+            assert_eq!(counted, 4, "chunks of {size} bytes");
+            assert_eq!(parser.body_left, 0);
+        }
     }
 }

@@ -16,20 +16,17 @@ const POM_XML: &str = include_str!("kafka/pom.xml");
 const LOG4J2: &str = include_str!("kafka/log4j2.properties");
 const RELOAD4J: &str = include_str!("kafka/reload4j.properties");
 
-#[derive(Debug, Clone)]
-pub struct Jars {
+#[derive(Debug)]
+pub(crate) struct Jars {
     /// Such as "4.3.1".
-    pub version: String,
+    version: String,
     folder: PathBuf,
 }
 
 impl Jars {
     /// Returns the files of a Kafka release, after downloading them if necessary. Blocks the thread.
-    pub fn ensure(version: &str, cache: Option<&Path>) -> Result<Self, LabError> {
-        let cache = match cache {
-            Some(given) => given.to_owned(),
-            None => cache_folder()?.join("kafka"),
-        };
+    pub(crate) fn ensure(version: &str) -> Result<Self, LabError> {
+        let cache = cache_folder()?.join("kafka");
         check_program("java", "-version", "openjdk-17-jre-headless")?;
         fs::create_dir_all(&cache).map_err(LabError::file("make", &cache))?;
         let digest = hex::encode(Sha256::digest([POM_XML, LOG4J2, RELOAD4J].concat().as_bytes()));
@@ -47,11 +44,14 @@ impl Jars {
         Ok(jars)
     }
 
-    pub fn java_arguments(&self) -> [String; 3] {
-        let logging = self.folder.join(self.logging_file());
-        let option = if self.is_3x() { "log4j.configuration" } else { "log4j2.configurationFile" };
+    pub(crate) fn java_arguments(&self) -> [String; 3] {
+        let (option, file) = if self.is_3x() {
+            ("log4j.configuration", "reload4j.properties")
+        } else {
+            ("log4j2.configurationFile", "log4j2.properties")
+        };
         [
-            format!("-D{option}=file:{}", logging.display()),
+            format!("-D{option}=file:{}", self.folder.join(file).display()),
             "-cp".to_owned(),
             self.folder.join("libs").join("*").display().to_string(),
         ]
@@ -59,10 +59,6 @@ impl Jars {
 
     fn is_3x(&self) -> bool {
         self.version.starts_with("3.")
-    }
-
-    fn logging_file(&self) -> &'static str {
-        if self.is_3x() { "reload4j.properties" } else { "log4j2.properties" }
     }
 
     /// Downloads the release into `part` and renames it. The caller holds the lock.

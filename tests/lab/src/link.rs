@@ -17,8 +17,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time;
 
-use crate::forward::{self, ConnectionEnd};
-use crate::frame_counter::FrameCounter;
+use crate::forward;
 use crate::reserved_port::ReservedPort;
 use crate::{Direction, LabError};
 
@@ -50,13 +49,8 @@ pub struct LinkMode {
     pub limit_bytes_per_s: Option<NonZeroU64>,
 }
 
-impl LinkMode {
-    pub const OPEN: Self = Self { gate: Gate::Open, delay: Duration::ZERO, limit_bytes_per_s: None };
-}
-
 #[derive(Debug)]
 pub struct Link {
-    address: SocketAddr,
     mode: watch::Sender<LinkMode>,
     shared: Arc<LinkState>,
     supervisor: AbortHandle,
@@ -68,7 +62,7 @@ struct LinkState {
     target: SocketAddr,
     /// Signals that a connection to the target ended or failed. The target may have stopped listening.
     recheck: Notify,
-    requests: Arc<FrameCounter>,
+    requests: AtomicU64,
     connections: AtomicU64,
 }
 
@@ -79,25 +73,21 @@ impl Link {
     }
 
     pub(crate) fn on_port(runtime: &Handle, port: ReservedPort, target: SocketAddr) -> Self {
-        let (mode, gate_mode) = watch::channel(LinkMode::OPEN);
-        let address = port.address();
+        let (mode, gate_mode) =
+            watch::channel(LinkMode { gate: Gate::Open, delay: Duration::ZERO, limit_bytes_per_s: None });
         let shared = Arc::new(LinkState {
             port,
             target,
             recheck: Notify::new(),
-            requests: Arc::default(),
+            requests: AtomicU64::default(),
             connections: AtomicU64::default(),
         });
         let supervisor = runtime.spawn(supervise(Arc::clone(&shared), gate_mode)).abort_handle();
-        Self { address, mode, shared, supervisor }
+        Self { mode, shared, supervisor }
     }
 
     pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
-    pub fn mode(&self) -> LinkMode {
-        *self.mode.borrow()
+        self.shared.port.address()
     }
 
     /// Changes the mode at once, for open and for new connections.
@@ -106,7 +96,7 @@ impl Link {
     }
 
     pub fn request_count(&self) -> u64 {
-        self.shared.requests.frames()
+        self.shared.requests.load(Ordering::Relaxed)
     }
 
     /// Returns how many connections the proxy has accepted.
@@ -197,9 +187,8 @@ async fn carry_connection(shared: Arc<LinkState>, client: TcpStream, mode: watch
         Ok(server) => {
             // Kafka sets this option on its sockets. Without it, the proxy would add delays.
             if client.set_nodelay(true).is_ok() && server.set_nodelay(true).is_ok() {
-                match forward::forward_connection((client, server), mode, &shared.requests).await {
-                    ConnectionEnd::Closed | ConnectionEnd::Reset => shared.recheck.notify_one(),
-                }
+                forward::forward_connection((client, server), mode, &shared.requests).await;
+                shared.recheck.notify_one();
             }
         }
         Err(_) => {
@@ -209,7 +198,7 @@ async fn carry_connection(shared: Arc<LinkState>, client: TcpStream, mode: watch
     }
 }
 
-pub(crate) async fn refuses_connections(target: SocketAddr) -> bool {
+async fn refuses_connections(target: SocketAddr) -> bool {
     match time::timeout(REFUSAL_TIMEOUT, TcpStream::connect(target)).await {
         Ok(Ok(_)) | Err(_) => false,
         Ok(Err(error)) => error.kind() == io::ErrorKind::ConnectionRefused,

@@ -2,9 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-use serde::{Deserialize, Serialize};
 
 use crate::{LabError, NodeId};
 use tanist_model::login::SaslMechanism;
@@ -12,7 +9,7 @@ use tanist_model::login::SaslMechanism;
 /// The newest release that the benchmarks cover.
 pub const KAFKA_DEFAULT: &str = "4.4.0";
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterOptions {
     /// The Kafka release, such as "4.4.0".
     pub kafka: String,
@@ -20,34 +17,20 @@ pub struct ClusterOptions {
     pub brokers: i32,
     pub kraft_mode: KraftMode,
     pub timeouts: KafkaTimeouts,
-    #[serde(default)]
     pub authorization: Authorization,
     /// How Tanist's nodes log in at their listeners. Nodes that are missing here use plain text.
-    #[serde(default)]
     pub logins: BTreeMap<NodeId, Login>,
     /// Where nodes that log in with OAUTHBEARER get their tokens.
-    #[serde(default)]
     pub token_url: Option<String>,
     /// The number of log directories of each node.
-    #[serde(default = "one")]
     pub log_directories: usize,
     /// Additional Kafka settings for all nodes, each as `KEY=VALUE`.
-    #[serde(default)]
     pub settings: Vec<String>,
     pub disk: DiskKind,
     /// The cluster's folder. If there is none, the cluster uses a temporary folder.
     pub dir: Option<PathBuf>,
     /// Where to create the temporary folder, if not in the system's default location.
-    #[serde(default)]
     pub temporary_parent: Option<PathBuf>,
-    /// Where to keep downloaded Kafka releases, if not in the user's cache folder.
-    pub cache: Option<PathBuf>,
-    /// Time limit for the start of all nodes together. Long, because builds may run on the same cores.
-    pub start_within: Duration,
-}
-
-fn one() -> usize {
-    1
 }
 
 impl Default for ClusterOptions {
@@ -60,13 +43,11 @@ impl Default for ClusterOptions {
             authorization: Authorization::Disabled,
             logins: BTreeMap::new(),
             token_url: None,
-            log_directories: one(),
+            log_directories: 1,
             settings: Vec::new(),
             disk: DiskKind::Folder,
             dir: None,
             temporary_parent: None,
-            cache: None,
-            start_within: Duration::from_secs(180),
         }
     }
 }
@@ -106,7 +87,7 @@ impl ClusterOptions {
 /// More brokers would need more memory than a test machine has.
 const BROKERS_MAX: i32 = 12;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KraftMode {
     /// Three controllers have their own processes, so that a broker's fault does not affect the quorum.
     Isolated,
@@ -115,7 +96,7 @@ pub enum KraftMode {
 }
 
 /// How soon Kafka itself detects a failure.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KafkaTimeouts {
     /// Kafka's defaults: session timeout 9 s, heartbeat 2 s, replica lag 30 s.
     Stock,
@@ -123,9 +104,8 @@ pub enum KafkaTimeouts {
     Tuned,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Authorization {
-    #[default]
     Disabled,
     /// Kafka's own authorizer with ACLs. Operations without an ACL are allowed. Everyone is `User:ANONYMOUS`, including
     /// Kafka's nodes.
@@ -133,7 +113,7 @@ pub enum Authorization {
 }
 
 /// How a Tanist node logs in to the brokers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Login {
     /// The listener uses plain text.
     #[default]
@@ -145,7 +125,7 @@ pub enum Login {
 }
 
 /// What a broker's log directory is stored on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DiskKind {
     /// A normal folder, without disk faults.
     Folder,

@@ -14,21 +14,21 @@ use crate::admin;
 use tanist::adapters::kafka::wire::{Connection, TopicFilter, Topology};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct PartitionLeader {
-    pub(super) epoch: i32,
-    pub(super) leader: Option<i32>,
+struct PartitionLeader {
+    epoch: i32,
+    leader: Option<i32>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct LeaderMap {
-    pub(super) leaders: BTreeMap<i32, PartitionLeader>,
-    pub(super) addresses: BTreeMap<i32, SocketAddr>,
+    leaders: BTreeMap<i32, PartitionLeader>,
+    addresses: BTreeMap<i32, SocketAddr>,
 }
 
 impl LeaderMap {
-    pub(super) fn leader(&self, partition: i32) -> Option<(i32, SocketAddr)> {
+    pub(super) fn leader_address(&self, partition: i32) -> Option<SocketAddr> {
         let leader = self.leaders.get(&partition)?.leader?;
-        self.addresses.get(&leader).map(|address| (leader, *address))
+        self.addresses.get(&leader).copied()
     }
 
     /// Adds a broker's answer. Returns whether anything has changed.
@@ -63,7 +63,7 @@ pub(super) fn watch_leaders(
     let count = u32::try_from(brokers.len()).unwrap_or(1).max(1);
     for (broker, index) in brokers.iter().zip(0_u32..) {
         let delay = every.saturating_mul(index).checked_div(count).unwrap_or_default();
-        tasks.spawn(poll_broker(*broker, topic.to_owned(), (delay, every), updates.clone()));
+        tasks.spawn(poll_broker(*broker, topic.to_owned(), delay, every, updates.clone()));
     }
     (map, tasks)
 }
@@ -74,7 +74,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 async fn poll_broker(
     broker: SocketAddr,
     topic: String,
-    (delay, every): (Duration, Duration),
+    delay: Duration,
+    every: Duration,
     updates: watch::Sender<LeaderMap>,
 ) {
     time::sleep(delay).await;

@@ -22,12 +22,9 @@ use tanist::adapters::kafka::wire::{Acks, Connection, TopicPartition};
 #[derive(Debug, Clone)]
 pub struct Probe {
     /// All brokers, on the listener of ordinary clients.
-    pub brokers: Vec<SocketAddr>,
-    pub topic: String,
-    pub partitions: Vec<i32>,
-    /// The pause after a refused request and between metadata requests, which limits the accuracy of the result. With
-    /// 250 partitions or more, metadata is requested less often.
-    pub interval: Duration,
+    brokers: Vec<SocketAddr>,
+    topic: String,
+    partitions: Vec<i32>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,7 +50,7 @@ impl Recovery {
 
 impl Probe {
     pub fn new(brokers: Vec<SocketAddr>, topic: &str, partitions: i32) -> Self {
-        Self { brokers, topic: topic.to_owned(), partitions: (0..partitions).collect(), interval: DEFAULT_INTERVAL }
+        Self { brokers, topic: topic.to_owned(), partitions: (0..partitions).collect() }
     }
 
     /// Waits until every partition has accepted a record, but not longer than `time_limit`.
@@ -74,7 +71,7 @@ impl Probe {
     /// Tracks the leaders. With many partitions it asks less often, because the requests would slow down the brokers.
     fn watch_leaders(&self) -> (watch::Receiver<LeaderMap>, JoinSet<()>) {
         let large = u32::try_from(self.partitions.len() / 250).unwrap_or(u32::MAX);
-        leader_map::watch_leaders(&self.brokers, &self.topic, self.interval.saturating_mul(large.saturating_add(1)))
+        leader_map::watch_leaders(&self.brokers, &self.topic, POLL_INTERVAL.saturating_mul(large.saturating_add(1)))
     }
 
     /// Measures the settings in `acks_sequence` one after the other for each partition.
@@ -89,17 +86,11 @@ impl Probe {
         let workers = self.partitions.len().min(WORKERS_MAX);
         let mut running = JoinSet::new();
         for worker in 0..workers {
+            let share = self.partitions.iter().skip(worker).step_by(workers);
             let worker = ProbeWorker {
                 context: context.clone(),
-                interval: self.interval,
                 acks_sequence: acks_sequence.to_vec(),
-                pending: self
-                    .partitions
-                    .iter()
-                    .skip(worker)
-                    .step_by(workers)
-                    .map(|partition| (*partition, 0))
-                    .collect(),
+                pending: share.map(|partition| (*partition, 0)).collect(),
                 in_flight: BTreeSet::new(),
                 idle: BTreeMap::new(),
             };
@@ -120,7 +111,8 @@ impl Probe {
     }
 }
 
-const DEFAULT_INTERVAL: Duration = Duration::from_millis(20);
+/// The pause after a refused request and between metadata requests, which limits the accuracy of the result.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Enough that a batch has about 30 of 500 partitions, and few enough for a small machine.
 const WORKERS_MAX: usize = 16;
 /// Longer than successful replication takes. If the leader changes, the worker does not wait for the answer.
@@ -130,7 +122,6 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 struct ProbeWorker {
     context: ProbeContext,
-    interval: Duration,
     acks_sequence: Vec<Acks>,
     /// Partitions that are not finished, with their position in `acks_sequence`.
     pending: BTreeMap<i32, usize>,
@@ -183,7 +174,7 @@ impl ProbeWorker {
         let mut led: BTreeMap<(SocketAddr, usize), Vec<i32>> = BTreeMap::new();
         let leaders = self.context.leaders.borrow();
         for (partition, turn) in self.pending.iter().filter(|(partition, _)| !self.in_flight.contains(partition)) {
-            if let Some((_, address)) = leaders.leader(*partition) {
+            if let Some(address) = leaders.leader_address(*partition) {
                 led.entry((address, *turn)).or_default().push(*partition);
             }
         }
@@ -192,7 +183,7 @@ impl ProbeWorker {
             let Some(acks) = self.acks_sequence.get(turn) else { continue };
             self.in_flight.extend(&partitions);
             let connection = self.idle.remove(&address);
-            attempts.spawn(self.context.clone().attempt((address, *acks), partitions, connection, self.interval));
+            attempts.spawn(self.context.clone().attempt((address, *acks), partitions, connection));
         }
     }
 
@@ -200,19 +191,18 @@ impl ProbeWorker {
     async fn next_result(&self, attempts: &mut JoinSet<AttemptResult>) -> Option<AttemptResult> {
         tokio::select! {
             Some(result) = attempts.join_next() => result.ok(),
-            () = time::sleep(self.interval) => None,
+            () = time::sleep(POLL_INTERVAL) => None,
         }
     }
 }
 
 impl ProbeContext {
-    /// Sends one record to each partition. If a partition refuses it, waits for `backoff` before returning.
+    /// Sends one record to each partition. If a partition refuses it, pauses before returning.
     async fn attempt(
         self,
         (address, acks): (SocketAddr, Acks),
         partitions: Vec<i32>,
         connection: Option<Connection>,
-        backoff: Duration,
     ) -> AttemptResult {
         let sent = tokio::select! {
             sent = self.clone().send((address, acks), &partitions, connection) => sent,
@@ -222,7 +212,7 @@ impl ProbeContext {
         let (recovered, connection) = sent.unzip();
         let recovered = recovered.unwrap_or_default();
         if recovered.len() < partitions.len() {
-            time::sleep(backoff).await;
+            time::sleep(POLL_INTERVAL).await;
         }
         AttemptResult { partitions, recovered, connection: connection.map(|connection| (address, connection)) }
     }
@@ -254,7 +244,7 @@ impl ProbeContext {
 /// Waits until one of the partitions has another leader. The current request may never get an answer.
 async fn await_other_leader(mut leaders: watch::Receiver<LeaderMap>, address: SocketAddr, partitions: &[i32]) {
     let elsewhere = |leaders: &LeaderMap| {
-        let moved = |partition: &i32| leaders.leader(*partition).is_some_and(|(_, leads)| leads != address);
+        let moved = |partition: &i32| leaders.leader_address(*partition).is_some_and(|leads| leads != address);
         partitions.iter().any(moved)
     };
     if leaders.wait_for(elsewhere).await.is_err() {

@@ -49,9 +49,6 @@ pub struct LoadReport {
     pub acknowledged: BTreeMap<u64, RecordLocation>,
     /// Records that librdkafka could not deliver.
     pub failed: u64,
-    /// From sending a record to its acknowledgement.
-    pub latency_median: Duration,
-    pub latency_max: Duration,
     /// The longest time without an acknowledgement, by partition.
     pub produce_gap: BTreeMap<i32, Duration>,
     /// The longest time without a record for the consumer, by partition.
@@ -128,28 +125,15 @@ impl SteadyLoad {
         let (consumed_out, consumed) = mpsc::channel();
         let (stop_producer, stop_consumer) = (Arc::clone(&stop), Arc::clone(&stop));
         let (load, deliveries) = (options.clone(), Arc::clone(&acknowledged));
-        let spawn = |name: &str, work: Box<dyn FnOnce() + Send>| {
-            thread::Builder::new()
-                .name(name.to_owned())
-                .spawn(work)
-                .map_err(LabError::socket("start a client's thread"))
-        };
-        spawn(
-            "lab-producer",
-            Box::new(move || {
-                let sent = produce(&producer, &load, &stop_producer, &deliveries);
-                let mut deliveries = deliveries.lock().unwrap_or_else(PoisonError::into_inner).clone();
-                deliveries.sent = sent;
-                // The receiver may be gone.
-                let _result = produced_out.send(deliveries);
-            }),
-        )?;
-        spawn(
-            "lab-consumer",
-            Box::new(move || {
-                let _result = consumed_out.send(consume(&consumer, &stop_consumer));
-            }),
-        )?;
+        spawn_thread("lab-producer", move || {
+            let sent = produce(&producer, &load, &stop_producer, &deliveries);
+            let deliveries = deliveries.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            // The receiver may be gone.
+            let _result = produced_out.send(Deliveries { sent, ..deliveries });
+        })?;
+        spawn_thread("lab-consumer", move || {
+            let _result = consumed_out.send(consume(&consumer, &stop_consumer));
+        })?;
         Ok(Self { stop, produced, consumed, deliveries: acknowledged })
     }
 
@@ -177,16 +161,12 @@ impl SteadyLoad {
             within: STOP_TIMEOUT,
             last_seen: "librdkafka hangs".to_owned(),
         };
-        let mut deliveries = self.produced.recv_timeout(STOP_TIMEOUT).map_err(late)?;
+        let deliveries = self.produced.recv_timeout(STOP_TIMEOUT).map_err(late)?;
         let consume_gap = self.consumed.recv_timeout(STOP_TIMEOUT).map_err(late)?;
-        deliveries.latencies.sort();
-        let median_index = deliveries.latencies.len() / 2;
         Ok(LoadReport {
             sent: deliveries.sent,
             acknowledged: deliveries.acknowledged,
             failed: deliveries.failed,
-            latency_median: deliveries.latencies.get(median_index).copied().unwrap_or_default(),
-            latency_max: deliveries.latencies.last().copied().unwrap_or_default(),
             produce_gap: deliveries.gaps.finish(clock::now()),
             consume_gap,
         })
@@ -202,6 +182,14 @@ const PRODUCER_SETTINGS: [(&str, &str); 4] =
     [("acks", "all"), ("enable.idempotence", "true"), ("linger.ms", "0"), ("compression.type", "none")];
 const CONSUMER_SETTINGS: [(&str, &str); 3] =
     [("group.id", "tanist-lab"), ("enable.auto.commit", "false"), ("fetch.wait.max.ms", "100")];
+
+fn spawn_thread(name: &str, work: impl FnOnce() + Send + 'static) -> Result<(), LabError> {
+    thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(work)
+        .map(drop)
+        .map_err(LabError::socket("start a client's thread"))
+}
 
 fn settings(options: &LoadOptions, own: &[(&str, &str)]) -> ClientConfig {
     let brokers: Vec<String> = options.brokers.iter().map(ToString::to_string).collect();
