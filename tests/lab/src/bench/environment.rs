@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::{task, time};
 
-use super::results::RunConditions;
+use super::results::{BenchArgs, RunConditions};
 use crate::LabError;
 use crate::client::{LoadOptions, SteadyLoad};
 use crate::trio::TrioOptions;
@@ -20,19 +20,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct BenchEnvironment {
-    pub(super) program: PathBuf,
+    program: PathBuf,
     pub(super) kafka: String,
     /// Additional Kafka settings for all nodes, each as `KEY=VALUE`.
     pub(super) settings: Vec<String>,
     /// `release` or `debug`.
-    pub(super) build: String,
+    build: String,
+    /// How long each run watches the cluster.
+    pub(super) watch_time: Duration,
 }
 
 impl BenchEnvironment {
     /// Finds the `tanist` program. Warns if it is not a release build.
-    pub(super) fn new(program: Option<PathBuf>, kafka: String) -> Result<Self, LabError> {
+    pub(super) fn new(args: &BenchArgs, settings: Vec<String>, watch_time: Duration) -> Result<Self, LabError> {
         let own = std::env::current_exe().map_err(LabError::file("find", "this program"))?;
-        let program = program.unwrap_or_else(|| own.with_file_name("tanist"));
+        let program = args.program.clone().unwrap_or_else(|| own.with_file_name("tanist"));
         if !program.is_file() {
             let shown = program.display();
             return Err(LabError::Usage(format!(
@@ -43,14 +45,22 @@ impl BenchEnvironment {
         if build != "release" {
             eprintln!("tanist-lab: {} is not a release build; the results will be marked", program.display());
         }
-        Ok(Self { program, kafka, settings: Vec::new(), build })
+        Ok(Self { program, kafka: args.kafka.clone(), settings, build, watch_time })
     }
 
     /// Returns Tanist's default settings, except for mode `auto`. The short times of tests would distort the results.
     pub(super) fn trio_options(&self) -> TrioOptions {
-        let program = self.program.clone();
-        let options = TrioOptions { program, settings: Vec::new(), cluster_id: None };
-        options.with_setting("act.mode", "\"auto\"")
+        TrioOptions { program: self.program.clone(), settings: Vec::new(), cluster_id: None }
+            .with_setting("act.mode", "\"auto\"")
+    }
+
+    pub(super) fn conditions(&self, has_trio: bool) -> RunConditions {
+        RunConditions {
+            kafka: self.kafka.clone(),
+            cores: std::thread::available_parallelism().map_or(0, usize::from),
+            tanist_build: has_trio.then(|| self.build.clone()),
+            load_before: load_average(),
+        }
     }
 }
 
@@ -70,11 +80,6 @@ pub(super) async fn start_load(options: LoadOptions) -> Result<SteadyLoad, LabEr
     Ok(load)
 }
 
-pub(super) fn run_conditions(kafka: &str, tanist_build: Option<&str>) -> RunConditions {
-    let tanist_build = tanist_build.map(str::to_owned);
-    RunConditions { kafka: kafka.to_owned(), cores: cores(), tanist_build, load_before: load_average() }
-}
-
 fn load_average() -> Option<String> {
     fs::read_to_string("/proc/loadavg").ok()?.split(' ').next().map(str::to_owned)
 }
@@ -83,10 +88,6 @@ fn load_average() -> Option<String> {
 fn build_type(program: &Path) -> String {
     let folder = program.parent().and_then(|folder| folder.file_name());
     folder.map_or_else(|| "unknown".to_owned(), |name| name.to_string_lossy().into_owned())
-}
-
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(0, usize::from)
 }
 
 pub(super) fn millis(span: Duration) -> u64 {

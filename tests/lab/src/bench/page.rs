@@ -41,8 +41,7 @@ pub(super) fn table<const COLUMNS: usize>(header: [&str; COLUMNS]) -> Table {
 
 pub(super) fn describe_conditions<F: Measurement>(measurements: &[&F]) -> String {
     let runs: Vec<&RunConditions> = measurements.iter().map(|measurement| measurement.conditions()).collect();
-    let list = |values: Vec<String>| {
-        let mut values = values;
+    let list = |mut values: Vec<String>| {
         values.sort();
         values.dedup();
         if values.is_empty() { "-".to_owned() } else { values.join(", ") }

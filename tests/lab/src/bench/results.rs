@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::page;
 use crate::LabError;
+use crate::options::KAFKA_DEFAULT;
 
 pub(super) trait Measurement: Serialize + DeserializeOwned {
     /// Returns the name that identifies the run.
@@ -32,7 +33,13 @@ pub(super) struct RunConditions {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct OutputArgs {
+pub(super) struct BenchArgs {
+    /// Kafka release
+    #[arg(long, default_value = KAFKA_DEFAULT)]
+    pub(super) kafka: String,
+    /// Release build of tanist [default: next to this program]
+    #[arg(long)]
+    pub(super) program: Option<PathBuf>,
     /// File for the results [default: benches/results/<BENCHMARK>.ndjson]
     #[arg(long)]
     results: Option<PathBuf>,
@@ -41,16 +48,12 @@ pub(super) struct OutputArgs {
     page: PathBuf,
     /// Do not measure anything, only update the table
     #[arg(long)]
-    report: bool,
+    pub(super) report: bool,
 }
 
-impl OutputArgs {
+impl BenchArgs {
     pub(super) fn open<F: Measurement>(&self, name: &str) -> Result<Results<F>, LabError> {
         Results::open(&self.results_file(name))
-    }
-
-    pub(super) fn should_measure(&self) -> bool {
-        !self.report
     }
 
     pub(super) fn write<F: Measurement>(
@@ -61,7 +64,7 @@ impl OutputArgs {
     ) -> Result<(), LabError> {
         page::write(&self.page, name, &section(&results.all()))?;
         let (page, file) = (self.page.display(), self.results_file(name));
-        println!("{page}: updated the table from {} runs in {}", results.len(), file.display());
+        println!("{page}: updated the table from {} runs in {}", results.all().len(), file.display());
         Ok(())
     }
 
@@ -95,10 +98,6 @@ impl<F: Measurement> Results<F> {
 
     pub(super) fn unmeasured<C>(&self, cells: Vec<C>, key: impl Fn(&C) -> String) -> Vec<C> {
         cells.into_iter().filter(|cell| !self.measurements.contains_key(&key(cell))).collect()
-    }
-
-    fn len(&self) -> usize {
-        self.measurements.len()
     }
 
     fn all(&self) -> Vec<&F> {
@@ -160,7 +159,7 @@ mod tests {
         assert_eq!(missing(&first), ["a", "c"]);
         drop(first);
         let mut second = Results::open(&file).unwrap();
-        assert_eq!((missing(&second), second.len()), (vec!["a", "c"], 1));
+        assert_eq!((missing(&second), second.all().len()), (vec!["a", "c"], 1));
         second.append(run("a")).unwrap();
         second.append(run("c")).unwrap();
         let third = Results::<Run>::open(&file).unwrap();

@@ -134,7 +134,7 @@ impl DemoTestbed {
             broker,
             topic: self.topic_ids.get(topic).copied().unwrap_or(TopicId([0; 16])),
             recovery: &recovery,
-            kafka_alone: kafka_baseline(PARTITIONS).and_then(|alone| alone.acks_all),
+            kafka_alone: kafka_baseline(PARTITIONS),
         };
         failover_lines(&completed, &observed).iter().for_each(|line| println!("{line}"));
         Ok(completed.incident)

@@ -6,7 +6,6 @@
 mod measurement;
 mod planned_run;
 mod report;
-mod spread;
 mod testbed;
 
 use std::collections::BTreeSet;
@@ -18,11 +17,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::bench::environment::BenchEnvironment;
-use crate::bench::results::{self, OutputArgs, Results};
+use crate::bench::results::{self, BenchArgs, Results};
 use crate::options::{KAFKA_DEFAULT, KafkaTimeouts};
 use crate::{FaultKind, LabError};
 use measurement::FailoverMeasurement;
-use planned_run::{PlannedRun, RunContext};
+use planned_run::PlannedRun;
 use testbed::Testbed;
 
 #[derive(Debug, Args)]
@@ -54,18 +53,13 @@ pub struct FailoverArgs {
     /// Folder for Kafka's data; use a disk only if you want to measure the disk
     #[arg(long, default_value = "/dev/shm")]
     data_in: PathBuf,
-    /// Kafka release
-    #[arg(long, default_value = KAFKA_DEFAULT)]
-    kafka: String,
-    /// Release build of tanist [default: next to this program]
-    #[arg(long)]
-    program: Option<PathBuf>,
     #[command(flatten)]
-    output: OutputArgs,
+    common: BenchArgs,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 enum Arm {
     /// Kafka alone, with its default settings
     Stock,
@@ -76,16 +70,6 @@ enum Arm {
 }
 
 impl Arm {
-    const ALL: [Self; 3] = [Self::Stock, Self::Tuned, Self::Tanist];
-
-    fn name(self) -> &'static str {
-        match self {
-            Self::Stock => "stock",
-            Self::Tuned => "tuned",
-            Self::Tanist => "tanist",
-        }
-    }
-
     fn kafka_timeouts(self) -> KafkaTimeouts {
         if self == Self::Tuned { KafkaTimeouts::Tuned } else { KafkaTimeouts::Stock }
     }
@@ -106,8 +90,6 @@ enum LeaderFault {
 }
 
 impl LeaderFault {
-    const ALL: [Self; 2] = [Self::Kill, Self::Stop];
-
     fn kind(self) -> FaultKind {
         match self {
             Self::Kill => FaultKind::Kill,
@@ -119,72 +101,56 @@ impl LeaderFault {
 const PARTITION_COUNTS: [i32; 3] = [6, 500, MANY_PARTITIONS];
 const MANY_PARTITIONS: i32 = 2_000;
 
-/// Median recovery times of Kafka alone, from the results in the repository.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct KafkaBaseline {
-    pub(crate) runs: usize,
-    /// `None` means never.
-    pub(crate) acks_all: Option<Duration>,
-    pub(crate) acks_one: Option<Duration>,
-}
-
 const STORED_RESULTS: &str = include_str!("../../../../../benches/results/failover.ndjson");
 
-/// Returns the recovery times after the leader of this many partitions was killed, or `None` if there are no results.
-pub(crate) fn kafka_baseline(partitions: i32) -> Option<KafkaBaseline> {
+/// Returns how long Kafka alone refuses acks=all after the leader of this many partitions was killed: the median of the
+/// results in the repository. Returns `None` if there are no results, or if Kafka did not recover.
+pub(crate) fn kafka_baseline(partitions: i32) -> Option<Duration> {
     let stored = results::parse::<FailoverMeasurement>(STORED_RESULTS).ok()?;
     let stock = |run: &&FailoverMeasurement| {
         (run.arm, run.fault, run.partitions, run.conditions.kafka.as_str(), run.settings.is_empty())
             == (Arm::Stock, LeaderFault::Kill, partitions, KAFKA_DEFAULT, true)
     };
-    let measurements: Vec<&FailoverMeasurement> = stored.values().filter(stock).collect();
-    let all = spread::Spread::of(measurements.iter().map(|run| run.all_worst_ms))?.median;
-    let one = spread::Spread::of(measurements.iter().map(|run| run.one_worst_ms))?.median;
-    Some(KafkaBaseline {
-        runs: measurements.len(),
-        acks_all: all.map(Duration::from_millis),
-        acks_one: one.map(Duration::from_millis),
-    })
+    report::Spread::of(stored.values().filter(stock).map(|run| run.all_worst_ms))?.median.map(Duration::from_millis)
 }
 
 pub async fn run(args: FailoverArgs) -> Result<(), LabError> {
-    let mut results: Results<FailoverMeasurement> = args.output.open("failover")?;
-    if args.output.should_measure() {
-        let environment = BenchEnvironment::new(args.program.clone(), args.kafka.clone())?;
-        let environment = BenchEnvironment { settings: args.settings.clone(), ..environment };
-        let todo = results.unmeasured(planned_runs(&args), |planned_run| planned_run.key(&args.kafka, &args.settings));
+    let mut results: Results<FailoverMeasurement> = args.common.open("failover")?;
+    if !args.common.report {
+        let environment = BenchEnvironment::new(&args.common, args.settings.clone(), args.watch)?;
+        let todo =
+            results.unmeasured(planned_runs(&args), |planned_run| planned_run.key(&args.common.kafka, &args.settings));
         let total = todo.len();
-        let context = RunContext { environment: &environment, watch_time: args.watch };
         let mut previous: Option<Testbed> = None;
         for (done, planned_run) in
             group_by_requirements(todo).into_iter().take(args.at_most.unwrap_or(usize::MAX)).enumerate()
         {
             let mut testbed = match previous.take() {
                 Some(testbed)
-                    if testbed.satisfies(planned_run.requirements()) && testbed.runs() <= RUNS_PER_CLUSTER =>
+                    if testbed.requirements == planned_run.requirements() && testbed.runs <= RUNS_PER_CLUSTER =>
                 {
                     testbed
                 }
                 Some(_) | None => {
                     let testbed = Testbed::start(planned_run.requirements(), &environment, &args.data_in).await?;
-                    warm_up(testbed, planned_run, context).await?
+                    warm_up(testbed, planned_run, &environment).await?
                 }
             };
-            let measurement = planned_run.measure(&testbed, context).await?;
+            let measurement = planned_run.measure(&testbed, &environment).await?;
             eprintln!("{} of {total}: {measurement}", done + 1);
             results.append(measurement)?;
             testbed.restore(&planned_run.fault_on_leader()).await?;
             previous = Some(testbed);
         }
     }
-    args.output.write("failover", &results, report::section)
+    args.common.write("failover", &results, report::section)
 }
 
 /// Runs one fault without storing the result. The first runs on a new cluster take 0.1 to 0.6 s longer, because its
 /// JVMs are not warm.
-async fn warm_up(mut testbed: Testbed, first: PlannedRun, context: RunContext<'_>) -> Result<Testbed, LabError> {
+async fn warm_up(mut testbed: Testbed, first: PlannedRun, environment: &BenchEnvironment) -> Result<Testbed, LabError> {
     let planned_run = PlannedRun { arm: Arm::Stock, fault: LeaderFault::Kill, run: 0, ..first };
-    planned_run.measure(&testbed, context).await?;
+    planned_run.measure(&testbed, environment).await?;
     testbed.restore(&planned_run.fault_on_leader()).await?;
     Ok(testbed)
 }
@@ -197,12 +163,11 @@ fn group_by_requirements(mut remaining: Vec<PlannedRun>) -> Vec<PlannedRun> {
     let mut order = Vec::new();
     while let Some(requirements) = remaining.first().map(PlannedRun::requirements) {
         let mut free = RUNS_PER_CLUSTER;
-        let (group, later) = remaining.into_iter().partition(|planned_run| {
+        let (group, later): (Vec<_>, _) = remaining.into_iter().partition(|planned_run| {
             let taken = 0 < free && planned_run.requirements() == requirements;
             free -= u32::from(taken);
             taken
         });
-        let group: Vec<PlannedRun> = group;
         order.extend(group);
         remaining = later;
     }
@@ -223,7 +188,7 @@ fn planned_runs(args: &FailoverArgs) -> Vec<PlannedRun> {
     }
     let mut runs: Vec<PlannedRun> = runs.into_iter().collect();
     runs.sort_by_key(|planned_run| {
-        Sha256::digest(format!("{} {}", args.seed, planned_run.key(&args.kafka, &[]))).to_vec()
+        Sha256::digest(format!("{} {}", args.seed, planned_run.key(&args.common.kafka, &[]))).to_vec()
     });
     runs
 }
@@ -254,7 +219,7 @@ mod tests {
     fn stored_results_contain_runs_of_kafka_alone() {
         results::parse::<FailoverMeasurement>(STORED_RESULTS).unwrap();
         let baseline = kafka_baseline(6).unwrap();
-        assert!(0 < baseline.runs && Some(Duration::from_secs(5)) < baseline.acks_all, "{baseline:?}");
+        assert!(Duration::from_secs(5) < baseline, "{baseline:?}");
         assert_eq!(kafka_baseline(7), None);
     }
 

@@ -3,11 +3,11 @@
 use std::thread;
 use std::time::Duration;
 
-use super::measurement::{FailoverMeasurement, ProbeResults};
+use super::measurement::FailoverMeasurement;
 use super::testbed::{Requirements, TOPIC, Testbed, VICTIM};
 use super::{Arm, LeaderFault};
 use crate::audit_records;
-use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT, run_conditions, start_load};
+use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT, millis, start_load};
 use crate::client::{LoadOptions, Probe, SteadyLoad};
 use crate::cluster::Cluster;
 use crate::folder::Folder;
@@ -23,12 +23,6 @@ const RECORDS_PER_S: u32 = 200;
 /// Tanist verifies a plan before it records the outcome. This is longer than the verification can take.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(8);
 
-#[derive(Debug, Clone, Copy)]
-pub(super) struct RunContext<'a> {
-    pub(super) environment: &'a BenchEnvironment,
-    pub(super) watch_time: Duration,
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PlannedRun {
     pub(super) arm: Arm,
@@ -41,7 +35,7 @@ impl PlannedRun {
     pub(super) fn key(&self, kafka: &str, settings: &[String]) -> String {
         let Self { arm, fault, partitions, run } = self;
         let set: String = settings.iter().map(|line| format!(" {line}")).collect();
-        format!("{kafka}{set} {} {} x{partitions} #{run}", arm.name(), fault.kind())
+        format!("{kafka}{set} {arm} {} x{partitions} #{run}", fault.kind())
     }
 
     pub(super) fn requirements(&self) -> Requirements {
@@ -54,11 +48,11 @@ impl PlannedRun {
     pub(super) async fn measure(
         self,
         testbed: &Testbed,
-        context: RunContext<'_>,
+        environment: &BenchEnvironment,
     ) -> Result<FailoverMeasurement, LabError> {
-        let (environment, cluster) = (context.environment, testbed.cluster());
+        let cluster = &testbed.cluster;
         let has_trio = self.arm == Arm::Tanist;
-        let conditions = run_conditions(&environment.kafka, has_trio.then_some(environment.build.as_str()));
+        let conditions = environment.conditions(has_trio);
         // The folder must outlive the processes that write to it.
         let (trio, _folder) = if has_trio { Some(start_trio(cluster, environment).await?) } else { None }.unzip();
         let load = start_load(LoadOptions {
@@ -74,15 +68,30 @@ impl PlannedRun {
         }
         let probe = Probe::new(cluster.bootstrap(Listener::Clients), TOPIC, self.partitions);
         let at = cluster.inject(&self.fault_on_leader())?;
-        let (acks_all, acks_one) = probe.measure_both_acks(at, context.watch_time).await;
+        let (acks_all, acks_one) = probe.measure_both_acks(at, environment.watch_time).await;
         let stages = match &trio {
             Some(trio) => first_plan_timeline(trio).await?,
             None => Vec::new(),
         };
         drop(trio);
         stop_load(load);
-        let results = ProbeResults { acks_all, acks_one, runs_before: testbed.runs(), data: testbed.data(), stages };
-        Ok(FailoverMeasurement::new(&self, context, conditions, &results))
+        Ok(FailoverMeasurement {
+            key: self.key(&environment.kafka, &environment.settings),
+            conditions,
+            settings: environment.settings.clone(),
+            data: testbed.data,
+            arm: self.arm,
+            fault: self.fault,
+            partitions: self.partitions,
+            run: self.run,
+            runs_before: testbed.runs,
+            watched_ms: millis(environment.watch_time),
+            all_worst_ms: acks_all.worst().map(millis),
+            all_median_ms: acks_all.median().map(millis),
+            one_worst_ms: acks_one.worst().map(millis),
+            one_median_ms: acks_one.median().map(millis),
+            stages,
+        })
     }
 
     pub(super) fn fault_on_leader(&self) -> Fault {

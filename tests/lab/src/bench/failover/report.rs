@@ -4,15 +4,45 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use clap::ValueEnum;
 use comfy_table::Table;
 
 use super::measurement::FailoverMeasurement;
-use super::spread::Spread;
 use super::testbed::DataStorage;
 use super::{Arm, LeaderFault, PARTITION_COUNTS};
-use crate::bench::page;
+use crate::bench::page::{self, seconds};
 
 const RELEASE: &str = "release";
+
+/// Median and maximum in milliseconds. `None` means never.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Spread {
+    pub(super) median: Option<u64>,
+    max: Option<u64>,
+}
+
+impl Spread {
+    /// Returns `None` if there are no runs.
+    pub(super) fn of(worst: impl Iterator<Item = Option<u64>>) -> Option<Self> {
+        let mut sorted: Vec<Option<u64>> = worst.collect();
+        sorted.sort_by_key(|ms| ms.unwrap_or(u64::MAX));
+        let median = *sorted.get(sorted.len().checked_sub(1)? / 2)?;
+        Some(Self { median, max: *sorted.last()? })
+    }
+
+    /// Returns how many times longer this median is than the other, in tenths. Returns `None` if one of them is "never"
+    /// or the other is 0.
+    fn factor_tenths(&self, short: &Self) -> Option<u64> {
+        let (long, short) = self.median.zip(short.median)?;
+        long.saturating_mul(10).checked_div(short)
+    }
+}
+
+impl std::fmt::Display for Spread {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} / {}", seconds(self.median), seconds(self.max))
+    }
+}
 
 #[derive(Debug, Clone, Copy)]
 struct RunStats {
@@ -44,12 +74,8 @@ pub(super) fn section(measurements: &[&FailoverMeasurement]) -> String {
     if tables.is_empty() {
         return "No results yet.".to_owned();
     }
-    let sections: Vec<String> = tables
-        .iter()
-        .map(|(table_key, measurements)| {
-            format!("{}\n\n{}", describe_conditions(table_key, measurements), table(measurements))
-        })
-        .collect();
+    let describe = |(key, runs): (&TableKey, &Vec<_>)| format!("{}\n\n{}", describe_conditions(key, runs), table(runs));
+    let sections: Vec<String> = tables.iter().map(describe).collect();
     sections.join("\n\n")
 }
 
@@ -70,9 +96,9 @@ fn describe_conditions(table_key: &TableKey, measurements: &[&FailoverMeasuremen
 fn table(measurements: &[&FailoverMeasurement]) -> Table {
     let mut table =
         page::table(["fault", "partitions", "arm", "n", "acks=all p50 / max", "faster than stock", "acks=1 p50 / max"]);
-    for fault in LeaderFault::ALL {
+    for fault in LeaderFault::value_variants().iter().copied() {
         for partitions in PARTITION_COUNTS {
-            for arm in Arm::ALL.into_iter().filter(|arm| arm.is_measured_with(partitions)) {
+            for arm in Arm::value_variants().iter().copied().filter(|arm| arm.is_measured_with(partitions)) {
                 for build in builds(measurements, arm) {
                     table.add_row(row(measurements, &RowKey { fault, partitions, arm, build }));
                 }
@@ -94,8 +120,8 @@ struct RowKey<'a> {
 impl RowKey<'_> {
     fn name(&self) -> String {
         match self.build {
-            None | Some(RELEASE) => self.arm.name().to_owned(),
-            Some(other) => format!("{} ({other} build)", self.arm.name()),
+            None | Some(RELEASE) => self.arm.to_string(),
+            Some(other) => format!("{} ({other} build)", self.arm),
         }
     }
 
@@ -130,16 +156,9 @@ fn row(measurements: &[&FailoverMeasurement], row_key: &RowKey<'_>) -> Vec<Strin
     };
     let stock = RowKey { arm: Arm::Stock, build: None, ..*row_key }.runs(measurements).filter(|_| arm != Arm::Stock);
     let speedup = stock.and_then(|stock| stock.acks_all.factor_tenths(&own.acks_all));
-    let tail = [own.acks_all.to_string(), speedup.map_or_else(dash, format_factor), own.acks_one.to_string()];
+    let speedup = speedup.map_or_else(|| "-".to_owned(), |tenths| format!("{}.{} x", tenths / 10, tenths % 10));
+    let tail = [own.acks_all.to_string(), speedup, own.acks_one.to_string()];
     head.into_iter().chain(tail).collect()
-}
-
-fn format_factor(tenths: u64) -> String {
-    format!("{}.{} x", tenths / 10, tenths % 10)
-}
-
-fn dash() -> String {
-    "-".to_owned()
 }
 
 #[cfg(test)]

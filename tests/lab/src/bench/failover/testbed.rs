@@ -61,14 +61,14 @@ impl DataStorage {
 
 #[derive(Debug)]
 pub(super) struct Testbed {
-    requirements: Requirements,
-    cluster: Cluster,
-    data: DataStorage,
+    pub(super) requirements: Requirements,
+    pub(super) cluster: Cluster,
+    pub(super) data: DataStorage,
     /// The original state of the topic.
     topic: TopicView,
     _background_load: JoinSet<()>,
     /// Completed runs, including the warm-up.
-    runs: u32,
+    pub(super) runs: u32,
 }
 
 impl Testbed {
@@ -82,13 +82,11 @@ impl Testbed {
         environment: &BenchEnvironment,
         data_in: &Path,
     ) -> Result<Self, LabError> {
-        let (kafka, settings) = (environment.kafka.clone(), environment.settings.clone());
-        let (timing, temporary_in) = (requirements.timeouts, Some(data_in.to_path_buf()));
         let options = ClusterOptions {
-            kafka,
-            settings,
-            timeouts: timing,
-            temporary_parent: temporary_in,
+            kafka: environment.kafka.clone(),
+            settings: environment.settings.clone(),
+            timeouts: requirements.timeouts,
+            temporary_parent: Some(data_in.to_owned()),
             ..ClusterOptions::default()
         };
         let cluster = Cluster::start(options).await?;
@@ -98,22 +96,6 @@ impl Testbed {
         let topic = cluster.create_topic(&plan).await?;
         let background_load = start_background_load(&cluster).await?;
         Ok(Self { requirements, cluster, data, topic, _background_load: background_load, runs: 0 })
-    }
-
-    pub(super) fn satisfies(&self, requirements: Requirements) -> bool {
-        self.requirements == requirements
-    }
-
-    pub(super) fn cluster(&self) -> &Cluster {
-        &self.cluster
-    }
-
-    pub(super) fn data(&self) -> DataStorage {
-        self.data
-    }
-
-    pub(super) fn runs(&self) -> u32 {
-        self.runs
     }
 
     /// Heals the broker, restores the replica order and makes the broker leader of all partitions again.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::usage::Memory;
 use crate::bench::results::{self, RunConditions};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,10 +23,8 @@ pub(super) struct NodeUsage {
     pub(super) id: u8,
     pub(super) trio_role: TrioRole,
     /// At the end of the run.
-    pub(super) resident_kib: u64,
-    pub(super) peak_kib: u64,
-    /// Memory that belongs to no file, at the end of the run.
-    pub(super) anonymous_kib: u64,
+    #[serde(flatten)]
+    pub(super) memory: Memory,
     pub(super) cpu_ms: u64,
     pub(super) requests: Vec<RequestStats>,
 }
@@ -38,8 +37,9 @@ pub(super) struct RequestStats {
     pub(super) max_per_s: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub(super) enum TrioRole {
     /// The node led the trio during the whole run.
     Leader,
@@ -77,7 +77,7 @@ impl fmt::Display for NodeMeasurement {
             let busiest = node.requests.iter().max_by_key(|requests| requests.total);
             let (target, rate) =
                 busiest.map_or(("any broker", 0), |requests| (requests.target.as_str(), self.rate_centi(requests)));
-            let mib = node.resident_kib / 1_024;
+            let mib = node.memory.resident_kib / 1_024;
             write!(
                 f,
                 " n{}{role} {mib} MiB, CPU {cpu} permille, {} requests/s to {target};",

@@ -7,15 +7,13 @@ mod planned_run;
 mod report;
 mod usage;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 
 use super::environment::BenchEnvironment;
-use super::results::{OutputArgs, Results};
+use super::results::{BenchArgs, Results};
 use crate::LabError;
-use crate::options::KAFKA_DEFAULT;
 use measurement::NodeMeasurement;
 use planned_run::PlannedRun;
 
@@ -30,29 +28,23 @@ pub struct NodeArgs {
     /// How long to watch the nodes
     #[arg(long, value_parser = humantime::parse_duration, default_value = "60s")]
     watch: Duration,
-    /// Kafka release
-    #[arg(long, default_value = KAFKA_DEFAULT)]
-    kafka: String,
-    /// Release build of tanist [default: next to this program]
-    #[arg(long)]
-    program: Option<PathBuf>,
     #[command(flatten)]
-    output: OutputArgs,
+    common: BenchArgs,
 }
 
 pub async fn run(args: NodeArgs) -> Result<(), LabError> {
-    let mut results: Results<NodeMeasurement> = args.output.open("node")?;
-    if args.output.should_measure() {
-        let environment = BenchEnvironment::new(args.program.clone(), args.kafka.clone())?;
-        let todo = results.unmeasured(planned_runs(&args), |planned_run| planned_run.key(&args.kafka));
+    let mut results: Results<NodeMeasurement> = args.common.open("node")?;
+    if !args.common.report {
+        let environment = BenchEnvironment::new(&args.common, Vec::new(), args.watch)?;
+        let todo = results.unmeasured(planned_runs(&args), |planned_run| planned_run.key(&args.common.kafka));
         let total = todo.len();
         for (done, planned_run) in todo.into_iter().enumerate() {
-            let measurement = planned_run.measure(&environment, args.watch).await?;
+            let measurement = planned_run.measure(&environment).await?;
             eprintln!("{} of {total}: {measurement}", done + 1);
             results.append(measurement)?;
         }
     }
-    args.output.write("node", &results, report::section)
+    args.common.write("node", &results, report::section)
 }
 
 fn planned_runs(args: &NodeArgs) -> Vec<PlannedRun> {

@@ -8,7 +8,7 @@ use tokio::time;
 use super::measurement::{NodeMeasurement, NodeUsage, RequestStats, TrioRole};
 use super::usage::{cpu_time, memory};
 use crate::admin::TopicPlan;
-use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT, millis, run_conditions};
+use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT, millis};
 use crate::cluster::Cluster;
 use crate::options::ClusterOptions;
 use crate::trio::{NODE_IDS, Trio};
@@ -35,12 +35,8 @@ impl PlannedRun {
         format!("{kafka} x{partitions} #{run}")
     }
 
-    pub(super) async fn measure(
-        self,
-        environment: &BenchEnvironment,
-        watch: Duration,
-    ) -> Result<NodeMeasurement, LabError> {
-        let conditions = run_conditions(&environment.kafka, Some(&environment.build));
+    pub(super) async fn measure(self, environment: &BenchEnvironment) -> Result<NodeMeasurement, LabError> {
+        let conditions = environment.conditions(true);
         let cluster =
             Cluster::start(ClusterOptions { kafka: environment.kafka.clone(), ..ClusterOptions::default() }).await?;
         for plan in topic_plans(self.partitions, &cluster.brokers()) {
@@ -51,7 +47,7 @@ impl PlannedRun {
         await_trio_ready(&trio, cluster.brokers().len(), WARM_UP_TIMEOUT).await?;
         time::sleep(SETTLE_TIME).await;
         let leader = trio.await_leader(WARM_UP_TIMEOUT).await?;
-        let (watched, mut nodes) = watch_nodes(&cluster, &trio, watch).await?;
+        let (watched, mut nodes) = watch_nodes(&cluster, &trio, environment.watch_time).await?;
         // A node that leads before and after the run has led all the time, because nothing happens during the run.
         let leader_at_end = trio.await_leader(WARM_UP_TIMEOUT).await?;
         for node in nodes.iter_mut().filter(|node| node.id == leader && leader == leader_at_end) {
@@ -113,13 +109,10 @@ async fn watch_nodes(cluster: &Cluster, trio: &Trio, watch: Duration) -> Result<
             max_per_s: most.get(target).copied().unwrap_or_default(),
         });
         let cpu = |times: &BTreeMap<u8, Duration>| times.get(id).copied().unwrap_or_default();
-        let memory = memory(*pid)?;
         nodes.push(NodeUsage {
             id: *id,
             trio_role: TrioRole::Follower,
-            resident_kib: memory.resident_kib,
-            peak_kib: memory.peak_kib,
-            anonymous_kib: memory.anonymous_kib,
+            memory: memory(*pid)?,
             cpu_ms: millis(cpu(&cpu_after).saturating_sub(cpu(&cpu_before))),
             requests: requests.collect(),
         });

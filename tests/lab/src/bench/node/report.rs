@@ -1,5 +1,7 @@
 //! Writes the node table of BENCHMARKS.md: median and maximum over all runs and nodes.
 
+use std::collections::BTreeSet;
+
 use comfy_table::Table;
 
 use super::measurement::{NodeMeasurement, NodeUsage, RequestStats, TrioRole, hundredths};
@@ -21,10 +23,7 @@ fn table(measurements: &[&NodeMeasurement]) -> Table {
         "requests/s per broker",
         "max in one second",
     ]);
-    let mut sizes: Vec<u32> = measurements.iter().map(|run| run.partitions).collect();
-    sizes.sort_unstable();
-    sizes.dedup();
-    for partitions in sizes {
+    for partitions in measurements.iter().map(|run| run.partitions).collect::<BTreeSet<_>>() {
         for role in [TrioRole::Leader, TrioRole::Follower] {
             table.add_row(row(measurements, partitions, role));
         }
@@ -40,20 +39,16 @@ fn row(measurements: &[&NodeMeasurement], partitions: u32, role: TrioRole) -> Ve
         let spread = median_and_max(nodes().map(|(run, node)| of(run, node)));
         spread.map_or_else(|| "not measured".to_owned(), |(median, max)| format!("{} / {}", write(median), write(max)))
     };
-    let role = match role {
-        TrioRole::Leader => "leader",
-        TrioRole::Follower => "follower",
-    };
     let busiest = |run: &NodeMeasurement, node: &NodeUsage, of: fn(&NodeMeasurement, &RequestStats) -> u64| {
         node.requests.iter().map(|requests| of(run, requests)).max().unwrap_or_default()
     };
     vec![
         partitions.to_string(),
-        role.to_owned(),
+        role.to_string(),
         nodes().count().to_string(),
-        spread(&|_, node| node.resident_kib, mib),
-        spread(&|_, node| node.anonymous_kib, mib),
-        spread(&|_, node| node.peak_kib, mib),
+        spread(&|_, node| node.memory.resident_kib, mib),
+        spread(&|_, node| node.memory.anonymous_kib, mib),
+        spread(&|_, node| node.memory.peak_kib, mib),
         spread(&|run, node| run.cpu_permille(node), percent),
         spread(&|run, node| busiest(run, node, NodeMeasurement::rate_centi), hundredths),
         spread(&|run, node| busiest(run, node, |_, requests| requests.max_per_s), |max| max.to_string()),
