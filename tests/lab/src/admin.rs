@@ -5,12 +5,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::time;
-
 use crate::cluster::Cluster;
 use crate::secrets;
+use crate::wait::Wait;
 use crate::{BrokerId, LabError, Listener};
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Connection, ElectionKind, Endpoint, NewTopic, Options, Order, PartitionOutcome, PartitionView, Reassigning,
     ReplicationFactorChange, ResponseError, Rights, TopicFilter, TopicPartition, TopicView, WireError,
@@ -107,12 +105,9 @@ impl Cluster {
         if let Some(refused) = outcomes.body.iter().find(|outcome| outcome.error.is_some()) {
             return Err(failed(format!("{:?} {}", refused.error, refused.message.as_deref().unwrap_or_default())));
         }
-        let partitions = u32::try_from(plan.replicas.len()).unwrap_or(u32::MAX);
-        self.await_in_sync(
-            &plan.name,
-            TOPIC_CREATE_TIMEOUT.saturating_add(PARTITION_CREATE_TIMEOUT.saturating_mul(partitions)),
-        )
-        .await
+        let for_partitions =
+            PARTITION_CREATE_TIMEOUT.saturating_mul(u32::try_from(plan.replicas.len()).unwrap_or(u32::MAX));
+        self.await_in_sync(&plan.name, TOPIC_CREATE_TIMEOUT.saturating_add(for_partitions)).await
     }
 
     pub async fn delete_topic(&self, name: &str) -> Result<(), LabError> {
@@ -125,19 +120,14 @@ impl Cluster {
 
     /// Waits until each broker that answers reports a leader and all replicas in sync for every partition.
     pub async fn await_in_sync(&self, topic: &str, within: Duration) -> Result<TopicView, LabError> {
-        let deadline = clock::now() + within;
+        let wait = Wait::begin(format!("all replicas of {topic} to be in sync"), within);
+        let in_sync = |view: &TopicView| !view.partitions.is_empty() && view.partitions.iter().all(is_fully_in_sync);
         loop {
-            let views = self.topic_views(topic).await;
-            let in_sync =
-                |view: &TopicView| !view.partitions.is_empty() && view.partitions.iter().all(is_fully_in_sync);
+            let mut views = self.topic_views(topic).await;
             if !views.is_empty() && views.iter().all(in_sync) {
-                return views.into_iter().next().ok_or_else(|| LabError::Usage("no view".to_owned()));
+                return Ok(views.swap_remove(0));
             }
-            if deadline <= clock::now() {
-                let awaited = format!("all replicas of {topic} to be in sync");
-                return Err(LabError::TimedOut { awaited, within, last_seen: describe_views(&views) });
-            }
-            time::sleep(POLL_INTERVAL).await;
+            wait.pause(POLL_INTERVAL, || describe_views(&views)).await?;
         }
     }
 
@@ -166,7 +156,7 @@ impl Cluster {
     /// Waits until every broker lists all brokers. The requests go through the proxies, so this also shows that those
     /// work.
     pub async fn await_all_brokers_listed(&self, within: Duration) -> Result<(), LabError> {
-        let deadline = clock::now() + within;
+        let wait = Wait::begin("every broker to list all brokers", within);
         let all: Vec<i32> = self.brokers().iter().map(|broker| broker.0).collect();
         loop {
             let requests = self.bootstrap(Listener::Clients).into_iter().map(|address| async move {
@@ -180,20 +170,14 @@ impl Cluster {
             if listed.iter().all(|ids| ids.as_ref() == Some(&all)) {
                 return Ok(());
             }
-            if deadline <= clock::now() {
-                let awaited = "every broker to list all brokers".to_owned();
-                return Err(LabError::TimedOut { awaited, within, last_seen: format!("{listed:?}") });
-            }
-            time::sleep(POLL_INTERVAL).await;
+            wait.pause(POLL_INTERVAL, || format!("{listed:?}")).await?;
         }
     }
 
     async fn topic_views(&self, topic: &str) -> Vec<TopicView> {
         let names = [topic.to_owned()];
-        let addresses =
-            self.brokers().into_iter().filter_map(|broker| self.direct_broker_address(broker, Listener::Clients));
         let names = &names;
-        let requests = addresses.map(|address| async move {
+        let requests = self.direct_addresses().map(|address| async move {
             let connection = connect(address).await.ok()?;
             let answer = connection.topology(TopicFilter::Named(names), VIEW_TIMEOUT).await.ok()?;
             answer.body.topics.into_iter().find(|view| view.name == topic)
@@ -201,11 +185,13 @@ impl Cluster {
         futures::future::join_all(requests).await.into_iter().flatten().collect()
     }
 
+    fn direct_addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.brokers().into_iter().filter_map(|broker| self.direct_broker_address(broker, Listener::Clients))
+    }
+
     async fn connect_any_broker(&self) -> Result<Connection, LabError> {
         let mut answers = Vec::new();
-        for address in
-            self.brokers().into_iter().filter_map(|broker| self.direct_broker_address(broker, Listener::Clients))
-        {
+        for address in self.direct_addresses() {
             match connect(address).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => answers.push(error_chain(&error)),

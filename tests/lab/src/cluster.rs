@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::time;
 
 use crate::disk::Volume;
 use crate::folder::Folder;
@@ -21,6 +20,7 @@ use crate::options::{ClusterOptions, DiskKind};
 use crate::process::{HIGH_PRIORITY, Process, ProcessSpawner};
 use crate::secrets::Secrets;
 use crate::settings::{self, ProcessRoles};
+use crate::wait::Wait;
 use crate::{BrokerId, ControllerId, LabError, Listener, NodeId};
 use tanist::adapters::clock;
 use tanist_model::ids::BrokerEpoch;
@@ -169,13 +169,9 @@ impl Cluster {
 
     pub async fn await_exit(&self, broker: BrokerId) -> Result<(), LabError> {
         let process = self.process(broker.0)?;
-        let deadline = clock::now() + EXIT_TIMEOUT;
+        let wait = Wait::begin(format!("{broker} to exit"), EXIT_TIMEOUT);
         while process.exit_status().is_none() {
-            if deadline <= clock::now() {
-                let awaited = format!("{broker} to exit");
-                return Err(LabError::TimedOut { awaited, within: EXIT_TIMEOUT, last_seen: process.log_tail() });
-            }
-            time::sleep(POLL_INTERVAL).await;
+            wait.pause(POLL_INTERVAL, || process.log_tail()).await?;
         }
         Ok(())
     }
@@ -255,20 +251,14 @@ impl Cluster {
 
     async fn await_node_ready(&self, id: i32, within: Duration) -> Result<(), LabError> {
         let awaited = format!("node {id} to start");
-        let incarnation = self.incarnation(id)?;
-        let deadline = clock::now() + within;
-        loop {
-            if self.current_log(id)?.contains(STARTED_LINE) {
-                return Ok(());
+        let (process, wait) = (self.process(id)?, Wait::begin(&awaited, within));
+        while !self.current_log(id)?.contains(STARTED_LINE) {
+            if process.exit_status().is_some() {
+                return Err(process.exit_error(&awaited));
             }
-            if incarnation.process.exit_status().is_some() {
-                return Err(incarnation.process.exit_error(&awaited));
-            }
-            if deadline <= clock::now() {
-                return Err(LabError::TimedOut { awaited, within, last_seen: incarnation.process.log_tail() });
-            }
-            time::sleep(POLL_INTERVAL).await;
+            wait.pause(POLL_INTERVAL, || process.log_tail()).await?;
         }
+        Ok(())
     }
 
     fn current_log(&self, id: i32) -> Result<String, LabError> {

@@ -30,7 +30,7 @@ mod model_server;
 mod process;
 mod reserved_port;
 mod settings;
-mod trio_status;
+mod wait;
 
 pub use admin::{AdminClient, TopicPlan};
 pub use cluster::Cluster;

@@ -137,22 +137,16 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let mut child = self.lock();
         // An error means that the process has exited. A process that is stuck on a stalled disk exits when the stall
         // ends.
-        let _result = child.kill();
-        for _ in 0..REAP_ATTEMPTS {
-            if !matches!(child.try_wait(), Ok(None)) {
-                return;
-            }
-            thread::sleep(REAP_INTERVAL);
-        }
+        let _result = self.lock().kill();
+        self.exits_within(REAP_TIMEOUT);
     }
 }
 
 const REAP_INTERVAL: Duration = Duration::from_millis(5);
-/// Together one second. A killed process exits within milliseconds, unless a stalled write keeps it in the kernel.
-const REAP_ATTEMPTS: u32 = 200;
+/// A killed process exits within milliseconds, unless a stalled write keeps it in the kernel.
+const REAP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Enough to show the exception that ended Kafka, with its causes.
 const TAIL_BYTES: u64 = 4_000;
 

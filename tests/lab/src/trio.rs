@@ -19,13 +19,18 @@ use crate::cluster::Cluster;
 use crate::link::{Gate, Link};
 use crate::process::{HIGH_PRIORITY, Process, ProcessSpawner};
 use crate::reserved_port::ReservedPort;
+use crate::wait::Wait;
 use crate::{LabError, Listener, NodeId, secrets};
 use tanist::adapters::clock;
+use tanist_model::observation::Reachability;
+use tanist_model::operator::view::{BrokerView, StatusView};
+use tanist_model::snapshot::MissingData;
 
 pub const NODE_IDS: [u8; 3] = [1, 2, 3];
 
 /// Long, because a command can take seconds while the trio elects a leader.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(20);
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Mode `auto`, with short times for tests.
 const AUTO: [&str; 3] = ["act.mode = \"auto\"", "act.failback_after = \"1s\"", "detect.healthy_after = \"1s\""];
@@ -124,12 +129,11 @@ impl Trio {
             let node_folder = folder.join(format!("n{id}"));
             fs::create_dir_all(&node_folder).map_err(LabError::file("make", &node_folder))?;
             let config = node_folder.join("tanist.toml");
-            let http_port = ReservedPort::any()?;
-            let files = NodeFiles { id: *id, folder: &node_folder, port: &port, http_port: &http_port };
-            let text = settings(&files, &links, cluster, &options);
-            fs::write(&config, text).map_err(LabError::file("write", &config))?;
-            let process = Mutex::new(None);
-            nodes.push(TrioNode { id: *id, config, folder: node_folder, process, port, http_port });
+            let (process, http_port) = (Mutex::new(None), ReservedPort::any()?);
+            let node = TrioNode { id: *id, config, folder: node_folder, process, port, http_port };
+            let text = settings(&node, &links, cluster, &options);
+            fs::write(&node.config, text).map_err(LabError::file("write", &node.config))?;
+            nodes.push(node);
         }
         Ok(Self { options, nodes, links, spawner: ProcessSpawner::start()?, folder: folder.to_owned() })
     }
@@ -201,11 +205,9 @@ impl Trio {
 
     /// Runs a `tanist` command with this node's settings file.
     pub async fn run_command(&self, id: u8, arguments: &[&str]) -> Result<CommandOutput, LabError> {
-        let mut command = Command::new(&self.options.program);
-        command.args(arguments).arg("--config").arg(&self.node(id)?.config).stdin(Stdio::null());
+        let mut command = tokio::process::Command::new(&self.options.program);
+        command.args(arguments).arg("--config").arg(&self.node(id)?.config).stdin(Stdio::null()).kill_on_drop(true);
         let text = arguments.join(" ");
-        let mut command = tokio::process::Command::from(command);
-        command.kill_on_drop(true);
         let failed = |output: String| LabError::Command { command: format!("tanist {text}"), output };
         let ended = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
         let ended = ended.map_err(|_| failed(format!("no answer within {COMMAND_TIMEOUT:?}")))?;
@@ -227,8 +229,8 @@ impl Trio {
         let deadline = clock::now() + within;
         loop {
             let mut leaders = Vec::new();
-            for id in NODE_IDS.iter().filter(|id| self.pid(**id).is_some()) {
-                leaders.push(self.status(*id).await.and_then(|status| node_of(status.get("status")?.get("leader")?)));
+            for id in self.running_nodes() {
+                leaders.push(self.status(id).await.and_then(|status| leader_of(&status)));
             }
             if let Some(Some(first)) = leaders.first().copied()
                 && leaders.iter().all(|leader| *leader == Some(first))
@@ -236,11 +238,50 @@ impl Trio {
                 return Ok(first);
             }
             if deadline <= clock::now() {
-                let tails: String = NODE_IDS.iter().map(|id| format!("n{id}:\n{}\n", self.log_tail(*id))).collect();
-                return Err(LabError::Command { command: "wait for a leader of the trio".to_owned(), output: tails });
+                return Err(LabError::Command {
+                    command: "wait for a leader of the trio".to_owned(),
+                    output: self.log_tails(),
+                });
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+    }
+
+    /// Waits until two nodes can reach each of the `brokers` brokers, the log end offsets are known, and no incident is
+    /// open.
+    pub(crate) async fn await_ready(&self, brokers: usize, within: Duration) -> Result<(), LabError> {
+        let reachable_from_two_nodes = |broker: &&BrokerView| {
+            2 <= broker.observations.values().filter(|seen| seen.reachability == Reachability::Reachable).count()
+        };
+        let is_ready = |status: StatusView| {
+            status.leader.is_some()
+                && status.brokers.iter().filter(reachable_from_two_nodes).count() == brokers
+                && status.incidents.is_empty()
+                && !status.missing.iter().any(|missing| matches!(missing, MissingData::LogEnds(_)))
+        };
+        let wait = Wait::begin("the trio to reach every broker, with no open incident", within);
+        while !self.first_status().await.is_some_and(is_ready) {
+            wait.pause(READY_POLL_INTERVAL, || self.log_tails()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the status of the first node that answers.
+    pub(crate) async fn first_status(&self) -> Option<StatusView> {
+        for id in self.running_nodes() {
+            if let Some(mut answer) = self.status(id).await {
+                return serde_json::from_value(answer.get_mut("status")?.take()).ok();
+            }
+        }
+        None
+    }
+
+    pub(crate) fn running_nodes(&self) -> impl Iterator<Item = u8> {
+        NODE_IDS.into_iter().filter(|id| self.pid(*id).is_some())
+    }
+
+    pub(crate) fn log_tails(&self) -> String {
+        NODE_IDS.iter().map(|id| format!("n{id}:\n{}\n", self.log_tail(*id))).collect()
     }
 
     fn node(&self, id: u8) -> Result<&TrioNode, LabError> {
@@ -251,8 +292,8 @@ impl Trio {
     }
 }
 
-fn node_of(value: &Value) -> Option<u8> {
-    value.as_u64().and_then(|id| u8::try_from(id).ok())
+fn leader_of(answer: &Value) -> Option<u8> {
+    u8::try_from(answer.pointer("/status/leader")?.as_u64()?).ok()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -277,15 +318,8 @@ fn create_certificates(folder: &Path, program: &Path) -> Result<(), LabError> {
 /// The folder with the certificates of the nodes.
 const CERTIFICATES: &str = "certificates";
 
-struct NodeFiles<'a> {
-    id: u8,
-    folder: &'a Path,
-    port: &'a ReservedPort,
-    http_port: &'a ReservedPort,
-}
-
-fn settings(files: &NodeFiles<'_>, links: &[(u8, u8, Link)], cluster: &Cluster, options: &TrioOptions) -> String {
-    let NodeFiles { id, folder, port, http_port } = *files;
+fn settings(node: &TrioNode, links: &[(u8, u8, Link)], cluster: &Cluster, options: &TrioOptions) -> String {
+    let TrioNode { id, ref folder, ref port, ref http_port, .. } = *node;
     let list = |addresses: Vec<SocketAddr>| addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let mut text =
         format!("node.id = {id}\nnode.data_dir = {:?}\nnode.listen = \"{}\"\n", folder.join("data"), port.address());

@@ -4,13 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tokio::{task, time};
+use tokio::task;
 
 use super::results::{BenchArgs, RunConditions};
 use crate::LabError;
 use crate::client::{LoadOptions, SteadyLoad};
 use crate::trio::TrioOptions;
-use tanist::adapters::clock;
+use crate::wait::Wait;
 
 /// Records that must be acknowledged before a measurement begins. They also warm up the JVMs.
 const WARM_UP_RECORDS: usize = 1_000;
@@ -68,14 +68,9 @@ impl BenchEnvironment {
 pub(super) async fn start_load(options: LoadOptions) -> Result<SteadyLoad, LabError> {
     let starting = task::spawn_blocking(move || SteadyLoad::start(&options)).await;
     let load = starting.map_err(|error| LabError::Usage(format!("the load did not start: {error}")))??;
-    let deadline = clock::now() + WARM_UP_TIMEOUT;
+    let wait = Wait::begin(format!("{WARM_UP_RECORDS} records to be acknowledged"), WARM_UP_TIMEOUT);
     while load.acknowledged_count() < WARM_UP_RECORDS {
-        if deadline <= clock::now() {
-            let last_seen = format!("{} so far", load.acknowledged_count());
-            let awaited = format!("{WARM_UP_RECORDS} records to be acknowledged");
-            return Err(LabError::TimedOut { awaited, within: WARM_UP_TIMEOUT, last_seen });
-        }
-        time::sleep(POLL_INTERVAL).await;
+        wait.pause(POLL_INTERVAL, || format!("{} so far", load.acknowledged_count())).await?;
     }
     Ok(load)
 }

@@ -3,7 +3,6 @@
 //! The output is short. It comes from the audit log, from a client that measures when writes work again, and from a final read.
 
 mod failover_report;
-mod settings;
 mod testbed;
 
 use std::path::PathBuf;

@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use tokio::{task, time};
 
 use super::failover_report::{self, CompletedPlan, ObservedFailover, failover_lines, timed};
-use super::{DemoArgs, Llm, PARTITIONS, settings};
+use super::{DemoArgs, Llm, PARTITIONS};
 use crate::ModelServer;
 use crate::admin::TopicPlan;
 use crate::audit_records::{self, parse_entries};
@@ -16,8 +16,8 @@ use crate::bench::failover::kafka_baseline;
 use crate::client::{FinalRead, LoadOptions, Probe, SteadyLoad, final_read};
 use crate::cluster::Cluster;
 use crate::options::{ClusterOptions, Login};
-use crate::trio::{CommandOutput, NODE_IDS, Trio, TrioOptions};
-use crate::trio_status::{self, await_trio_ready};
+use crate::trio::{CommandOutput, Trio, TrioOptions};
+use crate::wait::Wait;
 use crate::{BrokerId, Fault, LabError, Listener, TANIST_NODES};
 use tanist::adapters::clock;
 use tanist_model::ids::{IncidentId, TopicId};
@@ -36,6 +36,8 @@ const WATCH_TIME: Duration = Duration::from_secs(30);
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RECORDS_PER_S: u32 = 50;
+/// The demo runs with the settings that people see in this file.
+const SETTINGS: &str = include_str!("../../../../config/demo.toml");
 
 /// Everything that runs.
 #[derive(Debug)]
@@ -61,7 +63,8 @@ impl DemoTestbed {
         let start_cluster = Cluster::start(ClusterOptions { logins, ..ClusterOptions::default() });
         let (model, cluster) = tokio::join!(start_model, start_cluster);
         let cluster = cluster?;
-        let mut options = TrioOptions { program: program.to_owned(), settings: settings::lines(), cluster_id: None };
+        let settings = SETTINGS.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned);
+        let mut options = TrioOptions { program: program.to_owned(), settings: settings.collect(), cluster_id: None };
         let (model, model_text) = match model {
             Some(Ok(Some(model))) => {
                 options = options.with_setting("llm.url", &format!("{:?}", model.url));
@@ -142,7 +145,7 @@ impl DemoTestbed {
 
     /// Starts a broker again and waits until it leads its partitions.
     pub(super) async fn failback(&mut self, (broker, topic): (BrokerId, &str)) -> Result<(), LabError> {
-        let stable = settings::failback_after()?.as_secs();
+        let stable = failback_after()?.as_secs();
         println!("   It must catch up and be stable for {stable} s (5 min by default). This takes about 15 s.");
         let since = audit_records::last_index(&self.trio, self.running_node()).await?;
         let begun = clock::now();
@@ -166,20 +169,15 @@ impl DemoTestbed {
         let begun = clock::now();
         self.trio.kill_node(leader)?;
         self.killed_node = Some(leader);
-        let deadline = begun + STEP_TIMEOUT;
+        let wait = Wait::begin("another Tanist node to become leader", STEP_TIMEOUT);
         loop {
-            let next = trio_status::read_status(&self.trio).await.and_then(|status| status.leader);
+            let next = self.trio.first_status().await.and_then(|status| status.leader);
             if let Some(next) = next.filter(|next| next.0 != u64::from(leader)) {
                 println!("{}", timed(begun.elapsed(), &format!("{next} replaces n{leader} as Tanist's leader")));
                 println!("   Now broker {} is killed.", super::SECOND_FAILURE.0);
                 return Ok(());
             }
-            if deadline <= clock::now() {
-                let last_seen = trio_status::log_tails(&self.trio);
-                let awaited = "another Tanist node to become leader".to_owned();
-                return Err(LabError::TimedOut { awaited, within: STEP_TIMEOUT, last_seen });
-            }
-            time::sleep(POLL_INTERVAL).await;
+            wait.pause(POLL_INTERVAL, || self.trio.log_tails()).await?;
         }
     }
 
@@ -256,7 +254,7 @@ impl DemoTestbed {
 
     /// Waits until Tanist sees every broker and has no open incident.
     async fn await_trio_ready(&self) -> Result<(), LabError> {
-        await_trio_ready(&self.trio, self.cluster.brokers().len(), STEP_TIMEOUT).await
+        self.trio.await_ready(self.cluster.brokers().len(), STEP_TIMEOUT).await
     }
 
     /// Waits for a plan that was completed after record `since`.
@@ -277,15 +275,10 @@ impl DemoTestbed {
     async fn missing_plan_error(&self, awaited: &str) -> LabError {
         let mut last_seen = "Tanist says:\n".to_owned();
         for arguments in [&["audit", "list"][..], &["status"]] {
-            match self.run_command(arguments).await {
-                Ok(output) => last_seen.push_str(&format!(
-                    "$ tanist {}\n{}{}\n",
-                    arguments.join(" "),
-                    output.stdout,
-                    output.stderr
-                )),
-                Err(error) => last_seen.push_str(&format!("{error}\n")),
-            }
+            last_seen += &match self.run_command(arguments).await {
+                Ok(output) => format!("$ tanist {}\n{}{}\n", arguments.join(" "), output.stdout, output.stderr),
+                Err(error) => format!("{error}\n"),
+            };
         }
         last_seen.push_str("(if the health score of the nodes is high, this machine is too busy for the demo)");
         LabError::TimedOut { awaited: awaited.to_owned(), within: STEP_TIMEOUT, last_seen }
@@ -297,7 +290,7 @@ impl DemoTestbed {
     }
 
     fn running_node(&self) -> u8 {
-        NODE_IDS.into_iter().find(|id| self.trio.pid(*id).is_some()).unwrap_or(1)
+        self.trio.running_nodes().next().unwrap_or(1)
     }
 }
 
@@ -306,6 +299,12 @@ async fn read_back(cluster: &Cluster, topic: String, load: SteadyLoad) -> Result
     let stopped = task::spawn_blocking(move || load.stop()).await;
     let report = stopped.map_err(|error| LabError::Usage(format!("the thread of a client has failed: {error}")))??;
     Ok((report.acknowledged.len(), final_read(cluster, &topic, &report.acknowledged).await?))
+}
+
+fn failback_after() -> Result<Duration, LabError> {
+    let text = SETTINGS.lines().find_map(|line| line.strip_prefix("act.failback_after = "));
+    text.and_then(|text| humantime::parse_duration(text.trim_matches('"')).ok())
+        .ok_or_else(|| LabError::Usage("config/demo.toml has no act.failback_after".to_owned()))
 }
 
 fn missing_review(why: &str) -> LabError {

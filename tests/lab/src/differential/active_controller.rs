@@ -13,8 +13,8 @@ use super::batch_runner::POLL_INTERVAL;
 use super::probe::ANSWER_TIMEOUT;
 use crate::admin;
 use crate::cluster::Cluster;
+use crate::wait::Wait;
 use crate::{BrokerId, ControllerId, Fault, LabError};
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::Connection;
 use tanist_sim::differential::ControllerLocation;
 use tanist_sim::differential::script::{ELECTED_WITHIN, HEALTHY_WITHIN};
@@ -30,7 +30,10 @@ pub(super) async fn find_active_controller(
     excluded: Option<ControllerId>,
     within: Duration,
 ) -> Result<(ControllerId, Connection), LabError> {
-    let deadline = clock::now() + within;
+    let wait = match excluded {
+        Some(excluded) => Wait::begin(format!("a controller other than {excluded} to be active"), within),
+        None => Wait::begin("a controller to be active", within),
+    };
     loop {
         let others = cluster.links.controllers().filter(|(id, _)| Some(*id) != excluded);
         let mut requests: FuturesUnordered<_> = others.map(|(id, address)| ask_if_active(id, address)).collect();
@@ -39,18 +42,7 @@ pub(super) async fn find_active_controller(
                 return Ok(active);
             }
         }
-        if deadline <= clock::now() {
-            let awaited = match excluded {
-                Some(excluded) => format!("a controller other than {excluded} to be active"),
-                None => "a controller to be active".to_owned(),
-            };
-            return Err(LabError::TimedOut {
-                awaited,
-                within,
-                last_seen: "no controller reports that it is active".to_owned(),
-            });
-        }
-        time::sleep(POLL_INTERVAL).await;
+        wait.pause(POLL_INTERVAL, || "no controller reports that it is active".to_owned()).await?;
     }
 }
 

@@ -12,7 +12,6 @@ use crate::client::{LoadOptions, Probe, SteadyLoad};
 use crate::cluster::Cluster;
 use crate::folder::Folder;
 use crate::trio::{NODE_IDS, Trio};
-use crate::trio_status::await_trio_ready;
 use crate::{Fault, LabError, Listener};
 use tanist_model::operator::AuditEntry;
 use tanist_model::record::{Body, TimelineEntry};
@@ -64,7 +63,7 @@ impl PlannedRun {
         })
         .await?;
         if let Some(trio) = &trio {
-            await_trio_ready(trio, cluster.brokers().len(), WARM_UP_TIMEOUT).await?;
+            trio.await_ready(cluster.brokers().len(), WARM_UP_TIMEOUT).await?;
         }
         let probe = Probe::new(cluster.bootstrap(Listener::Clients), TOPIC, self.partitions);
         let at = cluster.inject(&self.fault_on_leader())?;

@@ -21,8 +21,8 @@ use crate::admin::{self, TopicPlan};
 use crate::bench::environment::BenchEnvironment;
 use crate::cluster::Cluster;
 use crate::options::{ClusterOptions, KafkaTimeouts};
+use crate::wait::Wait;
 use crate::{BrokerId, Fault, LabError, Listener};
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Acks, TopicPartition, TopicView};
 
 /// The broker that fails. It leads all partitions of the topic.
@@ -106,7 +106,7 @@ impl Testbed {
         self.cluster.await_in_sync(TOPIC, RECOVERY_TIMEOUT).await?;
         let admin = self.cluster.admin_client().await?;
         admin.restore_replica_order(&self.topic).await?;
-        let deadline = clock::now() + RECOVERY_TIMEOUT;
+        let wait = Wait::begin(format!("{VICTIM} to lead all partitions of {TOPIC} again"), RECOVERY_TIMEOUT);
         loop {
             // Kafka refuses the election until the first replica of each partition is in sync. The next round tries
             // again.
@@ -115,12 +115,7 @@ impl Testbed {
             if topic.partitions.iter().all(|partition| partition.leader == Some(VICTIM.0)) {
                 return Ok(());
             }
-            if deadline <= clock::now() {
-                let awaited = format!("{VICTIM} to lead all partitions of {TOPIC} again");
-                let last_seen = format!("{elected:?}; {topic:?}");
-                return Err(LabError::TimedOut { awaited, within: RECOVERY_TIMEOUT, last_seen });
-            }
-            time::sleep(POLL_INTERVAL).await;
+            wait.pause(POLL_INTERVAL, || format!("{elected:?}; {topic:?}")).await?;
         }
     }
 }

@@ -12,7 +12,6 @@ use crate::bench::environment::{BenchEnvironment, WARM_UP_TIMEOUT, millis};
 use crate::cluster::Cluster;
 use crate::options::ClusterOptions;
 use crate::trio::{NODE_IDS, Trio};
-use crate::trio_status::await_trio_ready;
 use crate::{BrokerId, LabError, Listener, NodeId};
 use tanist::adapters::clock;
 
@@ -44,7 +43,7 @@ impl PlannedRun {
         }
         let trio = Trio::start(&cluster, &cluster.folder().join("trio"), environment.trio_options()).await?;
         trio.await_leader(WARM_UP_TIMEOUT).await?;
-        await_trio_ready(&trio, cluster.brokers().len(), WARM_UP_TIMEOUT).await?;
+        trio.await_ready(cluster.brokers().len(), WARM_UP_TIMEOUT).await?;
         time::sleep(SETTLE_TIME).await;
         let leader = trio.await_leader(WARM_UP_TIMEOUT).await?;
         let (watched, mut nodes) = watch_nodes(&cluster, &trio, environment.watch_time).await?;
