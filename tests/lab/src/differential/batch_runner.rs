@@ -7,7 +7,8 @@ use bytes::Bytes;
 use tokio::time;
 
 use super::active_controller;
-use super::metadata_log::{MetadataLog, TrackedPartition};
+use super::metadata_log::MetadataLog;
+use super::metadata_records::TrackedPartition;
 use super::probe::{self, TopicNames};
 use super::requests;
 use crate::admin::{self, error_chain};
@@ -107,33 +108,28 @@ impl BatchRun<'_> {
                 self.runner.controller = active_controller::activate(&self.runner.cluster, active).await?;
                 self.runner.metadata_log.catch_up(&self.runner.controller).await?;
                 self.first_epochs = self.runner.broker_epochs();
-                Ok(())
             }
-            ScriptCommand::CreateTopics(topics) => self.create_topics(&topics).await,
-            ScriptCommand::Write => self.write(&Bytes::from_static(b"before"), Acks::Leader).await,
+            ScriptCommand::CreateTopics(topics) => self.create_topics(&topics).await?,
+            ScriptCommand::Write => self.write(&Bytes::from_static(b"before"), Acks::Leader).await?,
             ScriptCommand::WriteLargeRecords => {
                 let chunk = Bytes::from(vec![b'x'; LARGE_RECORD_BYTES]);
                 for _ in 0..LARGE_RECORDS {
                     self.write(&chunk, Acks::All).await?;
                 }
-                Ok(())
             }
-            ScriptCommand::Inject(fault) => self.runner.cluster.inject(&fault).map(|_| ()),
-            ScriptCommand::Heal(fault) => self.runner.cluster.heal(&fault),
-            ScriptCommand::Prepare(cells, request) => self.prepare(&cells, &request).await,
-            ScriptCommand::Act(cells, request) => {
-                self.action(&cells, &request).await;
-                Ok(())
-            }
+            ScriptCommand::Inject(fault) => self.runner.cluster.inject(&fault).map(drop)?,
+            ScriptCommand::Heal(fault) => self.runner.cluster.heal(&fault)?,
+            ScriptCommand::Prepare(cells, request) => self.prepare(&cells, &request).await?,
+            ScriptCommand::Act(cells, request) => self.act(&cells, &request).await,
             ScriptCommand::Await(until, within) => {
                 let duration = self.await_condition(&until, within).await?;
                 if until != Condition::TimeElapsed {
                     self.recorder.add_wait(duration);
                 }
-                Ok(())
             }
-            ScriptCommand::TakeReading(stage, brokers) => self.record_stage(stage, &brokers).await,
+            ScriptCommand::TakeReading(stage, brokers) => self.record_stage(stage, &brokers).await?,
         }
+        Ok(())
     }
 
     async fn create_topics(&mut self, topics: &[CellTopic]) -> Result<(), LabError> {
@@ -241,7 +237,7 @@ impl BatchRun<'_> {
         Ok(())
     }
 
-    async fn action(&mut self, cells: &[Action], request: &ScriptRequest) {
+    async fn act(&mut self, cells: &[Action], request: &ScriptRequest) {
         let answer = self.send(cells.first().copied(), request).await;
         for cell in cells {
             self.recorder.add_answer(*cell, answer.clone());

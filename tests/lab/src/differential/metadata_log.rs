@@ -5,13 +5,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::metadata_records::{self as records, MetadataRecord};
+use super::metadata_records::{self as records, MetadataRecord, TrackedPartition};
 use crate::LabError;
 use crate::admin::error_chain;
 use tanist::adapters::kafka::wire::{Connection, FetchFrom, METADATA_TOPIC_ID, WireError, batches};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::topology::BrokerState;
-use tanist_sim::differential::reading::{ObservedPartition, ObservedRegistration, PartitionMetadata};
+use tanist_sim::differential::reading::{ObservedPartition, ObservedRegistration};
 
 /// The current state of the cluster, and the changes since they were last taken.
 #[derive(Debug, Default)]
@@ -26,13 +26,6 @@ pub(super) struct MetadataLog {
     /// By topic. Each topic has only partition 0.
     partition_changes: BTreeMap<String, Vec<ObservedPartition>>,
     registration_changes: BTreeMap<BrokerId, Vec<ObservedRegistration>>,
-}
-
-#[derive(Debug, Clone)]
-pub(super) struct TrackedPartition {
-    pub(super) state: PartitionMetadata,
-    adding: bool,
-    removing: bool,
 }
 
 impl TrackedPartition {
@@ -118,10 +111,8 @@ impl MetadataLog {
     fn apply(&mut self, record: MetadataRecord) {
         match record {
             MetadataRecord::RegisterBroker { broker, epoch, fenced, shutting_down } => {
-                self.register(
-                    broker,
-                    ObservedRegistration { state: broker_state(fenced, shutting_down), epoch: Some(epoch.0) },
-                );
+                let state = broker_state(fenced, shutting_down);
+                self.register(broker, ObservedRegistration { state, epoch: Some(epoch.0) });
             }
             MetadataRecord::UnregisterBroker { broker } => {
                 self.register(broker, ObservedRegistration { state: BrokerState::Unregistered, epoch: None });
@@ -141,20 +132,7 @@ impl MetadataLog {
                     self.partition_changes.entry(name).or_default().push(ObservedPartition::Deleted);
                 }
             }
-            MetadataRecord::Partition { partition, state } => {
-                let metadata = PartitionMetadata {
-                    leader: state.leader,
-                    leader_epoch: state.leader_epoch,
-                    partition_epoch: 0,
-                    replicas: state.replicas,
-                    isr: state.isr.into_iter().collect(),
-                    elr: state.elr.into_iter().collect(),
-                };
-                self.update_partition(
-                    partition,
-                    TrackedPartition { state: metadata, adding: state.adding, removing: state.removing },
-                );
-            }
+            MetadataRecord::Partition { partition, tracked } => self.update_partition(partition, tracked),
             MetadataRecord::PartitionChange { partition, change } => self.change(partition, change),
             MetadataRecord::ClearElr { topic } => self.clear_elr(topic.as_deref()),
             MetadataRecord::Other => {}

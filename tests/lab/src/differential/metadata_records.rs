@@ -11,8 +11,9 @@ use bytes::Bytes;
 use tanist::adapters::kafka::wire::Malformed;
 use tanist::adapters::kafka::wire::reader::Reader;
 use tanist_model::ids::{BrokerEpoch, BrokerId, PartitionId, TopicId};
+use tanist_sim::differential::reading::PartitionMetadata;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) enum MetadataRecord {
     RegisterBroker { broker: BrokerId, epoch: BrokerEpoch, fenced: bool, shutting_down: bool },
     UnregisterBroker { broker: BrokerId },
@@ -21,26 +22,22 @@ pub(super) enum MetadataRecord {
     Topic { topic: TopicId, name: String },
     RemoveTopic { topic: TopicId },
     // A new partition, or a partition in a snapshot.
-    Partition { partition: PartitionId, state: PartitionState },
+    Partition { partition: PartitionId, tracked: TrackedPartition },
     PartitionChange { partition: PartitionId, change: PartitionChange },
     // Clears the eligible leader replicas of a topic, or of all topics if there is no name.
     ClearElr { topic: Option<String> },
     Other,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PartitionState {
-    pub(super) replicas: Vec<BrokerId>,
-    pub(super) isr: Vec<BrokerId>,
-    pub(super) elr: Vec<BrokerId>,
+#[derive(Debug, Clone)]
+pub(super) struct TrackedPartition {
+    pub(super) state: PartitionMetadata,
     pub(super) adding: bool,
     pub(super) removing: bool,
-    pub(super) leader: Option<BrokerId>,
-    pub(super) leader_epoch: i32,
 }
 
 /// Fields with `None` stay as they are.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Default)]
 pub(super) struct PartitionChange {
     pub(super) isr: Option<Vec<BrokerId>>,
     /// The new leader, or `Some(None)` if there is none. Each change of the leader raises the leader epoch by one.
@@ -171,8 +168,9 @@ fn partition(reader: &mut Reader, version: u32) -> Result<MetadataRecord, Malfor
         }
         Ok(())
     })?;
-    let state = PartitionState { replicas, isr, elr, adding, removing, leader, leader_epoch };
-    Ok(MetadataRecord::Partition { partition, state })
+    let (isr, elr) = (isr.into_iter().collect(), elr.into_iter().collect());
+    let state = PartitionMetadata { leader, leader_epoch, partition_epoch: 0, replicas, isr, elr };
+    Ok(MetadataRecord::Partition { partition, tracked: TrackedPartition { state, adding, removing } })
 }
 
 fn partition_change(reader: &mut Reader) -> Result<MetadataRecord, Malformed> {

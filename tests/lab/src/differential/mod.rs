@@ -134,31 +134,16 @@ async fn start(kafka: &str, cluster_kind: ClusterKind) -> Result<BatchRunner, La
 }
 
 fn cluster_options(kafka: &str, cluster_kind: ClusterKind) -> ClusterOptions {
-    let (timing, disk, roles) = match cluster_kind {
-        ClusterKind::Tuned => (KafkaTimeouts::Tuned, DiskKind::Folder, KraftMode::Isolated),
-        ClusterKind::TunedFreezable => (KafkaTimeouts::Tuned, DiskKind::Freezable, KraftMode::Isolated),
-        ClusterKind::TunedStallable => (KafkaTimeouts::Tuned, DiskKind::Stallable, KraftMode::Isolated),
-        ClusterKind::TunedBalancing => (KafkaTimeouts::Tuned, DiskKind::Folder, KraftMode::Isolated),
-        ClusterKind::Stock => (KafkaTimeouts::Stock, DiskKind::Folder, KraftMode::Isolated),
-        ClusterKind::Combined => (KafkaTimeouts::Stock, DiskKind::Freezable, KraftMode::Combined),
-    };
-    let settings = match cluster_kind {
-        ClusterKind::TunedBalancing => {
-            vec![format!("leader.imbalance.check.interval.seconds={}", REBALANCE_INTERVAL.as_secs())]
-        }
-        ClusterKind::Tuned
-        | ClusterKind::TunedFreezable
-        | ClusterKind::TunedStallable
-        | ClusterKind::Stock
-        | ClusterKind::Combined => vec![],
-    };
-    ClusterOptions {
-        kafka: kafka.to_owned(),
-        timeouts: timing,
-        disk,
-        kraft_mode: roles,
-        settings,
-        ..ClusterOptions::default()
+    let tuned = ClusterOptions { kafka: kafka.to_owned(), ..ClusterOptions::tuned() };
+    let stock = ClusterOptions { timeouts: KafkaTimeouts::Stock, ..tuned.clone() };
+    let rebalance = format!("leader.imbalance.check.interval.seconds={}", REBALANCE_INTERVAL.as_secs());
+    match cluster_kind {
+        ClusterKind::Tuned => tuned,
+        ClusterKind::TunedFreezable => ClusterOptions { disk: DiskKind::Freezable, ..tuned },
+        ClusterKind::TunedStallable => ClusterOptions { disk: DiskKind::Stallable, ..tuned },
+        ClusterKind::TunedBalancing => ClusterOptions { settings: vec![rebalance], ..tuned },
+        ClusterKind::Stock => stock,
+        ClusterKind::Combined => ClusterOptions { disk: DiskKind::Freezable, kraft_mode: KraftMode::Combined, ..stock },
     }
 }
 

@@ -39,14 +39,15 @@ pub(super) async fn probe_cluster(
     record_targets: &[BrokerId],
     reading: &mut Reading,
 ) {
-    let acks_one = produce_to_all(cluster, names, record_targets, Acks::Leader);
-    let acks_all = produce_to_all(cluster, names, record_targets, Acks::All);
-    let views = query_metadata(cluster, names);
+    let acks_one = ask_each(record_targets, |broker| produce_to(cluster, names, broker, Acks::Leader));
+    let acks_all = ask_each(record_targets, |broker| produce_to(cluster, names, broker, Acks::All));
+    let brokers = cluster.brokers();
+    let views = ask_each(&brokers, |broker| query_metadata(cluster, names, broker));
     let (views, acks_one, acks_all, metadata_lag) =
         tokio::join!(views, acks_one, acks_all, sample_metadata_lag(cluster, controller));
     reading.metadata_lag = metadata_lag;
     time::sleep(REPLICATION_DELAY).await;
-    let ends = query_log_ends(cluster, names).await;
+    let ends = ask_each(&brokers, |broker| query_log_ends(cluster, names, broker)).await;
     for (broker, answer) in views {
         reading.listed_brokers.insert(broker, answer.as_ref().map(|answer| answer.0.clone()).map_err(Clone::clone));
         for cell in names.keys() {
@@ -57,28 +58,26 @@ pub(super) async fn probe_cluster(
             reading.cells.entry(*cell).or_default().views.insert(broker, view);
         }
     }
-    for (cell, ends) in ends {
+    for (cell, ends) in by_cell(names, ends) {
         reading.cells.entry(cell).or_default().log_ends = ends;
     }
-    for (cell, acks_one) in acks_one {
+    for (cell, acks_one) in by_cell(names, acks_one) {
         reading.cells.entry(cell).or_default().acks_one = acks_one;
     }
-    for (cell, acks_all) in acks_all {
+    for (cell, acks_all) in by_cell(names, acks_all) {
         reading.cells.entry(cell).or_default().acks_all = acks_all;
     }
 }
 
-type MetadataAnswer = Result<(BTreeSet<BrokerId>, BTreeMap<Action, Result<ReportedPartition, ReadError>>), ReadError>;
-
-async fn query_metadata(cluster: &Cluster, names: &TopicNames) -> Vec<(BrokerId, MetadataAnswer)> {
-    let requests = cluster
-        .brokers()
-        .into_iter()
-        .map(|broker| async move { (broker, query_broker_metadata(cluster, names, broker).await) });
-    futures::future::join_all(requests).await
+/// Asks all brokers at the same time.
+async fn ask_each<F: Future>(brokers: &[BrokerId], ask: impl Fn(BrokerId) -> F) -> Vec<(BrokerId, F::Output)> {
+    let answers = futures::future::join_all(brokers.iter().copied().map(ask)).await;
+    brokers.iter().copied().zip(answers).collect()
 }
 
-async fn query_broker_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> MetadataAnswer {
+type MetadataAnswer = Result<(BTreeSet<BrokerId>, BTreeMap<Action, Result<ReportedPartition, ReadError>>), ReadError>;
+
+async fn query_metadata(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> MetadataAnswer {
     let connection = open(cluster, broker).await?;
     let wanted: Vec<String> = names.values().cloned().collect();
     let answer =
@@ -106,14 +105,6 @@ fn partition_view(topic: &&TopicView) -> Result<ReportedPartition, ReadError> {
     topic.partitions.iter().find(|partition| partition.index == 0).map(shown).ok_or(ReadError::TimedOut)
 }
 
-type ProduceResults = BTreeMap<Action, BTreeMap<BrokerId, Result<(), ReadError>>>;
-
-async fn produce_to_all(cluster: &Cluster, names: &TopicNames, brokers: &[BrokerId], acks: Acks) -> ProduceResults {
-    let requests =
-        brokers.iter().map(|broker| async move { (*broker, produce_to(cluster, names, *broker, acks).await) });
-    by_cell(names, futures::future::join_all(requests).await)
-}
-
 async fn produce_to(cluster: &Cluster, names: &TopicNames, broker: BrokerId, acks: Acks) -> PerCell<()> {
     let connection = open(cluster, broker).await?;
     let record = |name: &String| (TopicPartition::new(name.clone(), 0), Bytes::from_static(b"differential"));
@@ -122,24 +113,10 @@ async fn produce_to(cluster: &Cluster, names: &TopicNames, broker: BrokerId, ack
         .produce_waiting(&records, acks, REPLICATION_TIMEOUT, PRODUCE_TIMEOUT)
         .await
         .map_err(|error| read_error(&error))?;
-    let mut results = BTreeMap::new();
-    for appended in answer.body {
-        results.insert(appended.partition.topic, appended.offset.map(|_| ()).map_err(refusal));
-    }
-    Ok(results)
+    Ok(answer.body.into_iter().map(|sent| (sent.partition.topic, sent.offset.map(drop).map_err(refusal))).collect())
 }
 
-type LogEnds = BTreeMap<Action, BTreeMap<BrokerId, Result<i64, ReadError>>>;
-
-async fn query_log_ends(cluster: &Cluster, names: &TopicNames) -> LogEnds {
-    let requests = cluster
-        .brokers()
-        .into_iter()
-        .map(|broker| async move { (broker, query_broker_log_ends(cluster, names, broker).await) });
-    by_cell(names, futures::future::join_all(requests).await)
-}
-
-async fn query_broker_log_ends(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> PerCell<i64> {
+async fn query_log_ends(cluster: &Cluster, names: &TopicNames, broker: BrokerId) -> PerCell<i64> {
     let connection = open(cluster, broker).await?;
     let wanted: Vec<TopicPartition> = names.values().map(|name| TopicPartition::new(name.clone(), 0)).collect();
     let answer = connection
