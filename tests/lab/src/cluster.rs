@@ -10,17 +10,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::time;
 
 use crate::disk::Volume;
 use crate::folder::Folder;
 use crate::format;
 use crate::jars::Jars;
-use crate::links::{Caller, Links, NodePort, Route};
+use crate::links::{Links, Route};
 use crate::options::{ClusterOptions, DiskKind};
 use crate::process::{HIGH_PRIORITY, Process, ProcessSpawner};
 use crate::secrets::Secrets;
 use crate::settings::{self, ProcessRoles};
+use crate::wait::Wait;
 use crate::{BrokerId, ControllerId, LabError, Listener, NodeId};
 use tanist::adapters::clock;
 use tanist_model::ids::BrokerEpoch;
@@ -44,7 +44,7 @@ pub struct Cluster {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) roles: ProcessRoles,
-    folder: PathBuf,
+    pub(crate) folder: PathBuf,
     incarnation: Mutex<Option<ProcessIncarnation>>,
     /// Declared after `incarnation`, so that it is dropped after the process that writes to it.
     pub(crate) volume: Option<Volume>,
@@ -61,14 +61,13 @@ impl Cluster {
     /// Starts a cluster and waits until every broker serves clients.
     pub async fn start(options: ClusterOptions) -> Result<Self, LabError> {
         options.check()?;
-        let within = options.start_within;
         let cluster = tokio::task::spawn_blocking(move || Self::prepare(options))
             .await
             .map_err(|error| LabError::Usage(format!("the task that prepares the cluster panicked: {error}")))??;
         for id in cluster.nodes.keys() {
             cluster.spawn(*id)?;
         }
-        let deadline = clock::now() + within;
+        let deadline = clock::now() + START_TIMEOUT;
         for id in cluster.nodes.keys() {
             cluster.await_node_ready(*id, deadline.saturating_duration_since(clock::now())).await?;
         }
@@ -112,33 +111,24 @@ impl Cluster {
 
     /// Returns a broker's advertised address on this listener, or `None` if there is no such broker.
     pub fn broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
-        self.links.advertised(Route::Client(broker, listener)).ok()
+        self.links.advertised(Route::Client(broker, listener))
     }
 
-    /// Returns the address of each controller. A Tanist node gets proxies that faults can affect; clients get the
-    /// direct address.
-    pub fn controller_addresses(&self, listener: Listener) -> Vec<SocketAddr> {
-        self.controller_ids()
-            .into_iter()
-            .filter_map(|controller| match listener {
-                Listener::Tanist(node) => {
-                    self.links.advertised(Route::Controller(controller, Caller::Tanist(node))).ok()
-                }
-                Listener::Clients => self.links.port_address(NodePort::Quorum(controller)).ok(),
-            })
-            .collect()
+    /// Returns the direct address of each controller. Network faults do not affect it.
+    pub fn controller_addresses(&self) -> Vec<SocketAddr> {
+        self.links.controllers().map(|(_, address)| address).collect()
     }
 
     /// Returns a broker's direct address on this listener. Network faults do not affect it.
     pub fn direct_broker_address(&self, broker: BrokerId, listener: Listener) -> Option<SocketAddr> {
-        self.links.port_address(NodePort::Client(broker, listener)).ok()
+        self.links.direct(Route::Client(broker, listener))
     }
 
     pub fn broker_request_count(&self, broker: BrokerId, listener: Listener) -> Option<u64> {
         self.links.request_count(Route::Client(broker, listener))
     }
 
-    /// Returns how many connections a Tanist node has opened to brokers and controllers.
+    /// Returns how many connections a Tanist node has opened to brokers.
     pub fn connection_count(&self, node: NodeId) -> u64 {
         self.links.connection_count(node)
     }
@@ -170,22 +160,18 @@ impl Cluster {
     /// Starts a stopped broker and waits until it serves clients.
     pub async fn restart(&self, broker: BrokerId) -> Result<(), LabError> {
         self.spawn(broker.0)?;
-        self.await_node_ready(broker.0, self.options.start_within).await
+        self.await_ready(broker).await
     }
 
     pub async fn await_ready(&self, broker: BrokerId) -> Result<(), LabError> {
-        self.await_node_ready(broker.0, self.options.start_within).await
+        self.await_node_ready(broker.0, START_TIMEOUT).await
     }
 
     pub async fn await_exit(&self, broker: BrokerId) -> Result<(), LabError> {
         let process = self.process(broker.0)?;
-        let deadline = clock::now() + EXIT_TIMEOUT;
+        let wait = Wait::begin(format!("{broker} to exit"), EXIT_TIMEOUT);
         while process.exit_status().is_none() {
-            if deadline <= clock::now() {
-                let awaited = format!("{broker} to exit");
-                return Err(LabError::TimedOut { awaited, within: EXIT_TIMEOUT, last_seen: process.log_tail() });
-            }
-            time::sleep(POLL_INTERVAL).await;
+            wait.pause(POLL_INTERVAL, || process.log_tail()).await?;
         }
         Ok(())
     }
@@ -224,7 +210,7 @@ impl Cluster {
 
     /// Creates folders, ports, proxies and settings files. Blocks the thread.
     fn prepare(options: ClusterOptions) -> Result<Self, LabError> {
-        let jars = Jars::ensure(&options.kafka, options.cache.as_deref())?;
+        let jars = Jars::ensure(&options.kafka)?;
         let folder = Folder::make(options.dir.as_deref(), options.temporary_parent.as_deref())?;
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
@@ -255,32 +241,24 @@ impl Cluster {
             let write = |name: &str, text: String| {
                 fs::write(node_folder.join(name), text).map_err(LabError::file("write", node_folder.join(name)))
             };
-            write("node.properties", settings::properties(&options, &links, id, (&node_folder, &secrets.path("")))?)?;
+            write("node.properties", settings::properties(&options, &links, (id, role), &node_folder, &secrets))?;
             write("hosts", settings::hosts(&options, id))?;
             nodes.insert(id, Node { roles: role, folder: node_folder, incarnation: Mutex::new(None), volume });
         }
-        let data: BTreeMap<i32, (ProcessRoles, &Path)> =
-            nodes.iter().map(|(id, node)| (*id, (node.roles, node.folder.as_path()))).collect();
-        let cluster_id = format::format_log_folders(&jars, &data, &options)?;
+        let cluster_id = format::format_log_folders(&jars, &nodes, &options)?;
         Ok(Self { options, links, nodes, cluster_id, secrets, jars, spawner, runtime: Some(runtime), folder })
     }
 
     async fn await_node_ready(&self, id: i32, within: Duration) -> Result<(), LabError> {
         let awaited = format!("node {id} to start");
-        let incarnation = self.incarnation(id)?;
-        let deadline = clock::now() + within;
-        loop {
-            if self.current_log(id)?.contains(STARTED_LINE) {
-                return Ok(());
+        let (process, wait) = (self.process(id)?, Wait::begin(&awaited, within));
+        while !self.current_log(id)?.contains(STARTED_LINE) {
+            if process.exit_status().is_some() {
+                return Err(process.exit_error(&awaited));
             }
-            if incarnation.process.exit_status().is_some() {
-                return Err(incarnation.process.exit_error(&awaited));
-            }
-            if deadline <= clock::now() {
-                return Err(LabError::TimedOut { awaited, within, last_seen: incarnation.process.log_tail() });
-            }
-            time::sleep(POLL_INTERVAL).await;
+            wait.pause(POLL_INTERVAL, || process.log_tail()).await?;
         }
+        Ok(())
     }
 
     fn current_log(&self, id: i32) -> Result<String, LabError> {
@@ -317,6 +295,8 @@ impl Drop for Cluster {
     }
 }
 
+/// Time limit for the start of all nodes together. Long, because builds may run on the same cores.
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 /// Long, because a controlled shutdown waits for the slowest broker to read the metadata log.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// A broker logs this once it is unfenced and its listeners are open.

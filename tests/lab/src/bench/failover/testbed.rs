@@ -21,8 +21,8 @@ use crate::admin::{self, TopicPlan};
 use crate::bench::environment::BenchEnvironment;
 use crate::cluster::Cluster;
 use crate::options::{ClusterOptions, KafkaTimeouts};
+use crate::wait::Wait;
 use crate::{Acks, BrokerId, Fault, LabError, LabRequests, Listener};
-use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
 
 /// The broker that fails. It leads all partitions of the topic.
@@ -61,14 +61,14 @@ impl DataStorage {
 
 #[derive(Debug)]
 pub(super) struct Testbed {
-    requirements: Requirements,
-    cluster: Cluster,
-    data: DataStorage,
+    pub(super) requirements: Requirements,
+    pub(super) cluster: Cluster,
+    pub(super) data: DataStorage,
     /// The original state of the topic.
     topic: TopicView,
     _background_load: JoinSet<()>,
     /// Completed runs, including the warm-up.
-    runs: u32,
+    pub(super) runs: u32,
 }
 
 impl Testbed {
@@ -82,13 +82,11 @@ impl Testbed {
         environment: &BenchEnvironment,
         data_in: &Path,
     ) -> Result<Self, LabError> {
-        let (kafka, settings) = (environment.kafka.clone(), environment.settings.clone());
-        let (timing, temporary_in) = (requirements.timeouts, Some(data_in.to_path_buf()));
         let options = ClusterOptions {
-            kafka,
-            settings,
-            timeouts: timing,
-            temporary_parent: temporary_in,
+            kafka: environment.kafka.clone(),
+            settings: environment.settings.clone(),
+            timeouts: requirements.timeouts,
+            temporary_parent: Some(data_in.to_owned()),
             ..ClusterOptions::default()
         };
         let cluster = Cluster::start(options).await?;
@@ -100,22 +98,6 @@ impl Testbed {
         Ok(Self { requirements, cluster, data, topic, _background_load: background_load, runs: 0 })
     }
 
-    pub(super) fn satisfies(&self, requirements: Requirements) -> bool {
-        self.requirements == requirements
-    }
-
-    pub(super) fn cluster(&self) -> &Cluster {
-        &self.cluster
-    }
-
-    pub(super) fn data(&self) -> DataStorage {
-        self.data
-    }
-
-    pub(super) fn runs(&self) -> u32 {
-        self.runs
-    }
-
     /// Heals the broker, restores the replica order and makes the broker leader of all partitions again.
     pub(super) async fn restore(&mut self, fault: &Fault) -> Result<(), LabError> {
         self.runs += 1;
@@ -124,7 +106,7 @@ impl Testbed {
         self.cluster.await_in_sync(TOPIC, RECOVERY_TIMEOUT).await?;
         let admin = self.cluster.admin_client().await?;
         admin.restore_replica_order(&self.topic).await?;
-        let deadline = clock::now() + RECOVERY_TIMEOUT;
+        let wait = Wait::begin(format!("{VICTIM} to lead all partitions of {TOPIC} again"), RECOVERY_TIMEOUT);
         loop {
             // Kafka refuses the election until the first replica of each partition is in sync. The next round tries
             // again.
@@ -133,12 +115,7 @@ impl Testbed {
             if topic.partitions.iter().all(|partition| partition.leader == Some(VICTIM.0)) {
                 return Ok(());
             }
-            if deadline <= clock::now() {
-                let awaited = format!("{VICTIM} to lead all partitions of {TOPIC} again");
-                let last_seen = format!("{elected:?}; {topic:?}");
-                return Err(LabError::TimedOut { awaited, within: RECOVERY_TIMEOUT, last_seen });
-            }
-            time::sleep(POLL_INTERVAL).await;
+            wait.pause(POLL_INTERVAL, || format!("{elected:?}; {topic:?}")).await?;
         }
     }
 }
