@@ -209,8 +209,14 @@ fn raft_dir(settings: &Settings) -> PathBuf {
     settings.node.data_dir.join("raft")
 }
 
-fn audit_dir(settings: &Settings) -> PathBuf {
-    settings.node.data_dir.join("audit")
+/// A folder that is deleted after use.
+struct TemporaryFolder(PathBuf);
+
+impl Drop for TemporaryFolder {
+    fn drop(&mut self) {
+        // The folder may never have been created. After other errors, the system deletes temporary files later.
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
 }
 
 /// Returns the ID of the Kafka cluster that the data directory belongs to.

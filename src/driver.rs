@@ -4,7 +4,6 @@
 //! loop.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,6 +49,48 @@ pub struct Inputs {
     pub history_rebuilt: mpsc::Receiver<()>,
     /// Reports every change of the problems with logins to Kafka.
     pub login_problems: mpsc::Receiver<LoginProblems>,
+    /// The results of the planning jobs.
+    pub planned: mpsc::Receiver<Event>,
+}
+
+/// What the driver tells the other parts of a node. By default, nothing listens.
+#[derive(Debug)]
+pub struct Outputs {
+    /// Committed records, in log order.
+    pub history: mpsc::UnboundedSender<HistoryUpdate>,
+    /// Copies of the probe's observations, for the monitor.
+    pub observations: mpsc::Sender<Observation>,
+    /// The requests that the monitor answers, for this node and for the others.
+    pub monitor_requests: mpsc::Sender<PendingRequest>,
+    /// The head of the record chain on this node and on the other nodes.
+    pub audit_heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
+    /// All active alerts, or `None` while another node sends them to people.
+    pub notifications: watch::Sender<Option<Vec<Notification>>>,
+    /// What the other nodes know about sent alerts.
+    pub sent_alerts: mpsc::Sender<SentAlerts>,
+    pub maintenance: watch::Sender<Maintenances>,
+    pub mode: watch::Sender<Mode>,
+    pub settings: watch::Sender<ChangedSettings>,
+    pub planning_jobs: mpsc::Sender<Box<PlanningJob>>,
+    pub preview_jobs: mpsc::Sender<Box<PlanningJob>>,
+}
+
+impl Default for Outputs {
+    fn default() -> Self {
+        Self {
+            history: mpsc::unbounded_channel().0,
+            observations: mpsc::channel(1).0,
+            monitor_requests: mpsc::channel(1).0,
+            audit_heads: watch::Sender::default(),
+            notifications: watch::Sender::default(),
+            sent_alerts: mpsc::channel(1).0,
+            maintenance: watch::Sender::default(),
+            mode: watch::Sender::default(),
+            settings: watch::Sender::default(),
+            planning_jobs: mpsc::channel(1).0,
+            preview_jobs: mpsc::channel(1).0,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -87,7 +128,7 @@ pub struct Driver<P, A, L, V> {
     controller: Controller,
     ports: Ports<P, A, L, V>,
     inputs: Inputs,
-    history: mpsc::UnboundedSender<HistoryUpdate>,
+    outputs: Outputs,
     now: fn() -> Now,
     operations: JoinSet<Event>,
     /// Decodes a large record, and returns it with the committed entry that completes it.
@@ -96,107 +137,34 @@ pub struct Driver<P, A, L, V> {
     delayed: Vec<LedgerEvent>,
     router: Router<oneshot::Sender<OperatorResponse>>,
     local_timings: LocalTimings,
-    audit_heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
-    sent_alerts: Option<mpsc::Sender<SentAlerts>>,
-    maintenance: watch::Sender<Maintenances>,
-    mode: watch::Sender<Mode>,
-    settings: watch::Sender<ChangedSettings>,
-    monitor_requests: mpsc::Sender<PendingRequest>,
     /// Answers of the monitor, with their tickets.
     monitor_answers: JoinSet<(u64, Result<OperatorResponse, oneshot::error::RecvError>)>,
-    notifications: watch::Sender<Option<Vec<Notification>>>,
-    planning_jobs: mpsc::Sender<Box<PlanningJob>>,
-    preview_jobs: mpsc::Sender<Box<PlanningJob>>,
-    /// The results of the planning jobs.
-    planned: mpsc::Receiver<Event>,
     /// Why the controller wants to end the process.
     stopped: Option<StopReason>,
 }
 
-impl<P, A, L, V> Driver<P, A, L, V>
-where
-    P: Probe,
-    A: Actuator + 'static,
-    L: Ledger,
-    V: Reviewer + 'static,
-{
-    /// Creates a driver. `history` receives committed records in log order.
+impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P, A, L, V> {
     pub fn new(
         controller: Controller,
         ports: Ports<P, A, L, V>,
         inputs: Inputs,
-        history: mpsc::UnboundedSender<HistoryUpdate>,
+        outputs: Outputs,
         now: fn() -> Now,
     ) -> Self {
         Self {
             controller,
             ports,
             inputs,
-            history,
+            outputs,
             now,
             operations: JoinSet::new(),
             decoding: JoinSet::new(),
             delayed: Vec::new(),
             router: Router::default(),
             local_timings: LocalTimings::default(),
-            audit_heads: watch::Sender::default(),
-            sent_alerts: None,
-            maintenance: watch::Sender::default(),
-            mode: watch::Sender::default(),
-            settings: watch::Sender::default(),
-            monitor_requests: mpsc::channel(1).0,
             monitor_answers: JoinSet::new(),
-            notifications: watch::Sender::default(),
-            planning_jobs: mpsc::channel(1).0,
-            preview_jobs: mpsc::channel(1).0,
-            planned: mpsc::channel(1).1,
             stopped: None,
         }
-    }
-
-    /// Also publishes the head of the record chain on this node and on the other nodes.
-    pub fn with_audit_heads(self, heads: watch::Sender<BTreeMap<NodeId, ChainHead>>) -> Self {
-        Self { audit_heads: heads, ..self }
-    }
-
-    /// Also passes on what the other nodes know about sent alerts.
-    pub fn with_sent_alerts(self, alerts: mpsc::Sender<SentAlerts>) -> Self {
-        Self { sent_alerts: Some(alerts), ..self }
-    }
-
-    /// Also publishes the brokers in maintenance.
-    pub fn with_maintenance(self, maintenance: watch::Sender<Maintenances>) -> Self {
-        Self { maintenance, ..self }
-    }
-
-    /// Also publishes what Tanist may do. People can change that while it runs.
-    pub fn with_mode(self, mode: watch::Sender<Mode>) -> Self {
-        Self { mode, ..self }
-    }
-
-    /// Also publishes the settings that people have changed while Tanist runs.
-    pub fn with_changed_settings(self, settings: watch::Sender<ChangedSettings>) -> Self {
-        Self { settings, ..self }
-    }
-
-    /// Also passes on the requests that the monitor answers, for this node and for the others.
-    pub fn with_monitor(self, monitor_requests: mpsc::Sender<PendingRequest>) -> Self {
-        Self { monitor_requests, ..self }
-    }
-
-    /// Also publishes the complete list of active alerts, or `None` while another node sends them to people.
-    pub fn with_notifications(self, notifications: watch::Sender<Option<Vec<Notification>>>) -> Self {
-        Self { notifications, ..self }
-    }
-
-    /// Also plans changes on other threads, one for `changes` and one for `previews`. They return their results.
-    pub fn with_planners(
-        self,
-        changes: mpsc::Sender<Box<PlanningJob>>,
-        previews: mpsc::Sender<Box<PlanningJob>>,
-        results: mpsc::Receiver<Event>,
-    ) -> Self {
-        Self { planning_jobs: changes, preview_jobs: previews, planned: results, ..self }
     }
 
     /// Runs until `stop` completes or the node has to stop.
@@ -216,9 +184,11 @@ where
                     Some(event) => if let Err(stopped) = self.handle_ledger_event(event) { return stopped },
                     None => return StopReason::LedgerEnded,
                 },
-                observation = self.ports.probe.next() => {
-                    if let Some(observation) = observation { self.step(Event::Observed(observation)) }
-                }
+                observation = self.ports.probe.next() => if let Some(observation) = observation {
+                    // Never wait for the monitor. The next readings replace those that it misses.
+                    let _ = self.outputs.observations.try_send(observation.clone());
+                    self.step(Event::Observed(observation));
+                },
                 Some(done) = self.operations.join_next() => {
                     match done {
                         Ok(event) => self.step(event),
@@ -228,7 +198,7 @@ where
                 Some(Ok((ticket, answer))) = self.monitor_answers.join_next() => {
                     self.answer(ticket, Box::new(answer.unwrap_or(OperatorResponse::OutcomeUnknown)));
                 }
-                Some(planned) = self.planned.recv() => self.step(planned),
+                Some(planned) = self.inputs.planned.recv() => self.step(planned),
                 Some(question) = self.inputs.requests.recv() => self.handle_request(question),
                 Some(file) = self.inputs.pause_file.recv() => self.step(Event::PauseFile(file)),
                 Some(()) = self.inputs.history_rebuilt.recv() => self.step(Event::HistoryRebuilt),
@@ -271,7 +241,7 @@ where
                     self.publish_audit_head(me, head);
                     self.publish_state();
                     // The receiver lives as long as the process.
-                    let _ = self.history.send(HistoryUpdate::FetchUpTo(head));
+                    let _ = self.outputs.history.send(HistoryUpdate::FetchUpTo(head));
                 }
                 Err(error) => return Err(StopReason::Faulted(format!("the state at log index {index}: {error}"))),
             },
@@ -330,7 +300,7 @@ where
             Routed::AskMonitor { ticket, request } => {
                 let (reply, answer) = oneshot::channel();
                 // If too many requests wait, dropping this one tells the operator that there is no answer.
-                let _ = self.monitor_requests.try_send(PendingRequest { request, reply });
+                let _ = self.outputs.monitor_requests.try_send(PendingRequest { request, reply });
                 self.monitor_answers.spawn(async move { (ticket, answer.await) });
             }
             Routed::Send { to, message } => self.ports.ledger.send(to, message),
@@ -339,7 +309,7 @@ where
             Routed::Ping(broker) => self.ports.probe.request(ProbeRequest::Ping(broker)),
             Routed::SentAlerts(alerts) => {
                 // If the queue is full, the other node sends them again.
-                let _ = self.sent_alerts.as_ref().map(|sent_alerts| sent_alerts.try_send(alerts));
+                let _ = self.outputs.sent_alerts.try_send(alerts);
             }
         }
     }
@@ -351,17 +321,16 @@ where
     }
 
     fn publish_audit_head(&self, node: NodeId, head: ChainHead) {
-        self.audit_heads.send_modify(|heads| {
+        self.outputs.audit_heads.send_modify(|heads| {
             heads.insert(node, head);
         });
     }
 
     fn publish_state(&self) {
-        let mode = self.controller.mode();
-        self.mode.send_if_modified(|known| std::mem::replace(known, mode) != mode);
+        publish(&self.outputs.mode, &self.controller.mode());
         let state = self.controller.state();
-        publish(&self.maintenance, &state.maintenance);
-        publish(&self.settings, &state.settings);
+        publish(&self.outputs.maintenance, &state.maintenance);
+        publish(&self.outputs.settings, &state.settings);
     }
 
     fn step(&mut self, event: Event) {
@@ -378,7 +347,7 @@ where
                 let (me, head) = (self.controller.me(), record.head);
                 self.publish_audit_head(me, head);
                 // The receiver lives as long as the process.
-                let _ = self.history.send(HistoryUpdate::Record(record));
+                let _ = self.outputs.history.send(HistoryUpdate::Record(record));
             }
             Effect::Probe(request) => self.ports.probe.request(request),
             Effect::Send { to, message } => self.ports.ledger.send(to, message),
@@ -406,14 +375,14 @@ where
             }
             Effect::Plan(job) => {
                 let ticket = job.ticket;
-                let planner = if job.is_preview() { &self.preview_jobs } else { &self.planning_jobs };
+                let planner = if job.is_preview() { &self.outputs.preview_jobs } else { &self.outputs.planning_jobs };
                 if planner.try_send(job).is_err() {
                     self.answer(ticket, Box::new(OperatorResponse::Refused(RequestRefusal::Busy)));
                 }
             }
             Effect::Answer { ticket, answer } => self.answer(ticket, answer),
             Effect::Notify(alerts) => {
-                self.notifications.send_replace(alerts);
+                self.outputs.notifications.send_replace(alerts);
             }
             Effect::Warn(message) => tracing::warn!("{message}"),
             Effect::Stop(reason) => self.stopped = Some(StopReason::Faulted(reason)),

@@ -85,7 +85,7 @@ pub(super) async fn start_notifier(
     };
     let (to_driver, from_peers) = mpsc::channel(PEER_MESSAGES_MAX);
     let (to_peers, mut outgoing) = mpsc::channel::<SentAlerts>(PEER_MESSAGES_MAX);
-    let peers: Vec<_> = settings.peers.iter().map(|peer| peer.id).filter(|id| *id != settings.node.id).collect();
+    let peers: Vec<_> = settings.other_peers().map(|peer| peer.id).collect();
     // The task ends with the notifier.
     tokio::spawn(async move {
         while let Some(alerts) = outgoing.recv().await {

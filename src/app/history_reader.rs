@@ -28,12 +28,15 @@ const RECENT_RECORDS_MAX: usize = 500;
 /// Size of one page of an export, in bytes.
 const EXPORT_PAGE_BYTES_MAX: usize = 512 << 10;
 
-/// Identity of this node, and problems of its other parts.
-pub(super) struct NodeContext {
+pub(super) struct HistoryReader {
     pub(super) me: NodeId,
+    /// The other nodes.
     pub(super) peers: Vec<NodeId>,
     pub(super) cluster: ClusterId,
-    pub(super) configured_members: BTreeSet<NodeId>,
+    pub(super) store: AuditStore,
+    pub(super) heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
+    /// A simulated node has none.
+    pub(super) ledger: Option<LedgerHandle>,
     /// A problem with the language model's server.
     pub(super) reviewer_problem: watch::Receiver<Option<String>>,
     /// Permissions that this node lacks in Kafka.
@@ -42,26 +45,18 @@ pub(super) struct NodeContext {
     pub(super) receiver_problems: watch::Receiver<BTreeMap<String, String>>,
 }
 
-pub(super) struct HistoryReader {
-    context: NodeContext,
-    store: AuditStore,
-    heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
-    /// A simulated node has none.
-    ledger: Option<LedgerHandle>,
-}
-
 impl HistoryReader {
+    /// Returns a reader for a node without a Raft log, whose other parts report no problems.
     pub(super) fn new(
-        context: NodeContext,
+        me: NodeId,
+        peers: Vec<NodeId>,
+        cluster: ClusterId,
         store: AuditStore,
         heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
-        ledger: Option<LedgerHandle>,
     ) -> Self {
-        Self { context, store, heads, ledger }
-    }
-
-    pub(super) fn cluster(&self) -> &ClusterId {
-        &self.context.cluster
+        let (reviewer_problem, receiver_problems) = (watch::channel(None).1, watch::channel(BTreeMap::new()).1);
+        let permission_problem = watch::channel(PermissionProblem::default()).1;
+        Self { me, peers, cluster, store, heads, ledger: None, reviewer_problem, permission_problem, receiver_problems }
     }
 
     /// Answers requests about the audit log. Returns `None` for all other requests.
@@ -86,10 +81,10 @@ impl HistoryReader {
     pub(super) async fn problems(&self) -> Vec<String> {
         let mut problems =
             if let Some(ledger) = &self.ledger { self.ledger_problems(ledger).await } else { Vec::new() };
-        problems.extend(self.context.reviewer_problem.borrow().clone());
-        problems.extend(self.context.permission_problem.borrow().text.clone());
-        problems.extend(receiver_problems(&self.context.receiver_problems.borrow()));
-        let committed = self.heads.borrow().get(&self.context.me).copied();
+        problems.extend(self.reviewer_problem.borrow().clone());
+        problems.extend(self.permission_problem.borrow().text.clone());
+        problems.extend(receiver_problems(&self.receiver_problems.borrow()));
+        let committed = self.heads.borrow().get(&self.me).copied();
         if let (Ok(head), Some(committed)) = (self.store.head().await, committed)
             && head.index.0.saturating_add(u64::try_from(RECENT_RECORDS_MAX).unwrap_or_default()) < committed.index.0
         {
@@ -103,23 +98,19 @@ impl HistoryReader {
 
     /// Returns the problems of the Raft log and of the connections to the other nodes.
     async fn ledger_problems(&self, ledger: &LedgerHandle) -> Vec<String> {
-        let mut problems = Vec::new();
-        match ledger.status(Duration::from_secs(1)).await {
-            Some(status) => {
-                problems.extend(membership_problems(&status.peer.members, &self.context.configured_members));
-                for (node, reason) in &status.refusals {
-                    problems.push(format!("The connection to {node} was refused: {reason}."));
-                }
-                for (node, link) in
-                    status.links.iter().filter(|(node, link)| !link.up && !status.refusals.contains_key(node))
-                {
-                    let dropped = link.dropped_frames;
-                    problems.push(format!(
-                        "No connection to {node} ({dropped} messages dropped): check that it is running and reachable."
-                    ));
-                }
-            }
-            None => problems.push("This node's Raft log does not answer: check its disk.".to_owned()),
+        let Some(status) = ledger.status(Duration::from_secs(1)).await else {
+            return vec!["This node's Raft log does not answer: check its disk.".to_owned()];
+        };
+        let configured = self.peers.iter().copied().chain([self.me]).collect();
+        let mut problems = membership_problems(&status.peer.members, &configured);
+        for (node, reason) in &status.refusals {
+            problems.push(format!("The connection to {node} was refused: {reason}."));
+        }
+        for (node, link) in status.links.iter().filter(|(node, link)| !link.up && !status.refusals.contains_key(node)) {
+            let dropped = link.dropped_frames;
+            problems.push(format!(
+                "No connection to {node} ({dropped} messages dropped): check that it is running and reachable."
+            ));
         }
         problems
     }
@@ -168,7 +159,7 @@ impl HistoryReader {
     }
 
     fn header(&self) -> Result<Option<String>, AuditError> {
-        let line = ExportHeader::new(&self.context.cluster.0, ChainHead::GENESIS).to_line();
+        let line = ExportHeader::new(&self.cluster.0, ChainHead::GENESIS).to_line();
         let line = line.map_err(|error| AuditError::Down { why: error.to_string() })?;
         Ok(Some(String::from_utf8_lossy(&line).into_owned()))
     }

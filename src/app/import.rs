@@ -3,11 +3,12 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::Context;
 use uuid::Uuid;
 
+use super::TemporaryFolder;
 use crate::api::cli::{ExistingFiles, OutputFormat};
 use crate::api::exit::{CommandError, ExitStatus};
 use crate::config::import::{Imported, NewFile, Sources, import};
@@ -48,20 +49,10 @@ fn import_file(file: &Path, secrets: &Path, existing: ExistingFiles) -> anyhow::
     Ok(imported)
 }
 
-/// A folder with secrets that is deleted after use.
-pub(super) struct SecretsFolder(PathBuf);
-
-impl Drop for SecretsFolder {
-    fn drop(&mut self) {
-        // It does not exist if the login needs no secrets.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 /// Returns settings for a cluster that the command line names, as in Kafka's own tools. Keep the folder as long as the
 /// settings are used.
-pub(super) fn settings_of(servers: &str, properties: Option<&Path>) -> anyhow::Result<(Loaded, SecretsFolder)> {
-    let folder = SecretsFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4())));
+pub(super) fn settings_of(servers: &str, properties: Option<&Path>) -> anyhow::Result<(Loaded, TemporaryFolder)> {
+    let folder = TemporaryFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4())));
     let imported = properties.map(|file| import_file(file, &folder.0, ExistingFiles::Keep)).transpose()?;
     let login = imported.map(|imported| imported.settings).unwrap_or_default();
     let login = login.lines().filter(|line| !line.contains("kafka.bootstrap."));

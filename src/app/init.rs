@@ -126,12 +126,9 @@ async fn ask_peers(
     store_id: [u8; 16],
     is_expected: fn(&Refusal) -> bool,
 ) -> anyhow::Result<()> {
-    let others = settings.peers.iter().filter(|peer| peer.id != settings.node.id);
-    let answers = join_all(
-        others.map(|peer| async move { (peer.id, node::refusal_by_peer(settings, cluster, store_id, peer).await) }),
-    )
-    .await;
-    let refused = answers.into_iter().find_map(|(peer, refusal)| Some((peer, refusal.filter(|it| !is_expected(it))?)));
+    let ask = |peer| node::refusal_by_peer(settings, cluster, store_id, peer);
+    let mut answers = settings.other_peers().map(|peer| peer.id).zip(join_all(settings.other_peers().map(ask)).await);
+    let refused = answers.find_map(|(peer, refusal)| Some((peer, refusal.filter(|it| !is_expected(it))?)));
     let Some((peer, reason)) = refused else { return Ok(()) };
     let message = format!(
         "node {peer} refuses node {}: {reason}. If this node replaces one that has lost its data directory, give it a \

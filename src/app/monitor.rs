@@ -5,35 +5,14 @@ use tokio::task::JoinHandle;
 
 use crate::adapters::clock;
 use crate::driver::HistoryUpdate;
-use crate::ports::Probe;
 use tanist_core::monitor::SharedMonitor;
-use tanist_model::observation::{Observation, ProbeRequest};
+use tanist_model::observation::Observation;
 
 /// If the monitor falls behind by more than this, it misses observations.
 const OBSERVATIONS_MAX: usize = 1_024;
 
-/// A probe that also reports to the monitor.
-#[derive(Debug)]
-pub(super) struct MonitoredProbe<P> {
-    probe: P,
-    copies: mpsc::Sender<Observation>,
-}
-
-impl<P: Probe> Probe for MonitoredProbe<P> {
-    fn request(&self, request: ProbeRequest) {
-        self.probe.request(request);
-    }
-
-    async fn next(&mut self) -> Option<Observation> {
-        let observation = self.probe.next().await?;
-        // Never wait for the monitor. The next readings replace those that it misses.
-        let _ = self.copies.try_send(observation.clone());
-        Some(observation)
-    }
-}
-
-/// Starts the monitor. Its task ends when the probe is dropped.
-pub(super) fn monitor<P: Probe>(probe: P) -> (MonitoredProbe<P>, SharedMonitor, JoinHandle<()>) {
+/// Starts the monitor. Its task ends when the sender of the observations is dropped.
+pub(super) fn start_monitor() -> (mpsc::Sender<Observation>, SharedMonitor, JoinHandle<()>) {
     let (copies, mut observations) = mpsc::channel(OBSERVATIONS_MAX);
     let shared = SharedMonitor::default();
     let monitor = shared.clone();
@@ -42,7 +21,7 @@ pub(super) fn monitor<P: Probe>(probe: P) -> (MonitoredProbe<P>, SharedMonitor, 
             monitor.with(|monitor| monitor.note(&observation));
         }
     });
-    (MonitoredProbe { probe, copies }, shared, task)
+    (copies, shared, task)
 }
 
 /// Passes on all records, and also gives them to the monitor.

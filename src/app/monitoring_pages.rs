@@ -28,7 +28,7 @@ pub(super) type BrokerAddresses = Box<dyn Fn() -> BTreeMap<BrokerId, (String, u1
 type Page = Result<Bytes, PageUnavailable>;
 
 pub(super) struct MonitoringPages {
-    handler: Arc<RequestHandler>,
+    pub(super) handler: Arc<RequestHandler>,
     broker_addresses: BrokerAddresses,
     topic_metric_names: TopicMetricNames,
     status: Recent<Result<Arc<StatusView>, PageUnavailable>>,

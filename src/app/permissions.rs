@@ -4,11 +4,9 @@
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use super::kafka_access::KafkaAccess;
-use crate::adapters::kafka::wire::{Allowed, Connection, Endpoint, Endpoints, Operation, Options, WireError};
-use crate::config::Settings;
+use crate::adapters::kafka::wire::{Allowed, Connection, Endpoints, Operation, WireError};
 use tanist_core::decide::policy::Mode;
 
 /// Permissions rarely change. After a change, `tanist status` is up to date within a minute.
@@ -27,88 +25,21 @@ pub(super) struct PermissionProblem {
     pub(super) lacks_rights: bool,
 }
 
-/// Asks the brokers whether they would accept this node's changes.
-#[derive(Debug, Clone)]
-struct PermissionCheck {
-    needed: Needed,
-    endpoints: Vec<Endpoint>,
-    connect_options: Options,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Needed {
-    Now,
-    /// The node is in `observe` mode. Missing permissions are reported anyway, so that an operator can grant them
-    /// before changing the mode.
-    WhenActing,
-}
-
-impl Needed {
-    fn of(mode: Mode) -> Self {
-        match mode {
-            Mode::Observe => Self::WhenActing,
-            Mode::Approve | Mode::Auto => Self::Now,
+/// Asks one broker after the other whether it would accept this node's changes, until one answers.
+async fn query(kafka: &KafkaAccess) -> PermissionReply {
+    let (mut last_error, mut login_failed) = ("the settings name none".to_owned(), false);
+    for endpoint in &kafka.brokers {
+        let answer = async {
+            let connection = Connection::open(endpoint, &kafka.connect).await?;
+            connection.allowed(Endpoints::Brokers, PERMISSION_QUERY_TIMEOUT).await
+        };
+        match answer.await {
+            Ok(allowed) => return PermissionReply::Known(allowed.body),
+            Err(WireError::LoginFailed { .. }) => login_failed = true,
+            Err(error) => last_error = error.to_string(),
         }
     }
-}
-
-impl PermissionCheck {
-    fn new(settings: &Settings, kafka: &KafkaAccess) -> Self {
-        let connect_options = Options { connect_within: PERMISSION_QUERY_TIMEOUT, ..kafka.connect.clone() };
-        Self { needed: Needed::of(settings.policy.mode), endpoints: kafka.brokers.clone(), connect_options }
-    }
-
-    /// Asks one broker after the other until one answers.
-    async fn query(&self) -> PermissionReply {
-        let (mut last_error, mut login_failed) = ("the settings name none".to_owned(), false);
-        for endpoint in &self.endpoints {
-            let answer = async {
-                Ok(Connection::open(endpoint, &self.connect_options)
-                    .await?
-                    .allowed(Endpoints::Brokers, PERMISSION_QUERY_TIMEOUT)
-                    .await?
-                    .body)
-            };
-            match answer.await {
-                Ok(allowed) => return PermissionReply::Known(allowed),
-                Err(WireError::LoginFailed { .. }) => login_failed = true,
-                Err(error) => last_error = error.to_string(),
-            }
-        }
-        if login_failed { PermissionReply::LoginFailed } else { PermissionReply::Unanswered(last_error) }
-    }
-
-    /// Returns the problem as full sentences for `tanist status`.
-    fn problem(&self, reply: &PermissionReply) -> Option<String> {
-        match reply {
-            PermissionReply::Known(allowed) if !allowed.may(Operation::Describe) => Some(
-                "Cannot check this node's permissions in Kafka: grant its user DESCRIBE on the cluster (`tanist doctor \
-                 --acls --config FILE` prints the command)."
-                    .to_owned(),
-            ),
-            reply if reply.lacks_rights() => Some(self.missing_alter().to_owned()),
-            // The probe already reports that Kafka does not answer, and this node sends no changes.
-            PermissionReply::Unanswered(error) if self.needed == Needed::Now => Some(format!(
-                "This node's permissions in Kafka are not known yet: no broker of kafka.bootstrap.servers answers ({error})."
-            )),
-            // `tanist status` already names the problem with the login.
-            _ => None,
-        }
-    }
-
-    fn missing_alter(&self) -> &'static str {
-        match self.needed {
-            Needed::Now => {
-                "Kafka would refuse elections and changes of replicas from this node, because its user lacks ALTER on \
-                 the cluster. Grant it (`tanist doctor --acls --config FILE` prints the command), or run `tanist change \
-                 setting act.mode=observe`."
-            }
-            Needed::WhenActing => {
-                "Before you change act.mode from \"observe\", grant this node's user ALTER on the cluster. Otherwise \
-                 Kafka refuses elections and changes of replicas."
-            }
-        }
-    }
+    if login_failed { PermissionReply::LoginFailed } else { PermissionReply::Unanswered(last_error) }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -120,6 +51,33 @@ enum PermissionReply {
 }
 
 impl PermissionReply {
+    /// Returns the problem as full sentences for `tanist status`.
+    fn problem(&self, mode: Mode) -> Option<String> {
+        let text = match self {
+            Self::Known(allowed) if !allowed.may(Operation::Describe) => {
+                "Cannot check this node's permissions in Kafka: grant its user DESCRIBE on the cluster (`tanist doctor \
+                 --acls --config FILE` prints the command)."
+            }
+            // The node needs no rights yet, but an operator should grant them before changing the mode.
+            _ if self.lacks_rights() && mode == Mode::Observe => {
+                "Before you change act.mode from \"observe\", grant this node's user ALTER on the cluster. Otherwise \
+                 Kafka refuses elections and changes of replicas."
+            }
+            _ if self.lacks_rights() => {
+                "Kafka would refuse elections and changes of replicas from this node, because its user lacks ALTER on \
+                 the cluster. Grant it (`tanist doctor --acls --config FILE` prints the command), or run `tanist change \
+                 setting act.mode=observe`."
+            }
+            // In mode `observe`, the probe already reports that Kafka does not answer, and this node sends no changes.
+            Self::Unanswered(error) if mode != Mode::Observe => &format!(
+                "This node's permissions in Kafka are not known yet: no broker of kafka.bootstrap.servers answers ({error})."
+            ),
+            // `tanist status` already names the problem with the login.
+            _ => return None,
+        };
+        Some(text.to_owned())
+    }
+
     /// Returns whether Kafka would refuse changes from this node.
     fn lacks_rights(&self) -> bool {
         match self {
@@ -130,30 +88,22 @@ impl PermissionReply {
     }
 }
 
-/// Starts the checks. The channel contains the current problem.
-pub(super) fn spawn_permission_checks(
-    settings: &Settings,
-    kafka: &KafkaAccess,
-    mode: watch::Receiver<Mode>,
-) -> (JoinHandle<()>, watch::Receiver<PermissionProblem>) {
-    let (sender, problem) = watch::channel(PermissionProblem::default());
-    (tokio::spawn(check_permissions(PermissionCheck::new(settings, kafka), mode, sender)), problem)
-}
-
-async fn check_permissions(
-    mut check: PermissionCheck,
+/// Checks the permissions again and again, and publishes the current problem.
+pub(super) async fn check_permissions(
+    mut kafka: KafkaAccess,
     mut mode: watch::Receiver<Mode>,
     sender: watch::Sender<PermissionProblem>,
 ) {
+    kafka.connect.connect_within = PERMISSION_QUERY_TIMEOUT;
     let mut known = false;
     loop {
-        check.needed = Needed::of(*mode.borrow_and_update());
-        let reply = check.query().await;
+        let current_mode = *mode.borrow_and_update();
+        let reply = query(&kafka).await;
         let answered = !matches!(reply, PermissionReply::Unanswered(_) | PermissionReply::LoginFailed);
         // If Kafka does not answer this time, the last answer still counts. The probe reports that Kafka is
         // unreachable.
         if answered || !known {
-            let problem = PermissionProblem { text: check.problem(&reply), lacks_rights: reply.lacks_rights() };
+            let problem = PermissionProblem { text: reply.problem(current_mode), lacks_rights: reply.lacks_rights() };
             if *sender.borrow() != problem {
                 problem.text.iter().for_each(|text| tracing::warn!("{text}"));
                 sender.send_replace(problem);
@@ -173,10 +123,7 @@ mod tests {
     use super::*;
 
     fn problem(mode: Mode, reply: &PermissionReply) -> String {
-        let mut settings = Settings::example();
-        settings.policy.mode = mode;
-        let check = PermissionCheck::new(&settings, &KafkaAccess::from_settings(&settings));
-        check.problem(reply).unwrap_or_default()
+        reply.problem(mode).unwrap_or_default()
     }
 
     fn known(allowed: &[Operation]) -> PermissionReply {

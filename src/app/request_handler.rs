@@ -253,7 +253,7 @@ impl RequestHandler {
             Ok(Ok(id)) => format!("Kafka cluster {id}"),
             Ok(Err(_)) | Err(_) => "another Kafka cluster".to_owned(),
         };
-        let node_cluster = self.history_reader.cluster();
+        let node_cluster = &self.history_reader.cluster;
         let brokers = self.kafka.brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         format!(
             "The brokers at {brokers} belong to {brokers_cluster}, but this node belongs to {node_cluster}, so it \

@@ -7,23 +7,22 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
+use super::TemporaryFolder;
 use super::event_recorder::record_events;
 use super::history::new_record;
-use super::history_reader::{HistoryReader, NodeContext};
+use super::history_reader::HistoryReader;
 use super::kafka_access::KafkaAccess;
 use super::monitoring_pages::MonitoringPages;
+use super::node::{AUDIT_QUERY_TIMEOUT, QUEUED_REQUESTS_MAX};
 use super::node_clock::NodeClock;
-use super::permissions::PermissionProblem;
 use super::request_handler::RequestHandler;
-
-use super::servers::{Servers, WebOptions};
+use super::servers::start_servers;
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::adapters::store::events::EventFiles;
 use crate::api::access::{Access, Sessions, Visitor};
@@ -41,10 +40,6 @@ use tanist_model::operator::{OperatorResponse, UserRole};
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_sim::demo::{Demo, NODES};
 
-const QUEUED_REQUESTS_MAX: usize = 64;
-
-const AUDIT_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-
 pub(super) struct SimulatedNodes {
     nodes: BTreeMap<NodeId, SimulatedNode>,
     /// All nodes share one audit log, because their copies are equal.
@@ -53,8 +48,8 @@ pub(super) struct SimulatedNodes {
     heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
     /// The requests that a controller has, with their tickets.
     unanswered: Vec<(u64, oneshot::Sender<OperatorResponse>)>,
-    /// Exists as long as this value.
-    _folder: Folder,
+    /// Contains the sockets and the audit log.
+    _folder: TemporaryFolder,
 }
 
 struct SimulatedNode {
@@ -75,20 +70,11 @@ impl Drop for SimulatedNode {
     }
 }
 
-/// A folder for the sockets and the audit log. It is deleted at the end.
-struct Folder(PathBuf);
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        // Nothing else can be done about an error, and the system deletes temporary files later.
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
-
 impl SimulatedNodes {
     pub(super) async fn start(demo: &Demo) -> anyhow::Result<Self> {
         let name = Uuid::new_v4().simple().to_string();
-        let folder = Folder(std::env::temp_dir().join(format!("tanist-demo-{}", name.get(..8).unwrap_or(&name))));
+        let folder =
+            TemporaryFolder(std::env::temp_dir().join(format!("tanist-demo-{}", name.get(..8).unwrap_or(&name))));
         let identity = Identity { node: NodeId(1), cluster: cluster() };
         let options = AuditOptions { dir: folder.0.join("audit"), identity, answer_within: AUDIT_QUERY_TIMEOUT };
         DirBuilder::new()
@@ -199,20 +185,12 @@ impl SimulatedNode {
         let events = EventFiles::new(folder.join(format!("{id}-events")), settings.events.size_max.0);
         let recording = tokio::spawn(record_events(monitor.clone(), events.clone(), clock_of_node.clone()));
         let (questions_of_people, questions) = mpsc::channel(QUEUED_REQUESTS_MAX);
-        let context = NodeContext {
-            me: id,
-            peers: NODES.into_iter().filter(|other| *other != id).collect(),
-            cluster: cluster(),
-            configured_members: NODES.into(),
-            reviewer_problem: watch::channel(None).1,
-            permission_problem: watch::channel(PermissionProblem::default()).1,
-            receiver_problems: watch::channel(BTreeMap::new()).1,
-        };
+        let peers = NODES.into_iter().filter(|other| *other != id).collect();
         let mut kafka = KafkaAccess::from_settings(&settings);
         // The simulated brokers have no addresses.
         kafka.brokers.clear();
         let handler = Arc::new(RequestHandler {
-            history_reader: HistoryReader::new(context, audit, heads, None),
+            history_reader: HistoryReader::new(id, peers, cluster(), audit, heads),
             questions: questions_of_people,
             kafka,
             monitor,
@@ -225,12 +203,10 @@ impl SimulatedNode {
             events,
             chat_model: None,
         });
-        let monitoring = MonitoringPages::new(Arc::clone(&handler), Box::new(BTreeMap::new), settings.metrics.topics);
+        let monitoring = MonitoringPages::new(handler, Box::new(BTreeMap::new), settings.metrics.topics);
         // The servers run until the process ends.
         let site = SiteOptions { settings: config::values(&settings), nodes: others, ..SiteOptions::default() };
-        let web = WebOptions { access: access(people), site };
-        let servers = Servers { socket: commands, http, web };
-        servers.start(handler, monitoring, std::future::pending());
+        start_servers((commands, http), access(people), site, monitoring, std::future::pending());
         Ok(Self { clock, changed_settings, questions, socket, pages, recording })
     }
 }

@@ -97,6 +97,11 @@ impl Settings {
         AnswerSettings { log_end_age_max: self.policy.limits.log_end_age_max, replicas_min: self.risks.replicas_min }
     }
 
+    /// Returns the other two entries of `peers`.
+    pub fn other_peers(&self) -> impl Iterator<Item = &Peer> + Clone {
+        self.peers.iter().filter(|peer| peer.id != self.node.id)
+    }
+
     /// Returns where people reach the other nodes from other machines, if they can. All nodes have the same HTTP port.
     pub fn other_nodes(&self) -> impl Iterator<Item = (NodeId, HostPort)> {
         let is_open = self.http.tls && !self.http.listen.ip().is_loopback();
@@ -195,7 +200,7 @@ settings! {
 }
 
 settings! {
-    /// How this node logs in to the brokers, or to the controllers.
+    /// How this node logs in to the brokers.
     pub struct ListenerSecurity {
         /// Protocol of the listener, as in Kafka's security.protocol: "PLAINTEXT", "SSL" (TLS), "SASL_PLAINTEXT" (login
         /// without encryption) or "SASL_SSL" (login over TLS).

@@ -85,9 +85,10 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         pause_file: mpsc::channel(1).1,
         history_rebuilt: mpsc::channel(1).1,
         login_problems: mpsc::channel(1).1,
+        planned: mpsc::channel(1).1,
     };
     let now = || Now { at: Timestamp(1), wall_ms: 0 };
-    let mut driver = Driver::new(controller, ports, inputs, mpsc::unbounded_channel().0, now);
+    let mut driver = Driver::new(controller, ports, inputs, Outputs::default(), now);
     effect.into_iter().for_each(|effect| driver.execute(effect));
     driver.run(tokio::time::sleep(Duration::from_secs(10))).await
 }

@@ -74,18 +74,8 @@ impl TestNode {
         let (store, _created) = AuditStore::open(options, ChainHead::GENESIS).await.unwrap();
         let head = store.append(chained(records)).await.unwrap();
         let (heads, heads_receiver) = watch::channel(BTreeMap::from([(ME, head)]));
-        let others = [2, 3].map(NodeId);
-        let members = [ME].into_iter().chain(others).collect();
-        let context = NodeContext {
-            me: ME,
-            peers: others.to_vec(),
-            cluster,
-            configured_members: members,
-            reviewer_problem: watch::channel(None).1,
-            permission_problem: watch::channel(PermissionProblem::default()).1,
-            receiver_problems: watch::channel(BTreeMap::new()).1,
-        };
-        let reader = HistoryReader::new(context, store, heads_receiver, Some(started.handle.clone()));
+        let reader = HistoryReader::new(ME, vec![NodeId(2), NodeId(3)], cluster, store, heads_receiver);
+        let reader = HistoryReader { ledger: Some(started.handle.clone()), ..reader };
         let reader = std::sync::Arc::new(reader);
         let api_reader = std::sync::Arc::clone(&reader);
         let answer = move |request: tanist_model::operator::OperatorRequest| {

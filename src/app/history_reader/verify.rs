@@ -42,7 +42,7 @@ impl HistoryReader {
         };
         let compared = other_heads.into_iter().map(to_copy).collect();
         Ok(OperatorResponse::Verified(AuditVerification {
-            node: self.context.me,
+            node: self.me,
             last: head.index,
             head: head.hash,
             faults,
@@ -53,12 +53,12 @@ impl HistoryReader {
     /// Returns the copies of the last hash outside the audit log. A copy is `None` if it is not available.
     async fn other_heads(&self) -> Vec<(HeadSource, Option<ChainHead>)> {
         let heads = self.heads.borrow().clone();
-        let mut other_heads = vec![(HeadSource::Committed, heads.get(&self.context.me).copied())];
+        let mut other_heads = vec![(HeadSource::Committed, heads.get(&self.me).copied())];
         if let Some(ledger) = &self.ledger {
             let checkpoint = ledger.read_checkpoint(CHECKPOINT_READ_TIMEOUT).await;
             other_heads.insert(0, (HeadSource::Checkpoint, checkpoint));
         }
-        other_heads.extend(self.context.peers.iter().map(|node| (HeadSource::Peer(*node), heads.get(node).copied())));
+        other_heads.extend(self.peers.iter().map(|node| (HeadSource::Peer(*node), heads.get(node).copied())));
         other_heads
     }
 

@@ -11,7 +11,7 @@ use tanist::adapters::language_model::LanguageModel;
 use tanist::adapters::ledger::{self, LedgerHandle, LedgerOptions};
 use tanist::adapters::peers::PeerLinks;
 use tanist::adapters::store::redb_log::{RaftStore, StoreOwner};
-use tanist::driver::{Driver, Inputs, PendingRequest, Ports, StopReason};
+use tanist::driver::{Driver, Inputs, Outputs, PendingRequest, Ports, StopReason};
 use tanist::ports::{Actuator, ApplyError, Probe};
 use tanist_core::consensus::{PeerOptions, PeerStatus, RaftRole, RecoveredState};
 use tanist_core::control::event::{NodeRole, PauseFile, ReadBackResult};
@@ -99,8 +99,9 @@ impl Node {
             pause_file: mpsc::channel(1).1,
             history_rebuilt: mpsc::channel(1).1,
             login_problems: mpsc::channel(1).1,
+            planned: mpsc::channel(1).1,
         };
-        let driver = Driver::new(controller, ports, inputs, mpsc::unbounded_channel().0, now);
+        let driver = Driver::new(controller, ports, inputs, Outputs::default(), now);
         let (stop, stopped) = oneshot::channel();
         let driver = tokio::spawn(driver.run(async { stopped.await.unwrap() }));
         Self { requests, ledger: started.handle, role, stop, driver }
