@@ -37,11 +37,10 @@ use anyhow::Context;
 use clap::Parser;
 
 use crate::adapters::http_client::install_ring;
-use crate::api::cli::{Arguments, Command, DoctorOutput, KafkaSource, NodeCommand, OutputFormat, Target};
+use crate::api::cli::{Arguments, Command, KafkaSource, OutputFormat, Target};
 use crate::api::client::ApiAddress;
 use crate::api::exit::{CommandError, ExitStatus};
 use crate::api::query::{ApiEndpoint, OutputStyle, run_query};
-use crate::api::terminal;
 use crate::config::{self, Settings};
 use tanist_model::checkup::ModeSource;
 use tanist_model::ids::ClusterId;
@@ -80,56 +79,47 @@ pub fn main() -> ExitStatus {
             Command::Completions(shell) => Ok(manual::write_completions(shell, &mut std::io::stdout())),
             Command::ManPages(folder) => manual::write_man_pages(&folder),
             Command::Simulate(simulation) => simulate::simulate(simulation, output, &mut std::io::stdout()).await,
-            Command::Doctor { kafka, what } => {
-                // Ctrl+C must not leave the folder with the secrets behind.
-                let stopped = node::stop_signal()?;
-                let (loaded, source, _secrets) = match kafka {
-                    KafkaSource::Settings(file) => {
-                        (config::load_kafka(&file, std::env::vars_os())?, ModeSource::SettingsFile, None)
-                    }
-                    KafkaSource::Servers { servers, properties } => {
-                        let (loaded, secrets) = import::settings_of(&servers, properties.as_deref())?;
-                        (loaded, ModeSource::Default, Some(secrets))
-                    }
-                };
-                let settings = loaded.settings;
-                let checked = async {
-                    match what {
-                        DoctorOutput::Checkup => doctor::run(&settings, source, output).await,
-                        DoctorOutput::Acls => doctor::print_acls(&settings).await,
-                    }
-                };
-                tokio::select! {
-                    result = checked => result,
-                    () = stopped => {
-                        Err(CommandError { status: ExitStatus::No, message: "stopped before the end".to_owned() }.into())
-                    }
-                }
-            }
+            Command::Doctor { kafka, acls } => run_doctor(kafka, acls, output).await,
             Command::PrintConfig(file) => print_config(file.as_deref(), output),
             Command::ImportConfig { file, secrets, existing } => import::run(&file, &secrets, existing, output),
-            Command::TestAlerts { config, level } => {
-                alerts::run_test(&load(&config)?, level, output, &mut std::io::stdout()).await
-            }
-            Command::Node { command: NodeCommand::Run, config } => node::run(load(&config)?, output).await,
-            Command::Node { command: NodeCommand::Init { if_needed }, config } => {
+            Command::TestAlerts { config, level } => alerts::run_test(&load(&config)?, level, output).await,
+            Command::Run(config) => node::run(load(&config)?, output).await,
+            Command::Init { config, if_needed } => {
                 let settings = load(&config)?;
                 if if_needed && settings.node.data_dir.join(CLUSTER_FILE).exists() {
                     return Ok(ExitStatus::Yes);
                 }
                 init::init(&settings, output).await
             }
-            Command::Node { command: NodeCommand::Rejoin, config } => init::rejoin(&load(&config)?, output).await,
+            Command::Rejoin(config) => init::rejoin(&load(&config)?, output).await,
             Command::Ask { query, target } => {
-                let (style, terminal_lines) = (terminal::stdout_style(), terminal::stdout_lines());
-                let style = OutputStyle { format: output, style, terminal_lines };
-                run_query(query, find_endpoint(target)?, style, &mut std::io::stdout()).await
+                run_query(query, find_endpoint(target)?, OutputStyle::for_stdout(output), &mut std::io::stdout()).await
             }
         }
     });
     // A task that hangs on a dead disk must not keep the process alive.
     runtime.shutdown_timeout(std::time::Duration::from_secs(1));
     result.unwrap_or_else(|error| print_error(&error, output))
+}
+
+async fn run_doctor(kafka: KafkaSource, acls: bool, output: OutputFormat) -> anyhow::Result<ExitStatus> {
+    // Ctrl+C must not leave the folder with the secrets behind.
+    let stopped = node::stop_signal()?;
+    let (settings, source, _secrets) = match kafka {
+        KafkaSource::Settings(file) => {
+            (config::load_kafka(&file, std::env::vars_os())?, ModeSource::SettingsFile, None)
+        }
+        KafkaSource::Servers { servers, properties } => {
+            let (settings, secrets) = import::settings_of(&servers, properties.as_deref())?;
+            (settings, ModeSource::Default, Some(secrets))
+        }
+    };
+    let checked =
+        async { if acls { doctor::print_acls(&settings).await } else { doctor::run(&settings, source, output).await } };
+    tokio::select! {
+        result = checked => result,
+        () = stopped => Err(CommandError { status: ExitStatus::No, message: "stopped before the end".to_owned() }.into()),
+    }
 }
 
 /// Finds out whether an invalid command line asks for JSON output.
@@ -163,7 +153,7 @@ fn error_json(error: &anyhow::Error, status: ExitStatus) -> String {
 }
 
 fn load(file: &Path) -> anyhow::Result<Settings> {
-    Ok(config::load(file, std::env::vars_os())?.settings)
+    Ok(config::load(file, std::env::vars_os())?)
 }
 
 fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus> {

@@ -72,12 +72,11 @@ pub(super) struct Conversation {
 /// The input blocks this task while it waits for a line. The connection to the node has tasks of its own.
 pub(super) async fn chat(
     session: &mut impl Respondent,
-    lines: impl Iterator<Item = std::io::Result<String>>,
+    mut lines: impl Iterator<Item = std::io::Result<String>>,
     prompt: Prompt,
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
-    let mut lines = lines;
     let mut conversation = Conversation::default();
     if prompt == Prompt::Shown {
         out.write_all(WELCOME.as_bytes())?;

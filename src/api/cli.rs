@@ -10,9 +10,8 @@ use strum::VariantNames as _;
 
 use super::change_arguments::{ChangeArguments, size};
 use super::client::ApiAddress;
-use super::demo::DemoArguments;
 use super::people::{PersonName, role_request, token_request};
-use super::simulate::{SimulateArguments, Simulation};
+use super::simulate::{DemoArguments, SimulateArguments, Simulation};
 use super::since::Since;
 use super::tls::TlsFiles;
 use tanist_model::change::{ChangeCommand, ChangeId};
@@ -78,7 +77,6 @@ struct CommonArguments {
     output: OutputFormat,
 }
 
-/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum OutputFormat {
     // A doc comment here would become part of `--help` and make every help text three times as long.
@@ -486,35 +484,22 @@ enum NodeArguments {
 /// What a command line means.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
-    /// Run or prepare a node.
-    Node {
-        /// Which.
-        command: NodeCommand,
-        /// Its settings.
-        config: PathBuf,
-    },
+    /// Run the node that has this settings file.
+    Run(PathBuf),
+    /// Prepare an empty data directory. With `if_needed`, accept one that is prepared already.
+    Init { config: PathBuf, if_needed: bool },
+    /// Prepare the data directory of a node whose data was lost.
+    Rejoin(PathBuf),
     /// Check a settings file.
     CheckConfig(PathBuf),
     /// Print the settings of a file, or the defaults.
     PrintConfig(Option<PathBuf>),
-    /// Convert the settings of a Kafka client.
-    ImportConfig {
-        /// The client.properties.
-        file: PathBuf,
-        /// The folder for passwords, certificates and keys.
-        secrets: PathBuf,
-        /// What to do with files that are already there.
-        existing: ExistingFiles,
-    },
+    /// Convert the client.properties of a Kafka client. `secrets` is the folder for passwords, certificates and keys.
+    ImportConfig { file: PathBuf, secrets: PathBuf, existing: ExistingFiles },
     /// Send a sample to each receiver of alerts.
-    TestAlerts {
-        /// The settings with the receivers.
-        config: PathBuf,
-        /// How urgent the sample is.
-        level: AlertLevel,
-    },
-    /// Check a Kafka cluster, or print the rights that Tanist needs there.
-    Doctor { kafka: KafkaSource, what: DoctorOutput },
+    TestAlerts { config: PathBuf, level: AlertLevel },
+    /// Check a Kafka cluster. With `acls`, print the rights that Tanist needs there instead.
+    Doctor { kafka: KafkaSource, acls: bool },
     /// Create or renew the certificates of the nodes.
     CreateCertificates { hosts: Vec<String>, folder: PathBuf },
     /// Print the completions for a shell.
@@ -524,12 +509,7 @@ pub enum Command {
     /// Run a simulation.
     Simulate(Simulation),
     /// Send a request to a node.
-    Ask {
-        /// The request.
-        query: Query,
-        /// The node.
-        target: Target,
-    },
+    Ask { query: Query, target: Target },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -547,26 +527,6 @@ pub enum KafkaSource {
     Servers { servers: String, properties: Option<PathBuf> },
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DoctorOutput {
-    Checkup,
-    Acls,
-}
-
-/// What to do with a node on this machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NodeCommand {
-    /// Run it.
-    Run,
-    /// Prepare an empty data directory.
-    Init {
-        /// Accept one that is prepared already.
-        if_needed: bool,
-    },
-    /// Prepare one for a node whose data was lost.
-    Rejoin,
-}
-
 /// A request to a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Query {
@@ -578,13 +538,8 @@ pub enum Query {
     List(Listing),
     /// Print a list again and again until Ctrl+C.
     Watch(Listing),
-    /// Ask whether a broker may be restarted.
-    RestartCheck {
-        /// The question.
-        check: RestartCheck,
-        /// How long to wait for a yes.
-        wait: Duration,
-    },
+    /// Ask whether a broker may be restarted, and wait up to `wait` for a yes.
+    RestartCheck { check: RestartCheck, wait: Duration },
     /// Print the new replicas of the change or preview that this command shows, for `kafka-reassign-partitions`.
     Reassignment(ChangeCommand),
     /// Answer a sentence.
@@ -596,26 +551,14 @@ pub enum Query {
     /// Create the only token of a person.
     NewToken(Person),
     /// Export all records page by page.
-    Export {
-        /// The first.
-        from: RecordIndex,
-    },
+    Export { from: RecordIndex },
 }
 
 /// A list that changes all the time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Listing {
-    /// All brokers.
     Brokers,
-    /// Partitions.
-    Partitions {
-        /// Of this topic only.
-        topic: Option<TopicName>,
-        /// With this problem only.
-        problem: Option<PartitionProblem>,
-        /// How many.
-        amount: ListAmount,
-    },
+    Partitions { topic: Option<TopicName>, problem: Option<PartitionProblem>, amount: ListAmount },
 }
 
 /// How much of a long list to print.
@@ -623,16 +566,13 @@ pub enum Listing {
 pub enum ListAmount {
     /// As much as fits the terminal. Everything if the output is not a terminal.
     Fitting,
-    /// Everything.
     All,
 }
 
 /// The node that receives a request: the address, else the node with these settings, else the default socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
-    /// The address of the node.
     pub server: Option<ApiAddress>,
-    /// The settings file of the node.
     pub config: Option<PathBuf>,
     /// Certificates for connections over TCP.
     pub tls: Option<TlsFiles>,
@@ -641,7 +581,6 @@ pub struct Target {
 /// A command line that clap accepts but that makes no sense.
 #[derive(Debug, thiserror::Error)]
 pub enum UsageError {
-    /// The command needs a settings file.
     #[error("`tanist {0}` needs the settings of the node: add --config FILE")]
     NoConfig(&'static str),
     #[error("name the Kafka cluster: add --bootstrap-server HOST:PORT, or --config FILE with the settings of a node")]
@@ -655,7 +594,6 @@ pub enum UsageError {
 }
 
 impl Arguments {
-    /// Returns the output format.
     pub fn output(&self) -> OutputFormat {
         self.common.output
     }
@@ -663,28 +601,22 @@ impl Arguments {
     /// Returns what the command line means.
     pub fn into_command(self) -> Result<Command, UsageError> {
         let CommonArguments { config, server, tls_cert, tls_key, tls_ca, output: _ } = self.common;
-        let tls = match (tls_cert, tls_key, tls_ca) {
-            (Some(cert), Some(key), Some(ca)) => Some(TlsFiles { cert, key, ca }),
-            _ => None,
-        };
-        let node = |what, name, config: Option<PathBuf>| {
-            Ok(Command::Node { command: what, config: config.ok_or(UsageError::NoConfig(name))? })
-        };
+        let tls = tls_cert.zip(tls_key).zip(tls_ca).map(|((cert, key), ca)| TlsFiles { cert, key, ca });
+        let config_for = |command| config.clone().ok_or(UsageError::NoConfig(command));
         let query = match self.command {
-            CommandArguments::Run => return node(NodeCommand::Run, "run", config),
+            CommandArguments::Run => return config_for("run").map(Command::Run),
             CommandArguments::Node(NodeArguments::Certificates { hosts, folder }) => {
                 return Ok(Command::CreateCertificates { hosts, folder });
             }
             CommandArguments::Completions { shell } => return Ok(Command::Completions(shell)),
             CommandArguments::ManPages { folder } => return Ok(Command::ManPages(folder)),
             CommandArguments::Node(NodeArguments::Init { if_needed }) => {
-                return node(NodeCommand::Init { if_needed }, "node init", config);
+                return Ok(Command::Init { config: config_for("node init")?, if_needed });
             }
-            CommandArguments::Node(NodeArguments::Rejoin) => return node(NodeCommand::Rejoin, "node rejoin", config),
+            CommandArguments::Node(NodeArguments::Rejoin) => return config_for("node rejoin").map(Command::Rejoin),
             CommandArguments::Alerts { command: None } => Query::Alerts,
             CommandArguments::Alerts { command: Some(AlertsArguments::Test { level }) } => {
-                let config = config.ok_or(UsageError::NoConfig("alerts test"))?;
-                return Ok(Command::TestAlerts { config, level });
+                return Ok(Command::TestAlerts { config: config_for("alerts test")?, level });
             }
             CommandArguments::Config(ConfigArguments::Check { file }) => return Ok(Command::CheckConfig(file)),
             CommandArguments::Config(ConfigArguments::Print) => return Ok(Command::PrintConfig(config)),
@@ -698,13 +630,11 @@ impl Arguments {
                     (None, Some(config)) => KafkaSource::Settings(config),
                     (None, None) => return Err(UsageError::NoCluster),
                 };
-                let what = if acls { DoctorOutput::Acls } else { DoctorOutput::Checkup };
-                return Ok(Command::Doctor { kafka, what });
+                return Ok(Command::Doctor { kafka, acls });
             }
-            CommandArguments::Demo(arguments) => return Ok(Command::Simulate(arguments.into_simulation())),
+            CommandArguments::Demo(arguments) => return Ok(Command::Simulate(Simulation::Demo(arguments))),
             CommandArguments::Simulate(arguments) => return Ok(Command::Simulate(arguments.into_simulation())),
-            CommandArguments::Audit(AuditArguments::Export { from }) => Query::Export { from },
-            CommandArguments::Audit(command) => Query::Single(command.request_body()),
+            CommandArguments::Audit(command) => command.into_query(),
             CommandArguments::Approve { id } => Query::Single(match id {
                 ApprovalId::Plan(digest) => RequestBody::Approve { digest },
                 ApprovalId::Change(change) => RequestBody::Change(ChangeCommand::Approve { change }),
@@ -713,7 +643,8 @@ impl Arguments {
                 ApprovalId::Plan(digest) => RequestBody::Reject { digest, reason },
                 ApprovalId::Change(change) => RequestBody::Change(ChangeCommand::Reject { change, reason }),
             }),
-            CommandArguments::Plan(command) => Query::Single(command.body()),
+            CommandArguments::Plan(PlanArguments::List) => Query::Single(RequestBody::PlanList),
+            CommandArguments::Plan(PlanArguments::Show { digest }) => Query::Single(RequestBody::PlanShow { digest }),
             CommandArguments::Status => Query::Single(RequestBody::Status),
             CommandArguments::Brokers { watch } => watch.query(Listing::Brokers),
             CommandArguments::Partitions(arguments) => arguments.into_query(),
@@ -802,15 +733,6 @@ impl ProblemArguments {
     }
 }
 
-impl PlanArguments {
-    fn body(self) -> RequestBody {
-        match self {
-            Self::List => RequestBody::PlanList,
-            Self::Show { digest } => RequestBody::PlanShow { digest },
-        }
-    }
-}
-
 impl MaintenanceArguments {
     fn request_body(self) -> RequestBody {
         match self {
@@ -824,13 +746,13 @@ impl MaintenanceArguments {
 }
 
 impl AuditArguments {
-    fn request_body(self) -> RequestBody {
-        match self {
+    fn into_query(self) -> Query {
+        Query::Single(match self {
             Self::List { last, incident, since } => RequestBody::AuditList { limit: last, incident, since },
             Self::Show { index } => RequestBody::AuditShow { index },
             Self::Verify => RequestBody::AuditVerify,
-            Self::Export { from } => RequestBody::AuditExport { from },
-        }
+            Self::Export { from } => return Query::Export { from },
+        })
     }
 }
 
@@ -846,49 +768,39 @@ mod tests {
 
     #[test]
     fn commands_for_a_node_become_api_requests() {
-        let asks = |line: &str| {
-            let Command::Ask { query: Query::Single(body), .. } = meant(line).unwrap() else {
-                panic!("{line} asks nothing")
-            };
-            body
-        };
-        assert_eq!(asks("status"), RequestBody::Status);
-        assert_eq!(asks("plan list -o json"), RequestBody::PlanList);
+        assert_eq!(request("status"), RequestBody::Status);
+        assert_eq!(request("plan list -o json"), RequestBody::PlanList);
         let digest: DigestPrefix = "0123456789ab".parse().unwrap();
-        assert_eq!(asks("approve 0123456789ab"), RequestBody::Approve { digest: digest.clone() });
+        assert_eq!(request("approve 0123456789ab"), RequestBody::Approve { digest: digest.clone() });
         let change = ChangeId(IncidentId(31));
-        assert_eq!(asks("approve chg-31"), RequestBody::Change(ChangeCommand::Approve { change }));
+        assert_eq!(request("approve chg-31"), RequestBody::Change(ChangeCommand::Approve { change }));
         let reason: Reason = "not-now".parse().unwrap();
-        assert_eq!(asks("reject 0123456789ab --reason not-now"), RequestBody::Reject { digest, reason });
+        assert_eq!(request("reject 0123456789ab --reason not-now"), RequestBody::Reject { digest, reason });
         let list = RequestBody::AuditList { limit: 5, incident: Some(IncidentId(17)), since: Some(RecordIndex(3)) };
-        assert_eq!(asks("audit list --last 5 --incident inc-17 --since 3"), list);
+        assert_eq!(request("audit list --last 5 --incident inc-17 --since 3"), list);
         let question = "why not b3 partition orders-7".parse().unwrap();
-        assert_eq!(asks("why not broker 3 orders-7"), RequestBody::Why { question });
+        assert_eq!(request("why not broker 3 orders-7"), RequestBody::Why { question });
         let (brokers, lasts) = ([2, 3].map(BrokerId).into(), Duration::from_secs(7200));
         let begin = RequestBody::BeginMaintenance { brokers, lasts, reason: "disks".parse().unwrap() };
-        assert_eq!(asks("maintenance begin --broker 2,b3 --for 2h --reason disks"), begin);
-        assert_eq!(asks("risks"), RequestBody::Risks);
-        assert_eq!(asks("advise"), RequestBody::Change(ChangeCommand::Advise));
+        assert_eq!(request("maintenance begin --broker 2,b3 --for 2h --reason disks"), begin);
+        assert_eq!(request("risks"), RequestBody::Risks);
+        assert_eq!(request("advise"), RequestBody::Change(ChangeCommand::Advise));
         let failed = ["b3", "rack:a"].map(|target| target.parse().unwrap()).into();
-        assert_eq!(asks("risks --if-fails 3,rack:a"), RequestBody::Forecast { failed });
+        assert_eq!(request("risks --if-fails 3,rack:a"), RequestBody::Forecast { failed });
         let filter = EventFilter {
             since: Duration::from_secs(7200),
             topic: None,
             partition: Some("orders-7".parse().unwrap()),
             broker: Some(BrokerId(3)),
         };
-        assert_eq!(asks("events --since 2h --partition orders-7 --broker b3"), RequestBody::Events(filter));
+        assert_eq!(request("events --since 2h --partition orders-7 --broker b3"), RequestBody::Events(filter));
         let past = PastPartition { partition: "orders-7".parse().unwrap(), at: "03:12".parse().unwrap() };
-        assert_eq!(asks("events --partition orders-7 --at 03:12"), RequestBody::PastPartition(past));
-        assert_eq!(asks("undo inc-17"), RequestBody::Undo { incident: IncidentId(17) });
+        assert_eq!(request("events --partition orders-7 --at 03:12"), RequestBody::PastPartition(past));
+        assert_eq!(request("undo inc-17"), RequestBody::Undo { incident: IncidentId(17) });
     }
 
     #[test]
     fn changes_and_previews_can_become_files() {
-        let asks = |line: &str| {
-            let Command::Ask { query, .. } = meant(line).unwrap() else { panic!("{line} asks nothing") };
-            query
-        };
         let preview = ChangeCommand::Preview { request: ChangeRequest::Drain { broker: BrokerId(4) } };
         assert_eq!(asks("change drain b4 --dry-run"), Query::Single(RequestBody::Change(preview.clone())));
         assert_eq!(asks("change --dry-run drain b4"), Query::Single(RequestBody::Change(preview.clone())));
@@ -899,17 +811,12 @@ mod tests {
 
     #[test]
     fn words_of_a_sentence_need_no_quotes() {
-        let Command::Ask { query, .. } = meant("ask can I restart b2?").unwrap() else { panic!("it asks no node") };
-        assert_eq!(query, Query::Ask("can I restart b2?".parse().unwrap()));
+        assert_eq!(asks("ask can I restart b2?"), Query::Ask("can I restart b2?".parse().unwrap()));
         assert!(meant("ask").is_err());
     }
 
     #[test]
     fn questions_about_the_cluster_have_options() {
-        let asks = |line: &str| {
-            let Command::Ask { query, .. } = meant(line).unwrap() else { panic!("{line} asks nothing") };
-            query
-        };
         let (topic, problem) = (Some("orders.v1".parse().unwrap()), Some(PartitionProblem::AtMinIsr));
         let fitting = Listing::Partitions { topic, problem, amount: ListAmount::Fitting };
         assert_eq!(asks("partitions --topic orders.v1 --at-min-isr"), Query::List(fitting));
@@ -923,14 +830,8 @@ mod tests {
     #[test]
     fn node_and_config_commands_send_no_request() {
         let config = PathBuf::from("n.toml");
-        assert_eq!(
-            meant("run --config n.toml").unwrap(),
-            Command::Node { command: NodeCommand::Run, config: config.clone() }
-        );
-        assert!(matches!(
-            meant("-o json node rejoin --config n").unwrap(),
-            Command::Node { command: NodeCommand::Rejoin, .. }
-        ));
+        assert_eq!(meant("run --config n.toml").unwrap(), Command::Run(config.clone()));
+        assert!(matches!(meant("-o json node rejoin --config n").unwrap(), Command::Rejoin(_)));
         assert_eq!(meant("config check n.toml").unwrap(), Command::CheckConfig(config.clone()));
         let test = meant("alerts test --level page --config n.toml").unwrap();
         assert_eq!(test, Command::TestAlerts { config, level: AlertLevel::Page });
@@ -991,6 +892,16 @@ mod tests {
         for line in refused {
             assert!(meant(line).is_err(), "{line}");
         }
+    }
+
+    fn asks(line: &str) -> Query {
+        let Command::Ask { query, .. } = meant(line).unwrap() else { panic!("{line} asks nothing") };
+        query
+    }
+
+    fn request(line: &str) -> RequestBody {
+        let Query::Single(body) = asks(line) else { panic!("{line} is not a single request") };
+        body
     }
 
     fn meant(line: &str) -> anyhow::Result<Command> {

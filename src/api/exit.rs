@@ -1,6 +1,5 @@
 //! The exit status of every command.
 
-use std::fmt;
 use std::process::ExitCode;
 
 use tanist_model::change::ChangeStatus;
@@ -27,20 +26,13 @@ pub enum ExitStatus {
 }
 
 /// An error that sets the exit status of the command.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub struct CommandError {
     pub status: ExitStatus,
     /// What happened, and what to do next.
     pub message: String,
 }
-
-impl fmt::Display for CommandError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for CommandError {}
 
 impl From<ExitStatus> for u8 {
     fn from(status: ExitStatus) -> Self {
@@ -145,13 +137,10 @@ impl ExitStatus {
         if let Some(error) = cause.downcast_ref::<CommandError>() {
             return Some(error.status);
         }
-        if let Some(error) = cause.downcast_ref::<AskError>() {
-            return Some(match error {
-                AskError::Unreachable { .. } | AskError::Unanswered { .. } => Self::Unreachable,
-                AskError::Refused { .. } | AskError::Unreadable { .. } | AskError::Tls { .. } => Self::Usage,
-            });
-        }
-        None
+        Some(match cause.downcast_ref::<AskError>()? {
+            AskError::Unreachable { .. } | AskError::Unanswered { .. } => Self::Unreachable,
+            AskError::Refused { .. } | AskError::Unreadable { .. } | AskError::Tls { .. } => Self::Usage,
+        })
     }
 }
 

@@ -3,7 +3,6 @@
 //! Anybody may connect. So a request without a login is small and must arrive soon, and connections are shared fairly among
 //! the machines.
 
-use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -77,13 +76,8 @@ struct WebThread(Option<Runtime>);
 
 impl WebThread {
     fn start() -> io::Result<Self> {
-        runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("web")
-            .enable_all()
-            .build()
-            .map(Some)
-            .map(Self)
+        let runtime = runtime::Builder::new_multi_thread().worker_threads(1).thread_name("web").enable_all().build()?;
+        Ok(Self(Some(runtime)))
     }
 }
 

@@ -3,18 +3,21 @@
 //! An assistant can read most of what its user can read, and
 //! suggest changes, which wait until a person approves them. No tool can approve anything.
 
-mod http;
 mod tool_names;
 mod tools;
 
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
+use std::sync::Arc;
 
+use axum::Router;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, Implementation, ListToolsResult,
     PaginatedRequestParams, ServerCapabilities, ServerConfig, Tool,
 };
 use rmcp::service::RequestContext;
+use rmcp::transport::streamable_http_server::session::never::NeverSessionManager;
+use rmcp::transport::{StreamableHttpServerConfig, StreamableHttpService};
 use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt};
 use serde_json::{Value, json};
 use tokio::fs::File;
@@ -23,8 +26,7 @@ use super::access::{Denied, Visitor};
 use super::chat::Respondent;
 use super::exit::ExitStatus;
 use super::page::site::Site;
-use super::query::{ApiEndpoint, Session};
-pub(super) use http::router;
+use super::query::ApiEndpoint;
 use tanist_model::operator::chat::ToolCall;
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render::{self, Style};
@@ -52,6 +54,23 @@ const ANSWER_BYTES_MAX: usize = 40_000;
 
 /// The chat's language model may be small.
 const CHAT_OUTPUT_BYTES_MAX: usize = 12_000;
+
+/// Requests are short.
+const REQUEST_BYTES_MAX: usize = 64 * 1024;
+
+/// Returns the server for assistants on the HTTP port of a node. It has no sessions, and refuses web pages.
+pub(super) fn router(site: Site) -> Router {
+    // A request of a web page names its origin. No origin is allowed. The tokens decide which hosts are allowed.
+    let config = StreamableHttpServerConfig::default()
+        .enforce_origin_validation()
+        .disable_allowed_hosts()
+        .with_legacy_session_mode(false)
+        .with_json_response(true)
+        .with_max_request_body_bytes(REQUEST_BYTES_MAX);
+    let sessions = Arc::new(NeverSessionManager::default());
+    let service = StreamableHttpService::new(move || Ok(AssistantServer::Site(site.clone())), sessions, config);
+    Router::new().route_service("/mcp", service)
+}
 
 /// Serves until the assistant closes the connection.
 pub(super) async fn serve(node: ApiEndpoint) -> anyhow::Result<ExitStatus> {
@@ -118,7 +137,7 @@ impl AssistantServer {
     async fn ask(&self, request: RequestBody, visitor: Option<Visitor>) -> Result<String, String> {
         let mut answer = match (self, visitor) {
             (Self::Client(node), _) => {
-                let answer = Session::new(node.clone()).ask_or_preview(&request).await;
+                let answer = node.clone().ask_or_preview(&request).await;
                 answer.map_err(|error| format!("{:#}", anyhow::Error::new(error)))?
             }
             (Self::Site(site), Some(visitor)) => site.seen_by(visitor).ask_or_preview(request).await,

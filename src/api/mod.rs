@@ -8,7 +8,6 @@ mod chat;
 pub mod cli;
 pub mod client;
 pub mod commands;
-pub mod demo;
 pub mod exit;
 pub mod http;
 pub mod mcp;

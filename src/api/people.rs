@@ -1,7 +1,6 @@
 //! What each person may do, and whose token it is. What an admin has changed comes before the settings file of the node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::str::FromStr;
 
 use base64::Engine as _;
@@ -113,12 +112,7 @@ impl FromStr for PersonName {
 
 /// Returns the digest of a token. Tanist stores nothing else of it.
 pub fn digest(token: &str) -> String {
-    let digest = Sha256::digest(token.trim());
-    digest.iter().fold(DIGEST_PREFIX.to_owned(), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    format!("{DIGEST_PREFIX}{}", hex::encode(Sha256::digest(token.trim())))
 }
 
 /// Returns a new token, or `None` if the system has no random numbers.

@@ -39,14 +39,13 @@ const PLANNING_NOTICE_AFTER: Duration = Duration::from_secs(3);
 /// Errors: [`AskError`] if there is no answer, or an I/O error if writing fails.
 pub async fn run_query(
     query: Query,
-    node: ApiEndpoint,
+    mut node: ApiEndpoint,
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
-    let mut session = Session::new(node);
     let answer = match query {
         Query::Single(body) => {
-            let answer = session.ask_or_preview(&body).await?;
+            let answer = node.ask_or_preview(&body).await?;
             if matches!(&body, RequestBody::Change(ChangeCommand::Propose { .. })) && is_preview(&answer) {
                 out.write_all(style.render(&answer)?.as_bytes())?;
                 // Scripts must notice that Tanist has not accepted the request.
@@ -54,23 +53,23 @@ pub async fn run_query(
             }
             answer
         }
-        Query::Alerts => match session.ask(&RequestBody::Status).await? {
+        Query::Alerts => match node.ask(&RequestBody::Status).await? {
             OperatorResponse::Status(view) => {
                 out.write_all(style.alerts(&view).as_bytes())?;
                 return Ok(ExitStatus::Yes);
             }
             other => other,
         },
-        Query::List(listing) => list(&mut session, &listing, style).await?,
-        Query::Ask(sentence) => return ask(&mut session, sentence, style, out).await,
+        Query::List(listing) => list(&mut node, &listing, style).await?,
+        Query::Ask(sentence) => return ask(&mut node, sentence, style, out).await,
         Query::Chat => {
             let prompt = if terminal::is_stdin() { Prompt::Shown } else { Prompt::Hidden };
-            return chat(&mut session, std::io::stdin().lines(), prompt, style, out).await;
+            return chat(&mut node, std::io::stdin().lines(), prompt, style, out).await;
         }
-        Query::Mcp => return mcp::serve(session.endpoint).await,
-        Query::Watch(listing) => return watch(&mut session, &listing, style, out).await,
-        Query::RestartCheck { check, wait } => restart_check(&mut session, check, wait, style, out).await?,
-        Query::Reassignment(command) => match session.ask(&RequestBody::Change(command)).await? {
+        Query::Mcp => return mcp::serve(node).await,
+        Query::Watch(listing) => return watch(&mut node, &listing, style, out).await,
+        Query::RestartCheck { check, wait } => restart_check(&mut node, check, wait, style, out).await?,
+        Query::Reassignment(command) => match node.ask(&RequestBody::Change(command)).await? {
             OperatorResponse::Change(view) if view.plan.partition_count() == 0 => {
                 let message = "this change moves no partitions, so kafka-reassign-partitions cannot make it".to_owned();
                 return Err(CommandError { status: ExitStatus::No, message }.into());
@@ -84,7 +83,7 @@ pub async fn run_query(
         },
         Query::NewToken(person) => {
             let token = create_token().context("the system has no random numbers")?;
-            match session.ask(&token_request(person.clone(), Some(&token))).await? {
+            match node.ask(&token_request(person.clone(), Some(&token))).await? {
                 OperatorResponse::Change(view) if view.summary.status == ChangeStatus::Done => {
                     out.write_all(style.new_token(&person, &token).as_bytes())?;
                     return Ok(ExitStatus::Yes);
@@ -92,15 +91,14 @@ pub async fn run_query(
                 other => other,
             }
         }
-        Query::Export { from } => return export(&mut session, from, style, out).await,
+        Query::Export { from } => return export(&mut node, from, style, out).await,
     };
-    out.write_all(style.render(&answer)?.as_bytes())?;
-    Ok(ExitStatus::of_answer(&answer))
+    style.print(&answer, out)
 }
 
 /// Returns the answer of a node to `tanist status`.
-pub async fn ask_status(node: ApiEndpoint) -> Result<OperatorResponse, AskError> {
-    Session::new(node).ask(&RequestBody::Status).await
+pub async fn ask_status(mut node: ApiEndpoint) -> Result<OperatorResponse, AskError> {
+    node.ask(&RequestBody::Status).await
 }
 
 fn is_preview(answer: &OperatorResponse) -> bool {
@@ -108,27 +106,27 @@ fn is_preview(answer: &OperatorResponse) -> bool {
 }
 
 pub(super) async fn list(
-    session: &mut Session,
+    node: &mut ApiEndpoint,
     listing: &Listing,
     style: OutputStyle,
 ) -> Result<OperatorResponse, AskError> {
     match listing {
-        Listing::Brokers => session.ask(&RequestBody::Brokers).await,
+        Listing::Brokers => node.ask(&RequestBody::Brokers).await,
         Listing::Partitions { topic, problem, amount } => {
             let limit = if *amount == ListAmount::Fitting { style.rows() } else { None };
             let page = limit.map_or(PartitionPage::After(None), |limit| PartitionPage::Worst { limit });
-            list_partitions(session, PartitionQuery { topic: topic.clone(), problem: *problem, page }).await
+            list_partitions(node, PartitionQuery { topic: topic.clone(), problem: *problem, page }).await
         }
     }
 }
 
 /// Lists partitions, if necessary from several pages.
-async fn list_partitions(session: &mut Session, mut query: PartitionQuery) -> Result<OperatorResponse, AskError> {
-    let answer = session.ask(&RequestBody::Partitions(query.clone())).await?;
+async fn list_partitions(node: &mut ApiEndpoint, mut query: PartitionQuery) -> Result<OperatorResponse, AskError> {
+    let answer = node.ask(&RequestBody::Partitions(query.clone())).await?;
     let OperatorResponse::Partitions(mut view) = answer else { return Ok(answer) };
     while let Some(last) = view.more_after.take() {
         query.page = PartitionPage::After(Some(last));
-        let answer = session.ask(&RequestBody::Partitions(query.clone())).await?;
+        let answer = node.ask(&RequestBody::Partitions(query.clone())).await?;
         let OperatorResponse::Partitions(next) = answer else { return Ok(answer) };
         view.partitions.extend(next.partitions);
         // Stop if the next page does not advance. Otherwise this loop would never end.
@@ -142,7 +140,7 @@ async fn list_partitions(session: &mut Session, mut query: PartitionQuery) -> Re
 ///
 /// A node that does not answer may be restarting itself, so this also waits for the node.
 async fn restart_check(
-    session: &mut Session,
+    node: &mut ApiEndpoint,
     check: RestartCheck,
     wait: Duration,
     style: OutputStyle,
@@ -153,7 +151,7 @@ async fn restart_check(
     let started_at = ticks.tick().await;
     let (mut waited, mut progress_due) = (Duration::ZERO, Duration::ZERO);
     loop {
-        let answer = session.ask(&RequestBody::RestartCheck(check)).await;
+        let answer = node.ask(&RequestBody::RestartCheck(check)).await;
         if wait <= waited || !may_change(&answer) {
             return Ok(answer?);
         }
@@ -184,16 +182,15 @@ fn may_change(answer: &Result<OperatorResponse, AskError>) -> bool {
 
 /// Writes all records from `from` on. Both output formats get the exact lines that the hash chain covers.
 async fn export(
-    session: &mut Session,
+    node: &mut ApiEndpoint,
     mut from: RecordIndex,
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
     loop {
-        let answer = session.ask(&RequestBody::AuditExport { from }).await?;
+        let answer = node.ask(&RequestBody::AuditExport { from }).await?;
         let OperatorResponse::ExportPage { lines, next } = answer else {
-            out.write_all(style.render(&answer)?.as_bytes())?;
-            return Ok(ExitStatus::of_answer(&answer));
+            return style.print(&answer, out);
         };
         for line in lines {
             writeln!(out, "{line}")?;
@@ -227,6 +224,17 @@ pub struct OutputStyle {
 const OTHER_LINES: u16 = 6;
 
 impl OutputStyle {
+    /// Returns the style that fits standard output now.
+    pub fn for_stdout(format: OutputFormat) -> Self {
+        Self { format, style: terminal::stdout_style(), terminal_lines: terminal::stdout_lines() }
+    }
+
+    /// Writes an answer and returns its exit status.
+    pub fn print(self, answer: &OperatorResponse, out: &mut impl Write) -> anyhow::Result<ExitStatus> {
+        out.write_all(self.render(answer)?.as_bytes())?;
+        Ok(ExitStatus::of_answer(answer))
+    }
+
     /// Returns how many rows of a list fit the terminal.
     fn rows(self) -> Option<u32> {
         let lines = self.terminal_lines.filter(|_| self.format == OutputFormat::Table)?;
@@ -258,17 +266,8 @@ impl OutputStyle {
     }
 }
 
-pub(super) struct Session {
-    endpoint: ApiEndpoint,
-}
-
-impl Session {
-    pub(super) fn new(endpoint: ApiEndpoint) -> Self {
-        Self { endpoint }
-    }
-
-    /// Sends a request. If it is a change and Tanist only observes, returns what the change would do.
-    pub(super) async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+impl Respondent for ApiEndpoint {
+    async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         let answer = self.ask(body).await?;
         match body {
             RequestBody::Change(ChangeCommand::Propose { request } | ChangeCommand::Suggest { request })
@@ -281,7 +280,7 @@ impl Session {
     }
 
     /// Sends a request, and repeats it once if there is no answer or Tanist's leader has just changed.
-    pub(super) async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+    async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         // With the same ID, the node carries the request out at most once.
         let id = request_id();
         match self.send(id, body).await {
@@ -296,7 +295,9 @@ impl Session {
             answer => answer,
         }
     }
+}
 
+impl ApiEndpoint {
     /// Sends a request once. If planning a change takes long, says so.
     async fn send(&self, id: RequestId, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         let mut answer = pin!(self.send_to_any_node(id, body));
@@ -313,7 +314,7 @@ impl Session {
 
     /// Asks the node, or another one if it is down.
     async fn send_to_any_node(&self, id: RequestId, body: &RequestBody) -> Result<OperatorResponse, AskError> {
-        let ApiEndpoint { address, tls, others } = &self.endpoint;
+        let Self { address, tls, others } = self;
         let first = client::send(address, tls.as_ref(), id, body).await;
         if matches!(first, Err(AskError::Unreachable { .. })) {
             for other in others {
@@ -325,16 +326,6 @@ impl Session {
             }
         }
         first
-    }
-}
-
-impl Respondent for Session {
-    async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
-        Self::ask(self, body).await
-    }
-
-    async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
-        Self::ask_or_preview(self, body).await
     }
 }
 
@@ -412,7 +403,7 @@ mod tests {
             }
             drop(node);
         };
-        let mut session = Session::new(endpoint(&folder));
+        let mut session = endpoint(&folder);
         let (answer, ()) = tokio::join!(session.ask(&RequestBody::Resume), death);
         assert!(matches!(answer, Err(AskError::Unanswered { .. })), "{answer:?}");
     }
@@ -451,14 +442,8 @@ mod tests {
             replaced_by: None,
         };
         let (topics, plan) = (BTreeMap::new(), Arc::new(plan));
-        OperatorResponse::Change(Box::new(ChangeView {
-            summary,
-            plan,
-            replaces: None,
-            topics,
-            effect: None,
-            review: None,
-        }))
+        let view = ChangeView { summary, plan, replaces: None, topics, effect: None, review: None };
+        OperatorResponse::Change(Box::new(view))
     }
 
     #[tokio::test]
@@ -503,7 +488,7 @@ mod tests {
         ];
         let lines = typed.iter().map(|line| Ok((*line).to_owned()));
         let style = OutputStyle { format: OutputFormat::Table, style: Style::plain(200), terminal_lines: None };
-        let (mut session, mut out) = (Session::new(endpoint(&node)), Vec::new());
+        let (mut session, mut out) = (endpoint(&node), Vec::new());
         let status = chat(&mut session, lines, Prompt::Hidden, style, &mut out).await.unwrap();
         let text = String::from_utf8(out).unwrap();
         let expected = [
@@ -554,14 +539,8 @@ mod tests {
             let reasons = if *asked < 3 { vec![RestartObjection::NoMajority] } else { vec![] };
             let may_restart = reasons.is_empty();
             let (broker, relieved) = (check.broker, BTreeMap::new());
-            OperatorResponse::RestartCheck(RestartCheckView {
-                impacts: Vec::new(),
-                broker,
-                may_restart,
-                reasons,
-                is_down: false,
-                relieved,
-            })
+            let view = RestartCheckView { impacts: Vec::new(), broker, may_restart, reasons, is_down: false, relieved };
+            OperatorResponse::RestartCheck(view)
         })
         .await;
         let check = RestartCheck { broker: BrokerId(2), interruption: Interruption::Forbidden };

@@ -1,16 +1,25 @@
-//! The arguments of `tanist simulate`: a scenario file, or a cluster with random faults.
+//! The arguments of `tanist demo` and `tanist simulate`: a scenario file, or a cluster with random faults.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 
-use super::demo::DemoOptions;
 use tanist_sim::injected_bug::InjectedBug;
 use tanist_sim::random::RandomWorld;
 
 /// A failed run becomes a scenario, which may last 1000 days. This limit leaves time before and after the faults.
 const SIMULATED_HOURS_MAX: u64 = 23_990;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
+pub struct DemoArguments {
+    /// Seed of the random numbers; the same seed gives the same simulation
+    #[arg(long, default_value_t = 1)]
+    pub seed: u64,
+    /// Speed of the simulation as a multiple of real time
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
+    pub speed: u32,
+}
 
 /// The options of `tanist simulate`.
 #[derive(Debug, Clone, PartialEq, Eq, Args)]
@@ -66,39 +75,15 @@ pub struct SimulateArguments {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Simulation {
     /// Run a scenario.
-    Scenario {
-        /// The scenario file.
-        file: PathBuf,
-        /// What to do with the output.
-        output: ScenarioOutput,
-    },
+    Scenario { file: PathBuf, output: ScenarioOutput },
     /// Let a person break the cluster in real time.
-    Demo(DemoOptions),
-    /// Run every injected bug until a check finds it.
-    InjectedBugs {
-        /// The folder of the scenarios.
-        folder: PathBuf,
-        /// The number of random runs for each bug.
-        seeds: u64,
-        /// How long each random run injects faults.
-        duration: Duration,
-        /// The file for the report.
-        report: Option<PathBuf>,
-    },
+    Demo(DemoArguments),
+    /// Run every injected bug until a check finds it: in the scenarios of `folder`, and in `seeds` random runs.
+    InjectedBugs { folder: PathBuf, seeds: u64, span: Duration, report: Option<PathBuf> },
     /// Print one complete random run.
-    RandomTimeline {
-        /// The cluster and its faults.
-        plan: RandomWorld,
-    },
-    /// Inject random faults.
-    Random {
-        /// The cluster and the first seed.
-        plan: RandomWorld,
-        /// The number of seeds.
-        seeds: u64,
-        /// The scenario file for a failed run.
-        save: Option<PathBuf>,
-    },
+    RandomTimeline(RandomWorld),
+    /// Inject random faults, beginning with the seed of `world`. `save` is the scenario file for a failed run.
+    Random { world: RandomWorld, seeds: u64, save: Option<PathBuf> },
 }
 
 /// What to do with the output of a scenario.
@@ -113,22 +98,21 @@ pub enum ScenarioOutput {
 }
 
 impl SimulateArguments {
-    /// Returns what the arguments mean.
     pub fn into_simulation(self) -> Simulation {
         if let Some(file) = self.file {
-            let answers = match (self.rewrite, self.no_summary) {
+            let output = match (self.rewrite, self.no_summary) {
                 (true, _) => ScenarioOutput::RewriteFile,
                 (false, true) => ScenarioOutput::TimelineOnly,
                 (false, false) => ScenarioOutput::WithSummary,
             };
-            return Simulation::Scenario { file, output: answers };
+            return Simulation::Scenario { file, output };
         }
         let minutes = self.hours.map_or(self.minutes, |hours| hours.saturating_mul(60));
         let span = Duration::from_secs(minutes.saturating_mul(60));
         if let Some(folder) = self.injected_bugs {
-            return Simulation::InjectedBugs { folder, seeds: self.seeds, duration: span, report: self.report };
+            return Simulation::InjectedBugs { folder, seeds: self.seeds, span, report: self.report };
         }
-        let plan = RandomWorld {
+        let world = RandomWorld {
             seed: self.seed,
             span,
             brokers: self.brokers,
@@ -136,9 +120,9 @@ impl SimulateArguments {
             bug: self.injected_bug,
         };
         if self.timeline {
-            return Simulation::RandomTimeline { plan };
+            return Simulation::RandomTimeline(world);
         }
-        Simulation::Random { plan, seeds: self.seeds, save: self.save }
+        Simulation::Random { world, seeds: self.seeds, save: self.save }
     }
 }
 

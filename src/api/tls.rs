@@ -68,14 +68,12 @@ pub(super) fn certificate_name(der: &[u8]) -> Option<Person> {
     let common_name = certificate.subject().iter_common_name().find_map(|name| name.as_str().ok().map(str::to_owned));
     let alternative_name = || {
         let names = certificate.subject_alternative_name().ok().flatten()?;
-        let text = |name: &GeneralName<'_>| {
-            if let GeneralName::RFC822Name(name) | GeneralName::DNSName(name) | GeneralName::URI(name) = name {
+        names.value.general_names.iter().find_map(|name| match name {
+            GeneralName::RFC822Name(name) | GeneralName::DNSName(name) | GeneralName::URI(name) => {
                 Some((*name).to_owned())
-            } else {
-                None
             }
-        };
-        names.value.general_names.iter().find_map(text)
+            _ => None,
+        })
     };
     let name = common_name.or_else(alternative_name)?;
     is_valid_name(&name).then_some(Person(name))

@@ -8,8 +8,7 @@ use tokio::time::MissedTickBehavior;
 
 use super::cli::{Listing, OutputFormat};
 use super::exit::ExitStatus;
-use super::query::{OutputStyle, Session, list};
-use super::terminal;
+use super::query::{ApiEndpoint, OutputStyle, list};
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -19,7 +18,7 @@ const CLOSE_SCREEN: &str = "\u{1b}[?25h\u{1b}[?1049l";
 
 /// Writes the list every two seconds.
 pub(super) async fn watch(
-    session: &mut Session,
+    node: &mut ApiEndpoint,
     listing: &Listing,
     style: OutputStyle,
     out: &mut (impl Write + Send),
@@ -34,7 +33,7 @@ pub(super) async fn watch(
         interrupted = tokio::signal::ctrl_c() => interrupted.map_err(anyhow::Error::from),
         _ = terminate.recv() => Ok(()),
         failed = async {
-            if on_screen { redraw(session, listing, out).await } else { append(session, listing, style, out).await }
+            if on_screen { redraw(node, listing, out).await } else { append(node, listing, style, out).await }
         } => failed,
     };
     if on_screen {
@@ -46,7 +45,7 @@ pub(super) async fn watch(
 
 /// Writes one list after the other. Ends with the first error, so that a script notices it.
 async fn append(
-    session: &mut Session,
+    node: &mut ApiEndpoint,
     listing: &Listing,
     style: OutputStyle,
     out: &mut (impl Write + Send),
@@ -54,7 +53,7 @@ async fn append(
     let mut ticks = ticks();
     loop {
         ticks.tick().await;
-        out.write_all(style.render(&list(session, listing, style).await?)?.as_bytes())?;
+        out.write_all(style.render(&list(node, listing, style).await?)?.as_bytes())?;
         if style.format == OutputFormat::Table {
             writeln!(out)?;
         }
@@ -63,18 +62,17 @@ async fn append(
 }
 
 /// Draws each list over the one before. An error is shown until the node answers again.
-async fn redraw(session: &mut Session, listing: &Listing, out: &mut (impl Write + Send)) -> anyhow::Result<()> {
+async fn redraw(node: &mut ApiEndpoint, listing: &Listing, out: &mut (impl Write + Send)) -> anyhow::Result<()> {
     let mut ticks = ticks();
     loop {
         ticks.tick().await;
         // The size of the terminal can change at any time.
-        let (text_style, terminal_lines) = (terminal::stdout_style(), terminal::stdout_lines());
-        let style = OutputStyle { format: OutputFormat::Table, style: text_style, terminal_lines };
-        let text = match list(session, listing, style).await {
+        let style = OutputStyle::for_stdout(OutputFormat::Table);
+        let text = match list(node, listing, style).await {
             Ok(answer) => style.render(&answer)?,
             Err(error) => format!("{:#}\n", anyhow::Error::new(error)),
         };
-        out.write_all(screen(&text, terminal_lines).as_bytes())?;
+        out.write_all(screen(&text, style.terminal_lines).as_bytes())?;
         out.flush()?;
     }
 }

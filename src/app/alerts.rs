@@ -1,12 +1,10 @@
 //! Connects the receivers of alerts with the node, and carries out `tanist alerts test`.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 
 use futures::future::join_all;
 use tokio::sync::{mpsc, watch};
 
-use super::render;
 use crate::adapters::clock;
 use crate::adapters::ledger::LedgerHandle;
 use crate::adapters::notifier::{
@@ -14,7 +12,7 @@ use crate::adapters::notifier::{
 };
 use crate::api::cli::OutputFormat;
 use crate::api::exit::{CommandError, ExitStatus};
-use crate::api::terminal;
+use crate::api::query::OutputStyle;
 use crate::config::Settings;
 use crate::config::sections::AlertsSection;
 use crate::ports::PeerMessage;
@@ -129,18 +127,11 @@ pub(super) async fn run_test(
     settings: &Settings,
     level: AlertLevel,
     output: OutputFormat,
-    out: &mut impl Write,
 ) -> anyhow::Result<ExitStatus> {
     let results = test(&settings.alerts, level).await;
     if results.is_empty() {
         let message = "no receiver is set up: set alerts.alertmanager.urls, for example".to_owned();
         return Err(CommandError { status: ExitStatus::Usage, message }.into());
     }
-    let answer = OperatorResponse::AlertsTested(results);
-    let text = match output {
-        OutputFormat::Table => render::answer(&answer, terminal::stdout_style()),
-        OutputFormat::Json => render::json::answer(&answer)?,
-    };
-    write!(out, "{text}")?;
-    Ok(ExitStatus::of_answer(&answer))
+    OutputStyle::for_stdout(output).print(&OperatorResponse::AlertsTested(results), &mut std::io::stdout())
 }

@@ -15,11 +15,11 @@ use super::node::stop_signal;
 use super::simulated_nodes::{SimulatedNodes, access};
 use crate::adapters::clock;
 use crate::api::cli::OutputFormat;
-use crate::api::demo::DemoOptions;
 use crate::api::exit::ExitStatus;
 use crate::api::http::{HttpServer, PageUnavailable};
 use crate::api::page::demo::{DemoPage, router};
 use crate::api::people::People;
+use crate::api::simulate::DemoArguments;
 use crate::api::terminal;
 use tanist_sim::demo::{Demo, DemoReply, DemoView};
 
@@ -41,7 +41,7 @@ const QUEUED_COMMANDS_MAX: usize = 16;
 /// Runs the demo until `q` or Ctrl+C. Without a terminal, the end of the input does not end it. Returns [`ExitStatus::No`]
 /// if an invariant was violated.
 pub(super) async fn run_demo(
-    show: DemoOptions,
+    show: DemoArguments,
     output: OutputFormat,
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {

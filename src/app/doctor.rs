@@ -11,8 +11,7 @@ use crate::adapters::kafka::wire::{
 use crate::api::cli::OutputFormat;
 use crate::api::client::ApiAddress;
 use crate::api::exit::{CommandError, ExitStatus};
-use crate::api::query::{ApiEndpoint, ask_status};
-use crate::api::terminal;
+use crate::api::query::{ApiEndpoint, OutputStyle, ask_status};
 use crate::config::Settings;
 use tanist_core::decide::policy::Mode;
 use tanist_core::kafka::ReplicationFactorChange;
@@ -85,12 +84,7 @@ pub(super) async fn run(
     let known = CheckupSettings { mode, mode_source, timeout: settings.policy.detect.timeout };
     let checkup = check(&kafka, &connection, cluster, known, Rights::ReadWrite).await;
     let answer = OperatorResponse::Checkup(Box::new(checkup.into()));
-    let text = match output {
-        OutputFormat::Table => render::answer(&answer, terminal::stdout_style()),
-        OutputFormat::Json => render::json::answer(&answer)?,
-    };
-    write!(std::io::stdout(), "{text}")?;
-    Ok(ExitStatus::of_answer(&answer))
+    OutputStyle::for_stdout(output).print(&answer, &mut std::io::stdout())
 }
 
 /// Returns what a running node can do on its cluster, or `None` if Kafka does not answer soon. People wait for it, and need

@@ -12,7 +12,7 @@ use super::TemporaryFolder;
 use crate::api::cli::{ExistingFiles, OutputFormat};
 use crate::api::exit::{CommandError, ExitStatus};
 use crate::config::import::{Imported, NewFile, Sources, import};
-use crate::config::{self, Loaded};
+use crate::config::{self, Settings};
 use tanist_text::render;
 
 /// In bytes. Truststores with all public authorities have about 200 KiB.
@@ -51,7 +51,7 @@ fn import_file(file: &Path, secrets: &Path, existing: ExistingFiles) -> anyhow::
 
 /// Returns settings for a cluster that the command line names, as in Kafka's own tools. Keep the folder as long as the
 /// settings are used.
-pub(super) fn settings_of(servers: &str, properties: Option<&Path>) -> anyhow::Result<(Loaded, TemporaryFolder)> {
+pub(super) fn settings_of(servers: &str, properties: Option<&Path>) -> anyhow::Result<(Settings, TemporaryFolder)> {
     let folder = TemporaryFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4())));
     let imported = properties.map(|file| import_file(file, &folder.0, ExistingFiles::Keep)).transpose()?;
     let login = imported.map(|imported| imported.settings).unwrap_or_default();

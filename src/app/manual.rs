@@ -13,8 +13,7 @@ use crate::api::exit::ExitStatus;
 const PROGRAM: &str = "tanist";
 
 pub(super) fn write_completions(shell: Shell, to: &mut dyn Write) -> ExitStatus {
-    let mut to = to;
-    clap_complete::generate(shell, &mut Arguments::command(), PROGRAM, &mut to);
+    clap_complete::generate(shell, &mut Arguments::command(), PROGRAM, to);
     ExitStatus::Yes
 }
 

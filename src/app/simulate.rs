@@ -24,23 +24,24 @@ const SECONDS_PER_HOUR: u64 = 3600;
 /// Runs a simulation. Returns [`ExitStatus::No`] if an invariant or an expectation failed.
 pub(super) async fn simulate(what: Simulation, output: OutputFormat, to: &mut dyn Write) -> anyhow::Result<ExitStatus> {
     match what {
-        Simulation::Scenario { file, output: answers } => scenario(&file, answers, (output, to)),
+        Simulation::Scenario { file, output: answers } => scenario(&file, answers, output, to),
         Simulation::Demo(show) => run_demo(show, output, to).await,
-        Simulation::InjectedBugs { folder, seeds, duration: span, report: page } => {
+        Simulation::InjectedBugs { folder, seeds, span, report: page } => {
             let before = page.as_deref().and_then(|page| std::fs::read_to_string(page).ok());
             let known = before.and_then(|page| parse_page(&page)).unwrap_or_default();
             let scan = BugScan { scenarios: read_scenarios(&folder)?, seeds, span, previous: known };
-            run_injected_bugs(&scan, page.as_deref(), (output, to))
+            run_injected_bugs(&scan, page.as_deref(), output, to)
         }
-        Simulation::RandomTimeline { plan } => print_random_timeline(&plan, (output, to)),
-        Simulation::Random { plan, seeds, save } => run_random(&plan, seeds, save.as_deref(), (output, to)),
+        Simulation::RandomTimeline(world) => print_random_timeline(&world, output, to),
+        Simulation::Random { world, seeds, save } => run_random(&world, seeds, save.as_deref(), output, to),
     }
 }
 
 fn scenario(
     file: &Path,
     answers: ScenarioOutput,
-    (output, to): (OutputFormat, &mut dyn Write),
+    output: OutputFormat,
+    to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
     let text = std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
     let began = clock::now();
@@ -58,7 +59,7 @@ fn scenario(
             write!(to, "{}", played.text)?;
         }
         (ScenarioOutput::WithSummary | ScenarioOutput::TimelineOnly, OutputFormat::Json) => {
-            scenario_json(file, &played, (took, course.and_then(RecordedRun::compare)), to)?;
+            scenario_json(file, &played, took, course.and_then(RecordedRun::compare), to)?;
         }
         (ScenarioOutput::RewriteFile, OutputFormat::Table | OutputFormat::Json) => {
             std::fs::write(file, &played.text).with_context(|| format!("cannot write {}", file.display()))?;
@@ -92,7 +93,8 @@ fn first_difference<'a>(text: &str, played: &'a str) -> Option<(usize, &'a str)>
 fn scenario_json(
     file: &Path,
     played: &ScenarioResult,
-    (took, compared): (Duration, Option<Comparison>),
+    took: Duration,
+    compared: Option<Comparison>,
     to: &mut dyn Write,
 ) -> anyhow::Result<()> {
     let value = serde_json::json!({
@@ -116,7 +118,8 @@ fn scenario_json(
 fn run_injected_bugs(
     scan: &BugScan,
     file: Option<&Path>,
-    (output, to): (OutputFormat, &mut dyn Write),
+    output: OutputFormat,
+    to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
     let (mut rows, mut missed) = (Vec::new(), 0_u32);
     for bug in InjectedBug::ALL {
@@ -182,10 +185,7 @@ fn read_scenarios(folder: &Path) -> anyhow::Result<Scenarios> {
     Ok(found)
 }
 
-fn print_random_timeline(
-    plan: &RandomWorld,
-    (output, to): (OutputFormat, &mut dyn Write),
-) -> anyhow::Result<ExitStatus> {
+fn print_random_timeline(plan: &RandomWorld, output: OutputFormat, to: &mut dyn Write) -> anyhow::Result<ExitStatus> {
     if output == OutputFormat::Json {
         let what = "--timeline prints a scenario, not JSON: remove --timeline or `-o json`".to_owned();
         return Err(CommandError { status: ExitStatus::Usage, message: what }.into());
@@ -199,7 +199,8 @@ fn run_random(
     plan: &RandomWorld,
     seeds: u64,
     save: Option<&Path>,
-    (output, to): (OutputFormat, &mut dyn Write),
+    output: OutputFormat,
+    to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
     for seed in (0..seeds).map(|more| plan.seed.wrapping_add(more)) {
         let plan = RandomWorld { seed, ..plan.clone() };

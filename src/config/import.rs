@@ -13,11 +13,9 @@ use tanist_model::setting::{Presence, SettingValue as _};
 use super::HostPort;
 use super::print::toml_text;
 use super::rules::security_rules;
-use super::sections::{ListenerSecurity, SecurityProtocol};
+use super::sections::{BROKERS_SECURITY, ListenerSecurity, SecurityProtocol};
 use key_files::{Block, OpenPkcs12};
-use login_module::LoginModule;
-
-const BROKERS: &str = "kafka.brokers_security";
+use login_module::LoginOptions;
 
 /// Properties that can contain references such as `${env:NAME}` and that Tanist needs.
 const NEEDED_PREFIXES: [&str; 4] = ["bootstrap.", "security.protocol", "sasl.", "ssl."];
@@ -83,8 +81,7 @@ struct Import<'a> {
     values: BTreeMap<String, String>,
     used: BTreeSet<String>,
     sources: &'a Sources<'a>,
-    /// The path of each new file begins with this text.
-    file_prefix: PathBuf,
+    folder: &'a Path,
     files: Vec<NewFile>,
     to_do: Vec<String>,
     problems: Vec<String>,
@@ -98,15 +95,14 @@ pub fn import(content: &[u8], folder: &Path, sources: &Sources<'_>) -> Result<Im
                        security.protocol=SASL_SSL, not YAML";
         return Err(ImportError { problems: vec![problem.to_owned()] });
     }
-    let file_prefix = folder.join("kafka");
     let (used, files, to_do, problems) = (BTreeSet::new(), Vec::new(), Vec::new(), Vec::new());
-    let mut import = Import { values, used, sources, file_prefix, files, to_do, problems };
+    let mut import = Import { values, used, sources, folder, files, to_do, problems };
 
     let mut settings = import.addresses();
     let security = import.security();
     settings.push_str(&section_text(&security));
     if import.problems.is_empty() {
-        let broken = security_rules(BROKERS, &security);
+        let broken = security_rules(&security);
         import.problems.extend(broken.into_iter().map(|(name, reason)| format!("{name}: {reason}")));
     }
     if !import.problems.is_empty() {
@@ -137,7 +133,7 @@ fn read_values(content: &[u8], sources: &Sources<'_>) -> Result<BTreeMap<String,
 /// Prints the settings that differ from their defaults.
 fn section_text(security: &ListenerSecurity) -> String {
     let mut text = String::new();
-    for entry in security.clone().entries(BROKERS) {
+    for entry in security.clone().entries(BROKERS_SECURITY) {
         let is_default = entry.presence == Presence::HasDefault && entry.value == entry.example;
         if entry.name.ends_with(".protocol") || !(is_default || entry.value.is_null()) {
             text.push_str(&format!("{} = {}\n", entry.name, toml_text(&entry.value)));
@@ -179,9 +175,7 @@ impl Import<'_> {
     }
 
     fn add_file(&mut self, suffix: &str, content: String, description: String) -> PathBuf {
-        let mut path = self.file_prefix.clone().into_os_string();
-        path.push(suffix);
-        let path = PathBuf::from(path);
+        let path = self.folder.join(format!("kafka{suffix}"));
         self.files.push(NewFile { path: path.clone(), content, description });
         path
     }
@@ -331,11 +325,9 @@ impl Import<'_> {
                 ));
             }
         }
-        let module = match self.value("sasl.jaas.config") {
-            None => LoginModule::default(),
-            Some(text) => LoginModule::parse(&text)?,
-        };
-        if module.options.get("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
+        let module =
+            self.value("sasl.jaas.config").as_deref().map(login_module::parse).transpose()?.unwrap_or_default();
+        if module.get("tokenauth").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
             return Err(
                 "sasl.jaas.config contains a delegation token (tokenauth), which Tanist does not support because it \
                  expires: create a SCRAM user for Tanist and use its password"
@@ -364,7 +356,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    fn add_oauth(&mut self, module: &LoginModule, security: &mut ListenerSecurity) -> Result<(), String> {
+    fn add_oauth(&mut self, module: &LoginOptions, security: &mut ListenerSecurity) -> Result<(), String> {
         let url = self.value("sasl.oauthbearer.token.endpoint.url").ok_or(
             "sasl.oauthbearer.token.endpoint.url is missing: set it to the address at which the identity provider \
              issues tokens",
@@ -373,7 +365,6 @@ impl Import<'_> {
         security.oauth_urlencode =
             self.value("sasl.oauthbearer.header.urlencode").is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let extensions = module
-            .options
             .iter()
             .filter_map(|(name, value)| Some((name.strip_prefix("extension_")?.to_owned(), value.clone())));
         security.oauth_extensions = extensions.collect();
@@ -384,7 +375,7 @@ impl Import<'_> {
                 .ok_or("sasl.oauthbearer.extensions is not valid: write it as NAME=VALUE,NAME=VALUE")?;
             security.oauth_extensions.insert(name.trim().to_owned(), value.trim().to_owned());
         }
-        if module.options.keys().any(|name| name.starts_with("ssl.truststore.")) {
+        if module.keys().any(|name| name.starts_with("ssl.truststore.")) {
             self.to_do.push(
                 "Set oauth.tls.ca to a PEM file with the certificate of the identity provider's authority. Tanist does \
                  not import the truststore in sasl.jaas.config."
@@ -409,8 +400,8 @@ impl Import<'_> {
     }
 
     /// Returns a part of the login. As in Kafka, properties of their own take precedence over `sasl.jaas.config`.
-    fn login_option(&mut self, module: &LoginModule, name: &str, keys: &[&str]) -> Option<String> {
-        self.first(keys).map(|(_, value)| value).or_else(|| module.options.get(name).cloned())
+    fn login_option(&mut self, module: &LoginOptions, name: &str, keys: &[&str]) -> Option<String> {
+        self.first(keys).map(|(_, value)| value).or_else(|| module.get(name).cloned())
     }
 
     fn add_user(&mut self, security: &mut ListenerSecurity, user: String, password: String) {

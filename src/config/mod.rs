@@ -52,23 +52,16 @@ struct Written {
     value: Result<Json, String>,
 }
 
-/// Valid settings, and where they were written.
-#[derive(Debug)]
-pub struct Loaded {
-    pub settings: Settings,
-    written: Vec<Written>,
-}
+/// The name and the value of an environment variable.
+type Variable = (OsString, OsString);
 
 /// Reads a settings file and applies the environment variables.
-pub fn load(file: &Path, variables: impl IntoIterator<Item = (OsString, OsString)>) -> Result<Loaded, ConfigError> {
-    parse_needed(&file.display().to_string(), &read_file(file)?, variables, |_| true)
+pub fn load(file: &Path, variables: impl IntoIterator<Item = Variable>) -> Result<Settings, ConfigError> {
+    parse(&file.display().to_string(), &read_file(file)?, variables)
 }
 
 /// Like [`load`], but only the settings of Kafka must be there. The other settings have their defaults or examples.
-pub fn load_kafka(
-    file: &Path,
-    variables: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<Loaded, ConfigError> {
+pub fn load_kafka(file: &Path, variables: impl IntoIterator<Item = Variable>) -> Result<Settings, ConfigError> {
     parse_kafka(&file.display().to_string(), &read_file(file)?, variables)
 }
 
@@ -76,21 +69,20 @@ pub fn load_kafka(
 pub fn parse_kafka(
     file: &str,
     text: &str,
-    variables: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<Loaded, ConfigError> {
-    parse_needed(file, text, variables, |name| name.starts_with("kafka."))
+    variables: impl IntoIterator<Item = Variable>,
+) -> Result<Settings, ConfigError> {
+    Ok(parse_needed(file, text, variables, |name| name.starts_with("kafka."))?.0)
 }
 
 /// Loads the settings, and tries to read every file that they name. Other commands do without, because not everybody may
 /// read the secrets.
-pub fn check(file: &Path, variables: impl IntoIterator<Item = (OsString, OsString)>) -> Result<Loaded, ConfigError> {
-    let loaded = load(file, variables)?;
-    let mut settings = loaded.settings.clone();
+pub fn check(file: &Path, variables: impl IntoIterator<Item = Variable>) -> Result<(), ConfigError> {
+    let (mut settings, written) = parse_needed(&file.display().to_string(), &read_file(file)?, variables, |_| true)?;
     let mut problems = Vec::new();
     for entry in settings.entries().into_iter().filter(|entry| names_file(&entry.name)) {
         let Some(path) = entry.value.as_str() else { continue };
         let result = File::open(path).and_then(|mut file| file.read(&mut [0]));
-        if let (Err(error), Some(item)) = (result, loaded.written.iter().rfind(|item| item.name == entry.name)) {
+        if let (Err(error), Some(item)) = (result, written.iter().rfind(|item| item.name == entry.name)) {
             problems.push(Problem {
                 location: item.location.clone(),
                 setting: Some(entry.name),
@@ -99,7 +91,7 @@ pub fn check(file: &Path, variables: impl IntoIterator<Item = (OsString, OsStrin
             });
         }
     }
-    if problems.is_empty() { Ok(loaded) } else { Err(ConfigError { problems }) }
+    if problems.is_empty() { Ok(()) } else { Err(ConfigError { problems }) }
 }
 
 /// Returns whether the value of this setting is the path of a file that Tanist reads.
@@ -118,21 +110,17 @@ fn read_file(file: &Path) -> Result<String, ConfigError> {
 }
 
 /// Reads settings from text. Errors call the text `file`.
-pub fn parse(
-    file: &str,
-    text: &str,
-    variables: impl IntoIterator<Item = (OsString, OsString)>,
-) -> Result<Settings, ConfigError> {
-    parse_needed(file, text, variables, |_| true).map(|loaded| loaded.settings)
+fn parse(file: &str, text: &str, variables: impl IntoIterator<Item = Variable>) -> Result<Settings, ConfigError> {
+    Ok(parse_needed(file, text, variables, |_| true)?.0)
 }
 
-/// `is_needed` says which of the required settings must be there.
+/// Returns valid settings, and where they were written. `is_needed` says which of the required settings must be there.
 fn parse_needed(
     file: &str,
     text: &str,
-    variables: impl IntoIterator<Item = (OsString, OsString)>,
+    variables: impl IntoIterator<Item = Variable>,
     is_needed: impl Fn(&str) -> bool,
-) -> Result<Loaded, ConfigError> {
+) -> Result<(Settings, Vec<Written>), ConfigError> {
     let mut settings = Settings::example();
     let mut entries = settings.entries();
     let names: Vec<String> = entries.iter().map(|entry| entry.name.clone()).collect();
@@ -167,7 +155,7 @@ fn parse_needed(
             reason: reason.to_owned(),
         }));
     }
-    if problems.is_empty() { Ok(Loaded { settings, written }) } else { Err(ConfigError { problems }) }
+    if problems.is_empty() { Ok((settings, written)) } else { Err(ConfigError { problems }) }
 }
 
 /// Returns the settings in the text, in their order.

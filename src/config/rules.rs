@@ -9,16 +9,10 @@ use tanist_model::ids::NodeId;
 use tanist_model::login::SaslMechanism;
 
 use super::host_port::HostPort;
-use super::sections::{ListenerSecurity, Settings};
+use super::sections::{BROKERS_SECURITY, ListenerSecurity, Settings};
 
 /// Returns the name of a setting for each broken rule, and what to do.
 pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
-    let mut broken = rules_between_sections(settings);
-    broken.extend(security_rules("kafka.brokers_security", &settings.brokers_security));
-    broken
-}
-
-fn rules_between_sections(settings: &Settings) -> Vec<(String, &'static str)> {
     let Settings { node, peers, alerts, llm, api, http, .. } = settings;
     let ids: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
     let addresses: BTreeSet<&HostPort> = peers.iter().map(|peer| &peer.address).collect();
@@ -65,10 +59,14 @@ fn rules_between_sections(settings: &Settings) -> Vec<(String, &'static str)> {
         (pagerduty_url_problem.is_some(), "alerts.pagerduty.url", pagerduty_url_problem.unwrap_or_default()),
         (alertmanager_problem.is_some(), "alerts.alertmanager.urls", alertmanager_problem.unwrap_or_default()),
     ];
-    rules.into_iter().filter(|(is_broken, ..)| *is_broken).map(|(_, name, reason)| (name.to_owned(), reason)).collect()
+    let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
+    broken
+        .map(|(_, name, reason)| (name.to_owned(), reason))
+        .chain(security_rules(&settings.brokers_security))
+        .collect()
 }
 
-pub(super) fn security_rules(section: &str, security: &ListenerSecurity) -> Vec<(String, &'static str)> {
+pub(super) fn security_rules(security: &ListenerSecurity) -> Vec<(String, &'static str)> {
     let ListenerSecurity { protocol, tls_ca, tls_cert, tls_key, sasl_mechanism, sasl_user, sasl_password_file, .. } =
         security;
     let has_tls_files = count_files([tls_ca, tls_cert, tls_key]) != 0;
@@ -103,7 +101,7 @@ pub(super) fn security_rules(section: &str, security: &ListenerSecurity) -> Vec<
         (token_url_problem.is_some(), "oauth.token_url", token_url_problem.unwrap_or_default()),
     ];
     let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
-    broken.map(|(_, key, reason)| (format!("{section}.{key}"), reason)).collect()
+    broken.map(|(_, key, reason)| (format!("{BROKERS_SECURITY}.{key}"), reason)).collect()
 }
 
 fn count_files(files: [&Option<PathBuf>; 3]) -> usize {

@@ -88,6 +88,9 @@ pub enum PersonClaim {
     Sub,
 }
 
+/// The beginning of the names of all settings in [`ListenerSecurity`].
+pub(super) const BROKERS_SECURITY: &str = "kafka.brokers_security";
+
 const PEERS_HELP: &str = "\
 The three Tanist nodes, each with the address at which the other two reach it. Use the same list in all three files.";
 
@@ -152,7 +155,7 @@ impl Settings {
         let mut entries = self.node.entries("node");
         entries.push(peers);
         entries.extend(self.kafka.entries("kafka"));
-        entries.extend(self.brokers_security.entries("kafka.brokers_security"));
+        entries.extend(self.brokers_security.entries(BROKERS_SECURITY));
         entries.extend(self.policy.entries());
         entries.extend(self.alerts.entries("alerts"));
         entries.extend(self.llm.entries("llm"));

@@ -294,7 +294,7 @@ fn section_kafka_is_enough_to_ask_kafka() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("kafka.toml");
     std::fs::write(&file, "[kafka]\nbootstrap.servers = \"kafka-1:9092\"\n").unwrap();
-    let settings = load_kafka(&file, NO_VARIABLES).unwrap().settings;
+    let settings = load_kafka(&file, NO_VARIABLES).unwrap();
     assert_eq!(settings.kafka.bootstrap_servers, [HostPort::new("kafka-1", 9092)]);
     std::fs::write(&file, "[node]\nid = 1\n").unwrap();
     let error = load_kafka(&file, NO_VARIABLES).unwrap_err();

@@ -165,7 +165,7 @@ impl Testbed {
 
     /// Replays the decisions of this case from their audit records. Each one must give the same result.
     async fn decisions_are_repeatable(&self, loaded: &LoadedTopic) {
-        let policy = config::load(self.trio.config(1).unwrap(), []).unwrap().settings.policy;
+        let policy = config::load(self.trio.config(1).unwrap(), []).unwrap().policy;
         let mut decisions = 0;
         for entry in self.records(1, loaded).await {
             let Body::Decided(decision) = &entry.record.body else { continue };

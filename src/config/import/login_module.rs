@@ -8,11 +8,8 @@ const KNOWN_CLASSES: [&str; 3] = ["PlainLoginModule", "ScramLoginModule", "OAuth
 const KNOWN_OPTIONS: [&str; 8] =
     ["username", "password", "tokenauth", "clientId", "clientSecret", "scope", "extension_", "ssl."];
 
-/// The options of a login module.
-#[derive(Default)]
-pub(super) struct LoginModule {
-    pub(super) options: BTreeMap<String, String>,
-}
+/// The options of a login module, by their names.
+pub(super) type LoginOptions = BTreeMap<String, String>;
 
 enum Token {
     Word(String),
@@ -22,41 +19,39 @@ enum Token {
     Invalid,
 }
 
-impl LoginModule {
-    /// Reads text such as `PlainLoginModule required username="tanist" password="secret";`.
-    ///
-    /// Refuses everything that it does not understand completely, because it can be a part of a password. Errors name the
-    /// last option that is known for sure, and no other part of the text.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let invalid = |place: &str| {
-            format!(
-                "sasl.jaas.config is not valid after \"{place}\": write CLASS required username=\"USER\" \
-                 password=\"PASSWORD\"; with quotation marks around each value, and remove options that Tanist does not \
-                 know"
-            )
-        };
-        let mut tokens = tokens(text).into_iter();
-        let Some(Token::Word(class)) = tokens.next() else { return Err(invalid("=")) };
-        check_class(&class)?;
-        let Some(Token::Word(_required)) = tokens.next() else { return Err(invalid("CLASS")) };
-        let mut place = "required";
-        let mut options = BTreeMap::new();
-        loop {
-            match tokens.next() {
-                Some(Token::Word(name)) => {
-                    let is_known =
-                        |known: &&&str| name == **known || known.ends_with(['_', '.']) && name.starts_with(**known);
-                    place = KNOWN_OPTIONS.iter().find(is_known).ok_or_else(|| invalid(place))?;
-                    let (Some(Token::Equals), Some(Token::Word(value))) = (tokens.next(), tokens.next()) else {
-                        return Err(invalid(place));
-                    };
-                    options.insert(name, value);
-                }
-                Some(Token::Semicolon) => {
-                    return if tokens.next().is_none() { Ok(Self { options }) } else { Err(invalid(place)) };
-                }
-                None | Some(Token::Equals | Token::Invalid) => return Err(invalid(place)),
+/// Reads text such as `PlainLoginModule required username="tanist" password="secret";`.
+///
+/// Refuses everything that it does not understand completely, because it can be a part of a password. Errors name the
+/// last option that is known for sure, and no other part of the text.
+pub(super) fn parse(text: &str) -> Result<LoginOptions, String> {
+    let invalid = |place: &str| {
+        format!(
+            "sasl.jaas.config is not valid after \"{place}\": write CLASS required username=\"USER\" \
+             password=\"PASSWORD\"; with quotation marks around each value, and remove options that Tanist does not \
+             know"
+        )
+    };
+    let mut tokens = tokens(text).into_iter();
+    let Some(Token::Word(class)) = tokens.next() else { return Err(invalid("=")) };
+    check_class(&class)?;
+    let Some(Token::Word(_required)) = tokens.next() else { return Err(invalid("CLASS")) };
+    let mut place = "required";
+    let mut options = BTreeMap::new();
+    loop {
+        match tokens.next() {
+            Some(Token::Word(name)) => {
+                let is_known =
+                    |known: &&&str| name == **known || known.ends_with(['_', '.']) && name.starts_with(**known);
+                place = KNOWN_OPTIONS.iter().find(is_known).ok_or_else(|| invalid(place))?;
+                let (Some(Token::Equals), Some(Token::Word(value))) = (tokens.next(), tokens.next()) else {
+                    return Err(invalid(place));
+                };
+                options.insert(name, value);
             }
+            Some(Token::Semicolon) => {
+                return if tokens.next().is_none() { Ok(options) } else { Err(invalid(place)) };
+            }
+            None | Some(Token::Equals | Token::Invalid) => return Err(invalid(place)),
         }
     }
 }
@@ -122,8 +117,8 @@ mod tests {
 
     #[test]
     fn quoted_options_can_contain_any_character() {
-        let module = LoginModule::parse(r#"a.PlainLoginModule required username=tanist password="a\"b;c=d\\ /'";"#);
-        let options = module.unwrap().options;
+        let module = parse(r#"a.PlainLoginModule required username=tanist password="a\"b;c=d\\ /'";"#);
+        let options = module.unwrap();
         assert_eq!((options["username"].as_str(), options["password"].as_str()), ("tanist", r#"a"b;c=d\ /'"#));
     }
 
@@ -143,7 +138,7 @@ mod tests {
             "secret; b.PlainLoginModule required;",
         ] {
             let text = format!("a.PlainLoginModule required username=\"tanist\" password={value}");
-            let error = LoginModule::parse(&text).err().unwrap_or_default();
+            let error = parse(&text).err().unwrap_or_default();
             assert!(error.contains("after \"password\""), "{value}: {error}");
             assert!(!error.contains("cret"), "{value}: {error}");
         }
