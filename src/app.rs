@@ -28,6 +28,8 @@ mod request_handler;
 mod servers;
 mod simulate;
 mod simulated_nodes;
+#[cfg(test)]
+mod test_parts;
 
 use std::ffi::OsString;
 use std::io::Write;

@@ -16,7 +16,7 @@ use crate::api::exit::ExitStatus;
 use tanist_model::ids::NodeId;
 use tanist_text::render;
 
-const AUTHORITY: &str = "ca.crt";
+pub(super) const AUTHORITY: &str = "ca.crt";
 const AUTHORITY_KEY: &str = "ca.key";
 
 const AUTHORITY_YEARS: i16 = 20;
@@ -106,18 +106,6 @@ fn write(file: &Path, text: &str) -> anyhow::Result<()> {
         .and_then(|mut open| open.write_all(text.as_bytes()))
         .and_then(|()| fs::rename(&new, file))
         .with_context(|| format!("cannot write {}", file.display()))
-}
-
-/// Returns the certificate of a node. All tests share one authority.
-#[cfg(test)]
-pub(super) fn test_certificates(node: NodeId) -> crate::adapters::peers::TlsFiles {
-    static FOLDER: std::sync::LazyLock<tempfile::TempDir> = std::sync::LazyLock::new(|| {
-        let folder = tempfile::tempdir().unwrap();
-        create(&["localhost"; 3].map(str::to_owned), folder.path(), OutputFormat::Table, &mut Vec::new()).unwrap();
-        folder
-    });
-    let file = |kind: &str| FOLDER.path().join(format!("{}.{kind}", certificate_name(node)));
-    crate::adapters::peers::TlsFiles { ca: FOLDER.path().join(AUTHORITY), certificate: file("crt"), key: file("key") }
 }
 
 #[cfg(test)]

@@ -132,10 +132,7 @@ impl History {
                 if head.extend(&next.bytes) != next.head {
                     return self.quarantine("its last record does not match the next record in the Raft log").await;
                 }
-                batch.push(new_record(
-                    ChainedRecord { index: next.head.index, bytes: next.bytes.clone(), hash: next.head.hash },
-                    &next.record,
-                ));
+                batch.push(new_record(next.head, next.bytes.clone(), &next.record));
                 (head, raft_index) = (next.head, Some(next.raft_index));
             } else {
                 break;
@@ -269,8 +266,7 @@ impl History {
                     .quarantine(&format!("the missing records that {from} sent belong to another history"))
                     .await;
             }
-            batch
-                .push(new_record(ChainedRecord { index: head.index, bytes: bytes.to_vec(), hash: head.hash }, &record));
+            batch.push(new_record(head, bytes.to_vec(), &record));
         }
         let raft_index = self.stored_raft_index;
         self.store(batch, head, raft_index).await;
@@ -302,10 +298,10 @@ fn notify_if_quarantined(rebuilt: &mpsc::Sender<()>, opened: &OpenedStore) {
     }
 }
 
-/// Returns a record as the audit log stores it.
-pub(super) fn new_record(link: ChainedRecord, record: &Record) -> NewRecord {
-    let keys = IndexKeys::from_record(link.index, record);
-    NewRecord { link, keys }
+/// Returns a record as the audit log stores it. `head` is the head of the chain after this record.
+pub(super) fn new_record(head: ChainHead, bytes: Vec<u8>, record: &Record) -> NewRecord {
+    let link = ChainedRecord { index: head.index, bytes, hash: head.hash };
+    NewRecord { link, keys: IndexKeys::from_record(head.index, record) }
 }
 
 #[cfg(test)]

@@ -71,10 +71,7 @@ impl HistoryReader {
             RequestBody::Why { question } => self.why(question, session_timeout).await,
             _ => return None,
         };
-        Some(answered.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot read the audit log; the request was refused");
-            OperatorResponse::Refused(RequestRefusal::AuditRebuilding)
-        }))
+        Some(answered.unwrap_or_else(history_unavailable))
     }
 
     /// Returns the problems of this node as full sentences for `tanist status`.
@@ -123,16 +120,11 @@ impl HistoryReader {
     ) -> Result<OperatorResponse, AuditError> {
         let records_max = usize::try_from(last).unwrap_or(usize::MAX);
         let select = incident.map_or(RecordFilter::All, RecordFilter::Incident);
-        let mut query = AuditQuery::newest_first(select, records_max);
-        if let Some(since) = since {
-            query = AuditQuery {
-                from: since,
-                limit: PageLimit { records_max, ..PageLimit::MAX },
-                ..AuditQuery::oldest_first(select)
-            };
-        }
-        let mut entries: Vec<AuditEntry> =
-            self.store.find(query).await?.links.into_iter().filter_map(decode_entry).collect();
+        let query = match since {
+            Some(from) => AuditQuery { from, ..oldest_first(select, records_max) },
+            None => AuditQuery::newest_first(select, records_max),
+        };
+        let mut entries: Vec<AuditEntry> = self.entries(query).await?.collect();
         entries.sort_by_key(|entry| entry.index);
         Ok(OperatorResponse::Records(entries))
     }
@@ -149,7 +141,9 @@ impl HistoryReader {
         let first = RecordIndex(from.0.max(1));
         let mut lines = Vec::new();
         if first.0 <= 1 {
-            lines.extend(self.header()?);
+            let header = ExportHeader::new(&self.cluster.0, ChainHead::GENESIS).to_line();
+            let header = header.map_err(|error| AuditError::Down { why: error.to_string() })?;
+            lines.push(String::from_utf8_lossy(&header).into_owned());
         }
         let limit = PageLimit { records_max: PageLimit::MAX.records_max, bytes_max: EXPORT_PAGE_BYTES_MAX };
         let page = self.store.find(AuditQuery::range(first, limit)).await?;
@@ -158,11 +152,19 @@ impl HistoryReader {
         Ok(OperatorResponse::ExportPage { lines, next })
     }
 
-    fn header(&self) -> Result<Option<String>, AuditError> {
-        let line = ExportHeader::new(&self.cluster.0, ChainHead::GENESIS).to_line();
-        let line = line.map_err(|error| AuditError::Down { why: error.to_string() })?;
-        Ok(Some(String::from_utf8_lossy(&line).into_owned()))
+    /// Returns the records of the first page of a query.
+    async fn entries(&self, query: AuditQuery) -> Result<impl Iterator<Item = AuditEntry> + use<>, AuditError> {
+        Ok(self.store.find(query).await?.links.into_iter().filter_map(decode_entry))
     }
+}
+
+fn oldest_first(filter: RecordFilter, records_max: usize) -> AuditQuery {
+    AuditQuery { limit: PageLimit { records_max, ..PageLimit::MAX }, ..AuditQuery::oldest_first(filter) }
+}
+
+pub(super) fn history_unavailable(error: AuditError) -> OperatorResponse {
+    tracing::warn!(%error, "cannot read the audit log; the request was refused");
+    OperatorResponse::Refused(RequestRefusal::AuditRebuilding)
 }
 
 /// Says which nodes must still join or leave the Raft group, so that it matches `peers`. Such differences exist

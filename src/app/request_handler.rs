@@ -8,13 +8,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::consumer_groups::groups_that_read;
 use super::event_recorder::{advise_timeouts, find_past_partition, list_events};
-use super::history_reader::HistoryReader;
+use super::history_reader::{HistoryReader, history_unavailable};
 use super::init::query_cluster_id;
 use super::kafka_access::KafkaAccess;
 use super::node_clock::NodeClock;
 use super::{alerts, doctor};
 use crate::adapters::language_model::LanguageModel;
-use crate::adapters::store::audit::AuditError;
 use crate::adapters::store::events::EventFiles;
 use crate::api::mcp::chat_tools;
 use crate::api::people::People;
@@ -31,7 +30,6 @@ use tanist_model::operator::chat::{Focus, ModelTurn, Sentence};
 use tanist_model::operator::event::{PastPartition, PastState};
 use tanist_model::operator::impact::Impact;
 use tanist_model::operator::incident::affected_topics;
-use tanist_model::operator::question::WhyQuestion;
 use tanist_model::operator::view::{PlanSummary, PlanView, StatusView};
 use tanist_model::operator::{
     AnswerFound, AnsweredBy, NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
@@ -181,30 +179,26 @@ impl RequestHandler {
     /// If a question is about a partition at a time, adds who led it then. If it is about a broker, adds why that leads more
     /// partitions than others. If it is about an incident, adds which consumer groups read the partitions.
     async fn with_leaders(&self, body: &RequestBody, mut answer: OperatorResponse) -> OperatorResponse {
-        if let RequestBody::Why { question } = body
-            && let OperatorResponse::Explained(explanation) = &mut answer
-            && let Some(broker) = question.only_broker()
+        let (RequestBody::Why { question }, OperatorResponse::Explained(explanation)) = (body, &mut answer) else {
+            return answer;
+        };
+        if let Some(broker) = question.only_broker()
             && let Some(view) = self.monitor.with(|monitor| monitor.leadership(broker))
         {
             add_leadership(explanation, &view);
         }
-        if let RequestBody::Why { question: WhyQuestion { incident: Some(incident), .. } } = body
-            && let OperatorResponse::Explained(explanation) = &mut answer
+        if let Some(incident) = question.incident
             && explanation.found == AnswerFound::Yes
-            && let OperatorResponse::ConsumerGroups(view) = self.consumer_groups(*incident).await
+            && let OperatorResponse::ConsumerGroups(view) = self.consumer_groups(incident).await
         {
             explanation.lines.push(format!("  consumer groups: {}", consumer_groups(&view)));
         }
-        if let RequestBody::Why { question: WhyQuestion { partition: Some(partition), moment: Some(at), .. } } = body
-            && let OperatorResponse::Explained(explanation) = &mut answer
+        if let Some((partition, at)) = question.partition.clone().zip(question.moment)
+            && let OperatorResponse::PastPartition(view) = self.past_partition(PastPartition { partition, at }).await
+            && let PastState::Known { .. } = view.state
         {
-            let past = PastPartition { partition: partition.clone(), at: *at };
-            if let OperatorResponse::PastPartition(view) = self.past_partition(past).await
-                && let PastState::Known { .. } = view.state
-            {
-                explanation.lines.insert(0, past_partition(&view));
-                explanation.found = AnswerFound::Yes;
-            }
+            explanation.lines.insert(0, past_partition(&view));
+            explanation.found = AnswerFound::Yes;
         }
         answer
     }
@@ -311,9 +305,4 @@ impl RequestHandler {
             Ok(Err(_)) | Err(_) => OperatorResponse::OutcomeUnknown,
         }
     }
-}
-
-fn history_unavailable(error: AuditError) -> OperatorResponse {
-    tracing::warn!(%error, "cannot read the audit log; the request was refused");
-    OperatorResponse::Refused(RequestRefusal::AuditRebuilding)
 }

@@ -34,7 +34,7 @@ use crate::config::{self, Settings};
 use crate::driver::{self, PendingRequest};
 use tanist_core::control::Now;
 use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::{ChainHead, ChainedRecord};
+use tanist_model::chain::ChainHead;
 use tanist_model::ids::{ClusterId, NodeId, Person};
 use tanist_model::operator::{OperatorResponse, UserRole};
 use tanist_model::tanist_setting::ChangedSettings;
@@ -143,7 +143,7 @@ impl SimulatedNodes {
         for record in demo.records_after(self.head.index) {
             let bytes = to_canonical_bytes(record)?;
             self.head = self.head.extend(&bytes);
-            batch.push(new_record(ChainedRecord { index: self.head.index, bytes, hash: self.head.hash }, record));
+            batch.push(new_record(self.head, bytes, record));
         }
         if !batch.is_empty() {
             self.audit.append(batch).await?;

@@ -1,19 +1,16 @@
 //! Tests how nodes fetch missing records, with channels in place of the network.
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::path::Path;
 
 use tempfile::TempDir;
 
 use super::*;
 use crate::adapters::ledger::SentFrames;
-use crate::adapters::store::audit::{AuditOptions, Identity, StoreCondition};
+use crate::app::test_parts::{audit_options, record};
 use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::ChainCheck;
-use tanist_model::ids::{ClusterId, Digest, Person, RequestId, Term};
-use tanist_model::record::{Body, RECORD_VERSION};
-use tanist_model::time::LogTime;
+use tanist_model::ids::{Person, RequestId};
+use tanist_model::record::Body;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -27,26 +24,12 @@ struct TestNode {
     kept: mpsc::UnboundedSender<HistoryUpdate>,
 }
 
-/// Record `n` of the history `name`.
-fn record(n: u64, name: &str) -> Record {
-    let body = Body::Paused { by: Person("olga".to_owned()), reason: format!("{name} {n}"), request: RequestId(7) };
-    Record {
-        version: RECORD_VERSION,
-        at: LogTime(n),
-        wall_ms: n,
-        written_by: NodeId(1),
-        term: Term(1),
-        policy: Digest([0; 32]),
-        incident: None,
-        body,
-    }
-}
-
 /// Returns the first `last` records of the history `name`.
 fn history(name: &str, last: u64) -> Vec<CommittedRecord> {
     let mut head = ChainHead::GENESIS;
     let kept = |n| {
-        let record = record(n, name);
+        let body = Body::Paused { by: Person("olga".to_owned()), reason: format!("{name} {n}"), request: RequestId(7) };
+        let record = record(n, body);
         let bytes = to_canonical_bytes(&record).unwrap();
         head = head.extend(&bytes);
         CommittedRecord { raft_index: RaftIndex(n + 10), head, bytes, record }
@@ -54,17 +37,12 @@ fn history(name: &str, last: u64) -> Vec<CommittedRecord> {
     (1..=last).map(kept).collect()
 }
 
-fn options(dir: &Path, node: u64) -> AuditOptions {
-    let identity = Identity { node: NodeId(node), cluster: ClusterId("cluster-1".to_owned()) };
-    AuditOptions { dir: dir.to_owned(), identity, answer_within: TIMEOUT }
-}
-
 impl TestNetwork {
     fn open() -> Self {
         Self { folder: tempfile::tempdir().unwrap(), inboxes: BTreeMap::new() }
     }
 
-    /// Starts a node that has stored `held` and knows that the records up to `committed` exist.
+    /// Starts a node that has stored `stored` and knows that the records up to `committed` exist.
     async fn start(
         &mut self,
         node: u64,
@@ -73,14 +51,9 @@ impl TestNetwork {
         committed: ChainHead,
     ) -> (TestNode, Courier) {
         let dir = self.folder.path().join(node.to_string());
-        let (store, opened) = AuditStore::open(options(&dir, node), ChainHead::GENESIS).await.unwrap();
+        let (store, opened) = AuditStore::open(audit_options(&dir, node), ChainHead::GENESIS).await.unwrap();
         assert_eq!(opened.condition, StoreCondition::Created);
-        let append = |kept: &CommittedRecord| {
-            super::new_record(
-                ChainedRecord { index: kept.head.index, bytes: kept.bytes.clone(), hash: kept.head.hash },
-                &kept.record,
-            )
-        };
+        let append = |kept: &CommittedRecord| new_record(kept.head, kept.bytes.clone(), &kept.record);
         let head = store.append(stored.iter().map(append).collect()).await.unwrap();
         let (outbox, ledger) = SentFrames::with_handle();
         let (kept, updates) = mpsc::unbounded_channel();
@@ -203,7 +176,7 @@ async fn audit_log_opens_once_its_folder_is_usable() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().join("audit");
     std::fs::write(&dir, "in the way").unwrap();
-    let store = AuditStore::new(options(&dir, 1));
+    let store = AuditStore::new(audit_options(&dir, 1));
     assert!(store.reopen(ChainHead::GENESIS).await.is_err());
     let opening = super::open_audit_log(&store, ChainHead::GENESIS, Duration::from_millis(1));
     let clear = async { std::fs::remove_file(&dir).unwrap() };

@@ -6,74 +6,21 @@ use std::path::Path;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::adapters::ledger::{self, LedgerOptions, RaftLedger};
-use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks};
-use crate::adapters::store::audit::{AuditOptions, Identity};
-use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
-use crate::app::certificates::test_certificates;
-use tanist_core::consensus::{Members, PeerOptions, RecoveredState};
-use tanist_model::canonical_json::to_canonical_bytes;
+use crate::adapters::ledger::RaftLedger;
+use crate::app::test_parts::{Links, chained, links, record, start_ledger, store};
 use tanist_model::chain::ChainCheck;
-use tanist_model::ids::{ClusterId, Digest, Term};
-use tanist_model::record::{Body, RECORD_VERSION};
-use tanist_model::time::LogTime;
+use tanist_model::record::Body;
 
 /// Enough to ask the other node several times.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn cluster() -> ClusterId {
-    ClusterId("cluster-1".to_owned())
-}
-
 /// Returns `count` records. Each `seed` gives a different history.
 fn records(seed: u64, count: u64) -> Vec<NewRecord> {
-    let mut head = ChainHead::GENESIS;
-    let record_at = |n: u64| {
-        let record = Record {
-            version: RECORD_VERSION,
-            at: LogTime(n),
-            wall_ms: seed + n,
-            written_by: NodeId(1),
-            term: Term(1),
-            policy: Digest([3; 32]),
-            incident: None,
-            body: Body::LeaderElected,
-        };
-        let bytes = to_canonical_bytes(&record).unwrap();
-        head = head.extend(&bytes);
-        new_record(ChainedRecord { index: head.index, bytes, hash: head.hash }, &record)
-    };
-    (0..count).map(record_at).collect()
+    chained(&(0..count).map(|n| record(seed + n, Body::LeaderElected)).collect::<Vec<_>>())
 }
 
 fn head_of(records: &[NewRecord]) -> ChainHead {
     records.iter().fold(ChainHead::GENESIS, |head, record| head.extend(&record.link.bytes))
-}
-
-async fn links(node: u64, peers: BTreeMap<NodeId, String>) -> (PeerLinks, mpsc::Receiver<LinkEvent>) {
-    let (events, inbound) = mpsc::channel(64);
-    let options = LinkOptions {
-        identity: PeerIdentity {
-            cluster: cluster(),
-            node: NodeId(node),
-            store_id: [u8::try_from(node).unwrap(); 16],
-            config_fingerprint: [0; 32],
-        },
-        listen: ([127, 0, 0, 1], 0).into(),
-        peers,
-        tls: test_certificates(NodeId(node)),
-        known_store_ids: BTreeMap::new(),
-    };
-    (PeerLinks::start(options, events).await.unwrap(), inbound)
-}
-
-async fn store(dir: &Path, node: u64, expected: ChainHead) -> (AuditStore, OpenedStore) {
-    let options = AuditOptions {
-        dir: dir.join("audit"),
-        identity: Identity { node: NodeId(node), cluster: cluster() },
-        answer_within: Duration::from_secs(60),
-    };
-    AuditStore::open(options, expected).await.unwrap()
 }
 
 struct Running {
@@ -88,22 +35,11 @@ struct Running {
 fn run(
     dir: &Path,
     node: u64,
-    (links, inbound): (PeerLinks, mpsc::Receiver<LinkEvent>),
+    links: Links,
     (store, opened): (AuditStore, OpenedStore),
     committed: ChainHead,
 ) -> Running {
-    let owner = StoreOwner { cluster: cluster(), node: NodeId(node) };
-    let raft = dir.join("raft");
-    let first = RecoveredState::bootstrap(Members::voters([1, 2].map(NodeId)));
-    RaftStore::init(&raft, &owner, [u8::try_from(node).unwrap(); 16], &first).unwrap();
-    let log = RaftStore::open(&raft, &owner).unwrap();
-    let wanted = [1, 2].map(NodeId).into();
-    let options = LedgerOptions {
-        peer: PeerOptions::new(NodeId(node), node),
-        recover_bytes_max: 1 << 20,
-        configured_members: wanted,
-    };
-    let started = ledger::start(options, log, links, inbound).unwrap();
+    let started = start_ledger(dir, node, 2, links);
     let (keep, kept) = mpsc::unbounded_channel();
     let (tell, rebuilt) = mpsc::channel(1);
     let peers = vec![NodeId(3 - node)];
@@ -113,7 +49,7 @@ fn run(
     Running { store, rebuilt, _kept: keep, _ledger: started.ledger, _task: task }
 }
 
-/// Starts two nodes. Node 1 has stored `held`. Node 2 uses the store `second` and knows about the records up to
+/// Starts two nodes. Node 1 has stored `stored`. Node 2 uses the store `second` and knows about the records up to
 /// `committed`.
 async fn two(
     dirs: [&Path; 2],

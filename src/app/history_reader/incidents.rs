@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::scan_back::ScanUntil;
-use super::{HistoryReader, decode_entry};
+use super::{HistoryReader, decode_entry, oldest_first};
 use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentsView, PageReport};
@@ -73,8 +73,7 @@ impl HistoryReader {
     /// Returns the first records of an incident and the newest ones, which contain its last failure and its end.
     pub(crate) async fn incident_records(&self, incident: IncidentId) -> Result<Vec<AuditEntry>, AuditError> {
         let filter = RecordFilter::Incident(incident);
-        let limit = PageLimit { records_max: INCIDENT_RECORDS_MAX, ..PageLimit::MAX };
-        let mut page = self.store.find(AuditQuery { limit, ..AuditQuery::oldest_first(filter) }).await?;
+        let mut page = self.store.find(oldest_first(filter, INCIDENT_RECORDS_MAX)).await?;
         if page.more {
             let from = page.links.last().map(|link| RecordIndex(link.index.0.saturating_add(1))).unwrap_or_default();
             let newest = AuditQuery { from, ..AuditQuery::newest_first(filter, INCIDENT_RECORDS_MAX) };

@@ -4,7 +4,6 @@ use super::scan_back::ScanUntil;
 use super::{HistoryReader, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_core::decide::review::apply_review;
-use tanist_model::chain::ChainedRecord;
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::view::{IncidentState, IncidentView, PlanState, PlanView};
 use tanist_model::operator::{AuditEntry, DigestPrefix, NotFound, OperatorResponse};
@@ -25,22 +24,14 @@ impl HistoryReader {
     ) -> Result<Vec<PlanView>, AuditError> {
         for view in &mut active {
             let link = self.store.get(view.decision_record).await?;
-            view.ruling = link.and_then(decode_decision).and_then(|(_, decision)| decision.ruling);
+            view.ruling = link.and_then(decode_entry).and_then(with_decision).and_then(|(_, decision)| decision.ruling);
             view.review = self.deciding_review(view.incident).await?;
         }
         for incident in incidents {
             let state = match &incident.state {
                 Some(IncidentState::WouldAct(_)) => PlanState::WouldAct,
                 Some(IncidentState::NoAction(Inaction::Held(_))) => PlanState::Held,
-                Some(
-                    IncidentState::NoAction(_)
-                    | IncidentState::InFlight(_)
-                    | IncidentState::PendingApproval(_)
-                    | IncidentState::Executed { .. },
-                )
-                | None => {
-                    continue;
-                }
+                _ => continue,
             };
             let newest_plan = self.newest_plan(incident.id, state).await?;
             active.extend(newest_plan.filter(|new| active.iter().all(|known| known.digest != new.digest)));
@@ -50,18 +41,16 @@ impl HistoryReader {
 
     /// Returns the newest doubt of the language model since the last failure, or else its newest review.
     async fn deciding_review(&self, incident: IncidentId) -> Result<Option<Box<Review>>, AuditError> {
-        let page =
-            self.store.find(AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX)).await?;
-        let bodies = page.links.into_iter().filter_map(decode_entry).map(|entry| entry.record.body);
+        let query = AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX);
+        let bodies = self.entries(query).await?.map(|entry| entry.record.body);
         let reviews = bodies.take_while(|body| !matches!(body, Body::FailedAgain(_)));
         let reviews = reviews.filter_map(|body| if let Body::Review(review) = body { Some(review) } else { None });
         Ok(reviews.min_by_key(|review| matches!(apply_review(review), ReviewOutcome::Proceed(_))))
     }
 
     async fn newest_plan(&self, incident: IncidentId, state: PlanState) -> Result<Option<PlanView>, AuditError> {
-        let page =
-            self.store.find(AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX)).await?;
-        let newest = page.links.into_iter().filter_map(decode_decision).find(|(_, decision)| decision.plan.is_some());
+        let query = AuditQuery::newest_first(RecordFilter::Incident(incident), INCIDENT_RECORDS_MAX);
+        let newest = self.entries(query).await?.filter_map(with_decision).find(|(_, decision)| decision.plan.is_some());
         Ok(newest.and_then(|(entry, decision)| plan_view(&entry, &decision, state)))
     }
 
@@ -99,8 +88,7 @@ impl HistoryReader {
     }
 }
 
-fn decode_decision(link: ChainedRecord) -> Option<(AuditEntry, Decision)> {
-    let entry = decode_entry(link)?;
+fn with_decision(entry: AuditEntry) -> Option<(AuditEntry, Decision)> {
     let Body::Decided(decision) = &entry.record.body else { return None };
     let decision = (**decision).clone();
     Some((entry, decision))

@@ -1,30 +1,21 @@
 //! Tests requests about the audit log through the API, with a real Raft log and a real store.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use tokio::sync::{mpsc, watch};
+use std::sync::Arc;
 
 use super::*;
-use crate::adapters::ledger::{self, Checkpoint, LedgerOptions, RaftLedger};
-use crate::adapters::peers::{LinkOptions, PeerIdentity, PeerLinks};
-use crate::adapters::store::audit::{AuditOptions, Identity, IndexKeys, NewRecord};
-use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
+use crate::adapters::ledger::{Checkpoint, RaftLedger};
 use crate::api::cli::{OutputFormat, Query};
 use crate::api::client::ApiAddress;
 use crate::api::exit::ExitStatus;
 use crate::api::query::{ApiEndpoint, OutputStyle, run_query};
 use crate::api::socket::tests::serve_in;
-use crate::app::certificates::test_certificates;
-use tanist_core::consensus::{Members, PeerOptions, RecoveredState};
-use tanist_model::canonical_json::to_canonical_bytes;
+use crate::app::test_parts::{chained, cluster, links, record, start_ledger, store};
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::fixture::PLAN;
-use tanist_model::ids::{Digest, Person, RaftIndex, RequestId, Term};
+use tanist_model::ids::{Person, RaftIndex, RequestId};
 use tanist_model::operator::view::{IncidentState, IncidentView, PlanState};
-use tanist_model::record::{Body, DecisionVerdict, Inaction, RECORD_VERSION, Record};
+use tanist_model::record::{Body, DecisionVerdict, Inaction, Record};
 use tanist_model::ruling::{Objection, Ruling};
-use tanist_model::time::LogTime;
 use tanist_text::render::Style;
 
 const ME: NodeId = NodeId(1);
@@ -32,7 +23,7 @@ const ME: NodeId = NodeId(1);
 /// A node that answers requests about its audit log. The other two nodes send nothing.
 struct TestNode {
     folder: tempfile::TempDir,
-    reader: std::sync::Arc<HistoryReader>,
+    reader: Arc<HistoryReader>,
     ledger_handle: LedgerHandle,
     heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
     head: ChainHead,
@@ -42,44 +33,16 @@ struct TestNode {
 impl TestNode {
     async fn with(records: &[Record]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let cluster = ClusterId("cluster-1".to_owned());
-        let (owner, incarnation) = (StoreOwner { cluster: cluster.clone(), node: ME }, [7; 16]);
-        let raft = folder.path().join("raft");
-        let voters = Members::voters([1, 2, 3].map(NodeId));
-        RaftStore::init(&raft, &owner, incarnation, &RecoveredState::bootstrap(voters)).unwrap();
-        let log = RaftStore::open(&raft, &owner).unwrap();
-        let (events, inbound) = mpsc::channel(16);
-        let links = LinkOptions {
-            identity: PeerIdentity {
-                cluster: cluster.clone(),
-                node: ME,
-                store_id: incarnation,
-                config_fingerprint: [0; 32],
-            },
-            listen: ([127, 0, 0, 1], 0).into(),
-            peers: BTreeMap::new(),
-            tls: test_certificates(ME),
-            known_store_ids: BTreeMap::new(),
-        };
-        let links = PeerLinks::start(links, events).await.unwrap();
-        let members = [1, 2, 3].map(NodeId).into();
-        let options =
-            LedgerOptions { peer: PeerOptions::new(ME, 1), recover_bytes_max: 1 << 20, configured_members: members };
-        let started = ledger::start(options, log, links, inbound).unwrap();
-        let options = AuditOptions {
-            dir: folder.path().join("audit"),
-            identity: Identity { node: ME, cluster: cluster.clone() },
-            answer_within: Duration::from_secs(60),
-        };
-        let (store, _created) = AuditStore::open(options, ChainHead::GENESIS).await.unwrap();
+        let started = start_ledger(folder.path(), ME.0, 3, links(ME.0, BTreeMap::new()).await);
+        let (store, _created) = store(folder.path(), ME.0, ChainHead::GENESIS).await;
         let head = store.append(chained(records)).await.unwrap();
         let (heads, heads_receiver) = watch::channel(BTreeMap::from([(ME, head)]));
-        let reader = HistoryReader::new(ME, vec![NodeId(2), NodeId(3)], cluster, store, heads_receiver);
+        let reader = HistoryReader::new(ME, vec![NodeId(2), NodeId(3)], cluster(), store, heads_receiver);
         let reader = HistoryReader { ledger: Some(started.handle.clone()), ..reader };
-        let reader = std::sync::Arc::new(reader);
-        let api_reader = std::sync::Arc::clone(&reader);
+        let reader = Arc::new(reader);
+        let api_reader = Arc::clone(&reader);
         let answer = move |request: tanist_model::operator::OperatorRequest| {
-            let reader = std::sync::Arc::clone(&api_reader);
+            let reader = Arc::clone(&api_reader);
             async move {
                 reader.answer(&request.body, DEFAULT_SESSION_TIMEOUT).await.unwrap_or(OperatorResponse::OutcomeUnknown)
             }
@@ -108,31 +71,6 @@ impl TestNode {
         let (status, text) = self.ask(RequestBody::AuditVerify).await;
         assert_eq!(status, ExitStatus::No, "{text}");
         assert!(text.contains("the audit log of n1 is DAMAGED (1 fault)") && text.contains(reason), "{text}");
-    }
-}
-
-fn chained(records: &[Record]) -> Vec<NewRecord> {
-    let mut head = ChainHead::GENESIS;
-    let append = |record: &Record| {
-        let bytes = to_canonical_bytes(record).unwrap();
-        head = head.extend(&bytes);
-        let keys = IndexKeys::from_record(head.index, record);
-        NewRecord { link: ChainedRecord { index: head.index, bytes, hash: head.hash }, keys }
-    };
-    records.iter().map(append).collect()
-}
-
-fn record(wall_ms: u64, body: Body) -> Record {
-    let (by, term, policy) = (ME, Term(1), Digest([3; 32]));
-    Record {
-        version: RECORD_VERSION,
-        at: LogTime(wall_ms),
-        wall_ms,
-        written_by: by,
-        term,
-        policy,
-        incident: None,
-        body,
     }
 }
 

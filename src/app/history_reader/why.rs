@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::scan_back::ScanUntil;
-use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry};
-use crate::adapters::store::audit::{AuditError, AuditQuery, PageLimit, RecordFilter};
+use super::{HistoryReader, RECENT_RECORDS_MAX, decode_entry, oldest_first};
+use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
 use tanist_model::ids::{IncidentId, PartitionId, RecordIndex};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::question::{Moment, NamedPartition, WhyQuestion};
@@ -31,7 +31,7 @@ impl HistoryReader {
         session_timeout: Duration,
     ) -> Result<OperatorResponse, AuditError> {
         let mut found = RecordsByIndex::new();
-        self.read_records(&mut found, AuditQuery::newest_first(RecordFilter::All, RECENT_RECORDS_MAX)).await?;
+        self.read_records(&mut found, recent_records(RecordFilter::All)).await?;
         let mut read_from = ReadFrom::from(found.keys().next().copied());
         let mut incidents: BTreeSet<IncidentId> = question.incident.into_iter().collect();
         if let Some(broker) = question.broker {
@@ -43,11 +43,7 @@ impl HistoryReader {
             }
         }
         for incident in incidents {
-            self.read_records(
-                &mut found,
-                AuditQuery::newest_first(RecordFilter::Incident(incident), RECENT_RECORDS_MAX),
-            )
-            .await?;
+            self.read_records(&mut found, recent_records(RecordFilter::Incident(incident))).await?;
         }
         // If the question also names an incident, broker or partition, the time only limits the answer.
         let only_moment = question.incident.is_none() && question.broker.is_none() && question.partition.is_none();
@@ -59,15 +55,13 @@ impl HistoryReader {
     }
 
     async fn read_records(&self, found: &mut RecordsByIndex, query: AuditQuery) -> Result<(), AuditError> {
-        let page = self.store.find(query).await?;
-        found.extend(page.links.into_iter().filter_map(decode_entry).map(|entry| (entry.index, entry.record)));
+        found.extend(self.entries(query).await?.map(|entry| (entry.index, entry.record)));
         Ok(())
     }
 
     async fn find_incidents(&self, filter: RecordFilter) -> Result<Vec<IncidentId>, AuditError> {
-        let page = self.store.find(AuditQuery::newest_first(filter, RECENT_RECORDS_MAX)).await?;
         let mut incidents = Vec::new();
-        for incident in page.links.into_iter().filter_map(decode_entry).filter_map(|entry| entry.record.incident) {
+        for incident in self.entries(recent_records(filter)).await?.filter_map(|entry| entry.record.incident) {
             if !incidents.contains(&incident) && incidents.len() < BROKER_INCIDENTS_MAX {
                 incidents.push(incident);
             }
@@ -89,25 +83,11 @@ impl HistoryReader {
         }
         let minute =
             RecordFilter::WallTime { from_ms: at, to_ms: at.saturating_add(render::MINUTE_MS).saturating_sub(1) };
-        self.read_records(
-            found,
-            AuditQuery {
-                limit: PageLimit { records_max: RECENT_RECORDS_MAX, ..PageLimit::MAX },
-                ..AuditQuery::oldest_first(minute)
-            },
-        )
-        .await?;
+        self.read_records(found, oldest_first(minute, RECENT_RECORDS_MAX)).await?;
         let after = RecordFilter::WallTime { from_ms: at.saturating_add(render::MINUTE_MS), to_ms: u64::MAX };
-        self.read_records(
-            found,
-            AuditQuery {
-                limit: PageLimit { records_max: LATER_RECORDS_MAX, ..PageLimit::MAX },
-                ..AuditQuery::oldest_first(after)
-            },
-        )
-        .await?;
+        self.read_records(found, oldest_first(after, LATER_RECORDS_MAX)).await?;
         let before = RecordFilter::WallTime { from_ms: 0, to_ms: at.saturating_sub(1) };
-        let page = self.store.find(AuditQuery::newest_first(before, RECENT_RECORDS_MAX)).await?;
+        let page = self.store.find(recent_records(before)).await?;
         let Some(oldest) = page.links.iter().map(|link| link.index).min() else { return Ok(ReadFrom::START) };
         found.extend(page.links.into_iter().filter_map(decode_entry).map(|entry| (entry.index, entry.record)));
         let patterns = STATE_RECORD_KINDS.map(|kind| format!("\"body\":{{\"{kind}\":"));
@@ -115,14 +95,8 @@ impl HistoryReader {
         let open: BTreeSet<IncidentId> = scan.entries.iter().filter_map(|entry| entry.record.incident).collect();
         found.extend(scan.entries.into_iter().map(|entry| (entry.index, entry.record)));
         for incident in open.into_iter().filter(|incident_id| is_open(*incident_id, at, found)).collect::<Vec<_>>() {
-            self.read_records(
-                found,
-                AuditQuery {
-                    to: oldest,
-                    ..AuditQuery::newest_first(RecordFilter::Incident(incident), RECENT_RECORDS_MAX)
-                },
-            )
-            .await?;
+            let query = AuditQuery { to: oldest, ..recent_records(RecordFilter::Incident(incident)) };
+            self.read_records(found, query).await?;
         }
         Ok(ReadFrom::from(Some(scan.read_from)))
     }
@@ -143,6 +117,10 @@ impl HistoryReader {
         }
         Ok(topics.into_iter().map(|topic| PartitionId { topic, number: name.number }).collect())
     }
+}
+
+fn recent_records(filter: RecordFilter) -> AuditQuery {
+    AuditQuery::newest_first(filter, RECENT_RECORDS_MAX)
 }
 
 fn topics_named<'a>(name: &str, records: impl Iterator<Item = &'a Record>) -> BTreeSet<tanist_model::ids::TopicId> {
