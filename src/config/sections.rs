@@ -88,6 +88,9 @@ pub enum PersonClaim {
     Sub,
 }
 
+/// The beginning of the names of all settings in [`ListenerSecurity`].
+pub(super) const BROKERS_SECURITY: &str = "kafka.brokers_security";
+
 const PEERS_HELP: &str = "\
 The three Tanist nodes, each with the address at which the other two reach it. Use the same list in all three files.";
 
@@ -95,6 +98,11 @@ impl Settings {
     /// Returns the settings that answers to questions depend on.
     pub fn answer_settings(&self) -> AnswerSettings {
         AnswerSettings { log_end_age_max: self.policy.limits.log_end_age_max, replicas_min: self.risks.replicas_min }
+    }
+
+    /// Returns the other two entries of `peers`.
+    pub fn other_peers(&self) -> impl Iterator<Item = &Peer> + Clone {
+        self.peers.iter().filter(|peer| peer.id != self.node.id)
     }
 
     /// Returns where people reach the other nodes from other machines, if they can. All nodes have the same HTTP port.
@@ -147,7 +155,7 @@ impl Settings {
         let mut entries = self.node.entries("node");
         entries.push(peers);
         entries.extend(self.kafka.entries("kafka"));
-        entries.extend(self.brokers_security.entries("kafka.brokers_security"));
+        entries.extend(self.brokers_security.entries(BROKERS_SECURITY));
         entries.extend(self.policy.entries());
         entries.extend(self.alerts.entries("alerts"));
         entries.extend(self.llm.entries("llm"));
@@ -195,7 +203,7 @@ settings! {
 }
 
 settings! {
-    /// How this node logs in to the brokers, or to the controllers.
+    /// How this node logs in to the brokers.
     pub struct ListenerSecurity {
         /// Protocol of the listener, as in Kafka's security.protocol: "PLAINTEXT", "SSL" (TLS), "SASL_PLAINTEXT" (login
         /// without encryption) or "SASL_SSL" (login over TLS).
