@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::policy::{METADATA_LAG_AGE_MAX, Policy};
-use super::readings::Readings;
+use super::readings::{BrokerLogEnds, Readings, per_replica};
 use tanist_model::ids::{BrokerId, NodeId};
-use tanist_model::observation::{BrokerObservation, LogEnd, ProbeError, ProbeKind, Report};
-use tanist_model::per_replica::PerReplica;
+use tanist_model::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
 use tanist_model::snapshot::{ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot};
 use tanist_model::time::{LogTime, Timestamp, truncate_to_ms};
 use tanist_model::topology::{PartitionSet, Topology};
@@ -33,33 +32,28 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         .filter(|(node, _)| inputs.voters.contains(node))
         .map(|(node, (arrived, report))| (*node, received_report(*node, inputs.now.since(*arrived), report)))
         .collect();
-    let topology = inputs.readings.topology.as_ref();
+    let readings = inputs.readings;
+    let topology = readings.topology.as_ref();
+    let controller = readings.controller.filter(|(_, at)| inputs.now.since(*at) <= METADATA_LAG_AGE_MAX);
     let mut snapshot = Snapshot {
         taken_at: inputs.log_time,
         taken_by: inputs.taken_by,
-        controller: recent_controller(inputs),
+        controller: controller.map(|(id, _)| id),
         reports,
         voters: inputs.voters.clone(),
         topology: topology.map_or_else(|| Arc::new(Topology::default()), |current| Arc::clone(&current.topology)),
         topology_age: truncate_to_ms(topology.map_or(Duration::MAX, |current| inputs.now.since(current.confirmed_at))),
         topology_sources: topology.map(|current| current.sources.clone()).unwrap_or_default(),
-        loads: loads(inputs.readings),
-        log_ends: PerReplica::default(),
-        records_in_per_sec: PerReplica::default(),
-        bytes_in_per_sec: PerReplica::default(),
-        reassigning: inputs.readings.moving_partitions(),
-        cordoned: cordoned(inputs.readings),
-        known_directories: known_directories(inputs.readings),
+        loads: loads(readings),
+        log_ends: readings.log_ends_since(inputs.now.minus(policy.limits.log_end_age_max)),
+        records_in_per_sec: per_replica(&readings.log_ends, BrokerLogEnds::rates),
+        bytes_in_per_sec: per_replica(&readings.log_dirs, |dirs| dirs.rates()),
+        reassigning: readings.moving_partitions(),
+        cordoned: cordoned(readings),
+        known_directories: known_directories(readings),
         constraints: inputs.constraints.clone(),
         missing: BTreeSet::new(),
     };
-    snapshot.log_ends = recent_log_ends(inputs, policy);
-    for (broker, own) in &inputs.readings.log_ends {
-        snapshot.records_in_per_sec.set_broker(*broker, own.rates());
-    }
-    for (broker, own) in &inputs.readings.log_dirs {
-        snapshot.bytes_in_per_sec.set_broker(*broker, own.rates());
-    }
     snapshot.missing = missing(&snapshot, inputs, policy);
     snapshot
 }
@@ -77,20 +71,6 @@ fn round_to_ms(observation: &mut BrokerObservation) {
     observation.timeout = truncate_to_ms(observation.timeout);
     observation.last_success_sent_ago = observation.last_success_sent_ago.map(truncate_to_ms);
     observation.silent_for = observation.silent_for.map(truncate_to_ms);
-}
-
-fn recent_log_ends(inputs: &SnapshotInputs<'_>, policy: &Policy) -> PerReplica<LogEnd> {
-    let oldest = inputs.now.minus(policy.limits.log_end_age_max);
-    let mut recent = PerReplica::default();
-    for (broker, own) in &inputs.readings.log_ends {
-        recent.set_broker(*broker, own.since(oldest));
-    }
-    recent
-}
-
-fn recent_controller(inputs: &SnapshotInputs<'_>) -> Option<tanist_model::ids::ControllerId> {
-    let (controller, _, at) = inputs.readings.controller?;
-    (inputs.now.since(at) <= METADATA_LAG_AGE_MAX).then_some(controller)
 }
 
 fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::policy::Policy;
+pub use super::votes::slow_answers;
 use super::votes::{self, VoteCount};
 use tanist_model::finding::{CatchUpResult, Finding, FindingKind};
 use tanist_model::ids::BrokerId;
@@ -26,7 +27,9 @@ struct BrokerEvidence {
     is_caught_up: bool,
     load: BrokerLoad,
     broker_state: BrokerState,
-    topology_recency: TopologyRecency,
+    /// Whether the metadata is newer than the failure, so that it would show a controlled shutdown. Also `true` once
+    /// [`INCONCLUSIVE_AFTER`] has passed.
+    is_topology_recent: bool,
     /// Whether it was in no ISR that it could have given up.
     was_catching_up: bool,
 }
@@ -49,14 +52,6 @@ const LAG_RECORDS_MIN: u64 = 4;
 
 /// After this time, Tanist reports that its nodes disagree about a broker or cannot judge it.
 const INCONCLUSIVE_AFTER: Duration = Duration::from_secs(1);
-
-/// Whether the metadata is newer than the failure, so that it would show a controlled shutdown.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum TopologyRecency {
-    /// Also if [`INCONCLUSIVE_AFTER`] has passed.
-    AfterFailure,
-    BeforeFailure,
-}
 
 struct FindingRule {
     kind: FindingKind,
@@ -88,10 +83,7 @@ fn is_recovering(evidence: &BrokerEvidence) -> bool {
 fn is_shut_down(evidence: &BrokerEvidence) -> bool {
     let left_all_isrs = evidence.load.partitions_led == 0 && evidence.load.shared_isrs == 0;
     let could_leave = !evidence.was_catching_up || evidence.load.replicas == 0;
-    evidence.confirmed_refused()
-        && left_all_isrs
-        && could_leave
-        && evidence.topology_recency == TopologyRecency::AfterFailure
+    evidence.confirmed_refused() && left_all_isrs && could_leave && evidence.is_topology_recent
 }
 
 /// A leader is unreachable, and it is not yet known whether it still follows the metadata log.
@@ -149,8 +141,7 @@ fn is_unknown(evidence: &BrokerEvidence) -> bool {
 impl BrokerEvidence {
     /// If connections are refused, the metadata must be new enough to show a controlled shutdown.
     fn confirmed_unreachable(&self) -> bool {
-        self.votes.confirmed_unreachable()
-            && (!self.votes.mostly_refused() || self.topology_recency == TopologyRecency::AfterFailure)
+        self.votes.confirmed_unreachable() && (!self.votes.mostly_refused() || self.is_topology_recent)
     }
 
     /// Whether the broker was fenced, or lagged at any time since it became unreachable.
@@ -211,11 +202,6 @@ pub fn has_paused(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> boo
     0 < votes::long_pauses(broker, snapshot, policy)
 }
 
-/// Returns how long a broker's answers take, if clients notice it.
-pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
-    votes::slow_answers(broker, snapshot, policy)
-}
-
 /// Returns why new connections to a broker fail, although the ones that are open work.
 ///
 /// If the reason is a login that only Tanist uses, this returns nothing.
@@ -244,7 +230,7 @@ pub fn conflicting_brokers(snapshot: &Snapshot, policy: &Policy) -> Vec<BrokerId
 pub fn awaiting_topology(snapshot: &Snapshot, policy: &Policy) -> BTreeSet<BrokerId> {
     let awaits = |broker: &BrokerId| {
         let evidence = broker_evidence(*broker, snapshot, policy);
-        evidence.confirmed_refused() && evidence.topology_recency == TopologyRecency::BeforeFailure
+        evidence.confirmed_refused() && !evidence.is_topology_recent
     };
     known_brokers(snapshot).into_iter().filter(awaits).collect()
 }
@@ -268,7 +254,7 @@ fn classify(broker: BrokerId, unreachable_brokers: u32, snapshot: &Snapshot, pol
             .map(|own| own.listener.clone()),
         votes: votes::votes_on(broker, evidence.votes.unreachable_for, snapshot, policy).collect(),
         catch_up: evidence.catch_up,
-        client_traffic: votes::progress(broker, snapshot, policy),
+        client_traffic: votes::client_traffic(broker, snapshot, policy),
         partitions_led: evidence.load.partitions_led,
         unreachable_brokers,
         unreachable_for: evidence.votes.unreachable_for,
@@ -278,10 +264,11 @@ fn classify(broker: BrokerId, unreachable_brokers: u32, snapshot: &Snapshot, pol
 fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> BrokerEvidence {
     let votes = votes::count_votes(broker, snapshot, policy);
     // Equal ages are enough: the metadata is requested as soon as the second connection is refused.
-    let is_recent = snapshot.topology_age <= votes.unreachable_for || INCONCLUSIVE_AFTER <= votes.unreachable_for;
+    let is_topology_recent =
+        snapshot.topology_age <= votes.unreachable_for || INCONCLUSIVE_AFTER <= votes.unreachable_for;
     let catch_up = votes::catch_up(broker, snapshot, policy);
     BrokerEvidence {
-        topology_recency: if is_recent { TopologyRecency::AfterFailure } else { TopologyRecency::BeforeFailure },
+        is_topology_recent,
         is_caught_up: votes::caught_up_since_failure(&catch_up, broker, snapshot, policy),
         catch_up,
         load: snapshot.loads.get(&broker).copied().unwrap_or_default(),
@@ -301,8 +288,8 @@ fn incident_kind(incident: Option<&OpenIncident>, evidence: &BrokerEvidence) -> 
         incident.kind == FindingKind::LeaderUnreachable && KAFKA_FENCE_DELAY_MIN <= evidence.votes.unreachable_for
     };
     let can_be_shut_down = incident.is_none_or(|incident| !incident.acted && !had_led(incident));
-    let rules = FINDING_RULES.iter().filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown);
-    let found = rules.into_iter().find(|rule| (rule.matches)(evidence)).map(|rule| rule.kind);
+    let mut rules = FINDING_RULES.iter().filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown);
+    let found = rules.find(|rule| (rule.matches)(evidence)).map(|rule| rule.kind);
     // A lagging broker that Kafka has fenced is not healthy until Kafka has unfenced it, even if it no longer lags.
     let still_fenced = |incident: &OpenIncident| {
         incident.kind == FindingKind::MetadataLagging && evidence.broker_state == BrokerState::Fenced

@@ -89,7 +89,7 @@ pub fn disk_outlooks(
                 broker: *broker,
                 volume: *volume,
                 percent_then: left.map(then),
-                full_after: full_after(volume.total.saturating_sub(volume.used), growths),
+                full_after: full_after(volume.free(), growths),
             }
         };
         outlooks.extend(disks.volumes().iter().zip(&growths).map(outlook));

@@ -21,13 +21,14 @@ pub use self::waiting_writes::WaitingPartition;
 use self::waiting_writes::WaitingWrites;
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::ids::{BrokerId, ControllerEpoch, ControllerId, PartitionId};
+use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
 use tanist_model::lost_records::LostRecords;
 use tanist_model::observation::{
-    BrokerSettings, Fact, LogDirsReading, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
+    BrokerSettings, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
     TopicSettings, TopologyReading,
 };
 use tanist_model::operator::view::UnavailableProbe;
+use tanist_model::per_replica::{BrokerValues, PerReplica};
 use tanist_model::snapshot::BrokerLoad;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{OngoingReassignment, Topology};
@@ -55,7 +56,7 @@ pub struct Readings {
     /// With the time of the request.
     pub reassigning: Option<(Timestamp, BTreeMap<PartitionId, OngoingReassignment>)>,
     /// With the time of the request that named the controller.
-    pub controller: Option<(ControllerId, ControllerEpoch, Timestamp)>,
+    pub controller: Option<(ControllerId, Timestamp)>,
     /// See [`QuorumReading::voters`].
     pub voters: BTreeMap<ControllerId, Option<Duration>>,
     /// The monitored settings, with defaults.
@@ -82,6 +83,16 @@ pub struct CurrentTopology {
 }
 
 impl Readings {
+    /// Returns the newest metadata, or `None` before the first reading.
+    pub fn topology(&self) -> Option<&Topology> {
+        self.topology.as_ref().map(|current| current.topology.as_ref())
+    }
+
+    /// Returns the log ends of all brokers that were requested at `oldest` or later.
+    pub fn log_ends_since(&self, oldest: Timestamp) -> PerReplica<LogEnd> {
+        per_replica(&self.log_ends, |own| own.since(oldest))
+    }
+
     /// Returns Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.
     pub fn session_timeout(&self) -> Duration {
         let name = KafkaTimeout::BrokerSession.name();
@@ -93,7 +104,7 @@ impl Readings {
     pub fn note(&mut self, observation: &Observation) {
         match &observation.fact {
             Fact::Topology(reading) => self.note_topology(reading),
-            Fact::Quorum(reading) => self.note_metadata_lag(reading),
+            Fact::Quorum(reading) => self.note_quorum(reading),
             Fact::Offsets(reading) => self.note_offsets(reading),
             Fact::LogDirs(reading) => self.note_log_dirs(reading),
             Fact::Reassignments { sent_at, partitions } => self.note_reassignments(*sent_at, partitions),
@@ -136,13 +147,7 @@ impl Readings {
         self.topology = Some(CurrentTopology { topology, sources, confirmed_at, loads });
     }
 
-    pub(super) fn note_probe_error(
-        &mut self,
-        at: Timestamp,
-        broker: Option<BrokerId>,
-        probe: ProbeKind,
-        error: ProbeError,
-    ) {
+    fn note_probe_error(&mut self, at: Timestamp, broker: Option<BrokerId>, probe: ProbeKind, error: ProbeError) {
         if let Some(broker) = broker {
             // Only the broker itself knows what it stores. For all other data, other brokers can be asked.
             if matches!(probe, ProbeKind::Offsets | ProbeKind::LogDirs) {
@@ -153,10 +158,10 @@ impl Readings {
         self.probe_errors.entry(probe).or_insert((at, error)).1 = error;
     }
 
-    pub(super) fn note_metadata_lag(&mut self, reading: &QuorumReading) {
+    fn note_quorum(&mut self, reading: &QuorumReading) {
         self.probe_errors.remove(&ProbeKind::Quorum);
-        if self.controller.is_none_or(|(_, _, at)| at <= reading.sent_at) {
-            self.controller = Some((reading.controller, reading.controller_epoch, reading.sent_at));
+        if self.controller.is_none_or(|(_, at)| at <= reading.sent_at) {
+            self.controller = Some((reading.controller, reading.sent_at));
             self.voters.clone_from(&reading.voters);
         }
     }
@@ -169,13 +174,8 @@ impl Readings {
         let Some((listed_at, listed)) = &self.reassigning else { return BTreeSet::new() };
         let newer = self.topology.as_ref().filter(|known| *listed_at < known.confirmed_at);
         let has_ended = |id: &PartitionId| {
-            newer.is_some_and(|known| {
-                known
-                    .topology
-                    .partitions
-                    .get(id)
-                    .is_none_or(|partition| partition.isr.len() == partition.replicas.len())
-            })
+            let partition = newer.map(|known| known.topology.partitions.get(id));
+            partition.is_some_and(|found| found.is_none_or(|partition| partition.isr.len() == partition.replicas.len()))
         };
         listed.keys().filter(|id| !has_ended(id)).copied().collect()
     }
@@ -196,7 +196,7 @@ impl Readings {
 
     /// Returns the time since a request last reached the active controller.
     pub fn controller_ok_ago(&self, now: Timestamp) -> Option<Duration> {
-        self.controller.map(|(_, _, at)| now.since(at))
+        self.controller.map(|(_, at)| now.since(at))
     }
 
     pub(super) fn note_offsets(&mut self, reading: &OffsetsReading) {
@@ -246,7 +246,7 @@ impl Readings {
 
     /// Returns each leader with a follower that runs but does not copy from it.
     pub(super) fn broken_pairs(&self) -> BTreeSet<(BrokerId, BrokerId)> {
-        let leader = |id| self.topology.as_ref()?.topology.partitions.get(id)?.leader;
+        let leader = |id| self.topology()?.partitions.get(id)?.leader;
         let pairs = self.stuck_followers.iter().filter_map(|(id, followers)| Some((leader(id)?, followers)));
         let pairs = pairs.map(|(leader, followers)| (leader, followers.iter().copied().collect::<Vec<_>>()));
         // The log end of a follower can show that writes wait, seconds before the next reading of the leader.
@@ -254,14 +254,13 @@ impl Readings {
             self.partitions_that_wait().filter_map(|waiting| Some((waiting.partition.leader?, waiting.followers)));
         let pairs = pairs.chain(waiting);
         let pairs = pairs.flat_map(|(leader, followers)| followers.into_iter().map(move |follower| (leader, follower)));
-        let runs = |broker| self.topology.as_ref().is_some_and(|current| current.topology.is_active(broker));
+        let runs = |broker| self.topology().is_some_and(|topology| topology.is_active(broker));
         pairs.filter(|(leader, follower)| leader != follower && runs(*follower)).collect()
     }
 
     /// Returns the partitions whose writes with acks=all wait for followers that do not copy.
     pub fn partitions_that_wait(&self) -> impl Iterator<Item = WaitingPartition<'_>> {
-        let topology = self.topology.iter().map(|current| current.topology.as_ref());
-        topology.flat_map(|topology| {
+        self.topology().into_iter().flat_map(|topology| {
             let by_leader = self.waiting_writes.iter();
             by_leader.flat_map(|(leader, writes)| writes.partitions(*leader, topology, &self.log_ends))
         })
@@ -279,9 +278,8 @@ impl Readings {
         self.probe_errors.remove(&ProbeKind::LogDirs);
         self.broker_probe_errors.remove(&(ProbeKind::LogDirs, reading.broker));
         let fresh = BrokerLogDirs::new(reading, self.log_dirs.get(&reading.broker).map(Arc::as_ref));
-        let topology = self.topology.as_ref().map(|current| current.topology.as_ref());
         // Calculated here because log directories are read only every 30 s, but snapshots are taken all the time.
-        let growth = topology.and_then(|topology| fresh.led_growth_bytes_per_s(reading.broker, topology));
+        let growth = self.topology().and_then(|topology| fresh.led_growth_bytes_per_s(reading.broker, topology));
         self.disk_usage.insert(reading.broker, (fresh.total_replica_bytes(), growth));
         self.log_dirs.insert(reading.broker, Arc::new(fresh));
     }
@@ -289,7 +287,7 @@ impl Readings {
     /// Returns whether Kafka can end a move although a replica that stays is out of sync. Before 4.3, it waits for that
     /// replica (KAFKA-19975).
     pub fn moves_end_without_other_replicas(&self) -> bool {
-        !self.log_dirs.is_empty() && self.log_dirs.values().all(|dirs| dirs.is_kafka_4_3())
+        !self.log_dirs.is_empty() && self.log_dirs.values().all(|dirs| dirs.is_kafka_4_3_or_later())
     }
 
     pub(super) fn note_reassignments(
@@ -334,4 +332,16 @@ pub(super) fn broker_loads(topology: &Topology) -> BTreeMap<BrokerId, BrokerLoad
         }
     }
     loads
+}
+
+/// Collects one kind of value from the readings of all brokers.
+pub(super) fn per_replica<R, T: Copy>(
+    readings: &BTreeMap<BrokerId, R>,
+    values: impl Fn(&R) -> BrokerValues<T>,
+) -> PerReplica<T> {
+    let mut all = PerReplica::default();
+    for (broker, own) in readings {
+        all.set_broker(*broker, values(own));
+    }
+    all
 }

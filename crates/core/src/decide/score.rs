@@ -26,7 +26,7 @@ pub struct LeaderScorer<'a> {
     brokers: BTreeMap<BrokerId, BrokerCandidate>,
     leaders_by_rack: BTreeMap<Rack, u64>,
     even_share: EvenShare,
-    topology_freshness: TopologyFreshness,
+    is_topology_stale: bool,
 }
 
 /// Log ends of two brokers can be read this far apart. The growth in this time does not count as lag.
@@ -85,12 +85,6 @@ struct EvenShare {
     per_rack: BTreeMap<Rack, u64>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum TopologyFreshness {
-    Fresh,
-    Stale,
-}
-
 impl<'a> LeaderScorer<'a> {
     pub fn new(failed_broker: BrokerId, snapshot: &'a Snapshot, policy: &Policy) -> Self {
         let topology = snapshot.topology.as_ref();
@@ -105,13 +99,9 @@ impl<'a> LeaderScorer<'a> {
                 *leaders_by_rack.entry(rack.clone()).or_default() += candidate.leaders;
             }
         }
-        let topology_freshness = if policy.limits.topology_age_max < snapshot.topology_age {
-            TopologyFreshness::Stale
-        } else {
-            TopologyFreshness::Fresh
-        };
+        let is_topology_stale = policy.limits.topology_age_max < snapshot.topology_age;
         let even_share = even_share(&brokers, topology);
-        Self { snapshot, failed_broker, brokers, leaders_by_rack, even_share, topology_freshness }
+        Self { snapshot, failed_broker, brokers, leaders_by_rack, even_share, is_topology_stale }
     }
 
     /// Returns all replicas of a partition, each with its score or the first hard rule that it breaks. `ends` contains
@@ -192,7 +182,7 @@ impl<'a> LeaderScorer<'a> {
         }
         // A replica with a higher epoch has taken part in an election that is missing in this metadata.
         let is_outdated = end.leader_epoch.is_some_and(|epoch| partition.leader_epoch < epoch);
-        (is_outdated || self.topology_freshness == TopologyFreshness::Stale).then_some(Ineligible::StaleMetadata)
+        (is_outdated || self.is_topology_stale).then_some(Ineligible::StaleMetadata)
     }
 
     /// Scores an eligible replica. `lag` is `None` if its log end offset cannot be compared. It then counts as far
@@ -302,6 +292,7 @@ fn broker_candidate(
     policy: &Policy,
 ) -> BrokerCandidate {
     let rack = snapshot.topology.brokers.get(&broker).and_then(|registration| registration.rack.clone());
+    let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
     let failed_rack = snapshot.topology.brokers.get(&failed_broker).and_then(|registration| registration.rack.clone());
     // A broker that lost leadership recently is the last choice, but still eligible.
     let deprioritized =
@@ -318,9 +309,9 @@ fn broker_candidate(
         failed_rack: if rack.is_some() && rack == failed_rack { FailedRack::Yes } else { FailedRack::No },
         rack,
         health_permille: health_permille(broker, snapshot, policy),
-        leaders: snapshot.loads.get(&broker).map_or(0, |load| load.partitions_led.into()),
-        coordinators: snapshot.loads.get(&broker).map_or(0, |load| load.internal_partitions_led.into()),
-        bytes_in: snapshot.loads.get(&broker).and_then(|load| load.bytes_in_per_sec),
+        leaders: load.partitions_led.into(),
+        coordinators: load.internal_partitions_led.into(),
+        bytes_in: load.bytes_in_per_sec,
     }
 }
 
@@ -333,7 +324,6 @@ fn ineligible_broker(
 ) -> Option<Ineligible> {
     let state =
         snapshot.topology.brokers.get(&broker).map_or(BrokerState::Unregistered, |registration| registration.state);
-    let constraints = &snapshot.constraints;
     if broker == failed_broker {
         Some(Ineligible::FailedBroker)
     } else if !votes::count_votes(broker, snapshot, policy).is_reachable_for_majority() {
@@ -344,7 +334,7 @@ fn ineligible_broker(
         Some(Ineligible::NotActive)
     } else if policy.score.promotion.get(&broker) == Some(&PromotionRule::Never) {
         Some(Ineligible::ExcludedBySetting)
-    } else if constraints.maintenance.contains(&broker) {
+    } else if snapshot.constraints.maintenance.contains(&broker) {
         Some(Ineligible::Maintenance)
     } else if snapshot.cordoned.contains(&broker) {
         Some(Ineligible::Cordoned)

@@ -23,7 +23,7 @@ struct LimitedCopies {
 
 /// Returns the copies that a throttle delays too much. Ignores the partitions for which `is_planned` returns `true`.
 pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -> bool) -> Option<ThrottledCopies> {
-    let topology = readings.topology.as_ref()?.topology.as_ref();
+    let topology = readings.topology()?;
     // Each broker has one limit as a leader and another one as a follower.
     let mut limits: BTreeMap<(BrokerId, &str), LimitedCopies> = BTreeMap::new();
     for (topic, settings) in readings.topic_settings.iter() {

@@ -8,13 +8,11 @@ mod client_traffic;
 mod connection;
 mod local_health;
 mod metadata_lag;
-mod unhealthy;
 
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use self::change_key::{AffectedBrokers, ChangeKey, PreviousState};
 use self::client_traffic::ClientTrafficCheck;
@@ -22,14 +20,13 @@ use self::connection::BrokerConnection;
 use self::local_health::LocalHealth;
 use self::metadata_lag::MetadataLagTracker;
 use super::policy::{DetectPolicy, METADATA_LAG_AGE_MAX, Policy};
-use super::readings::Readings;
+use super::readings::{CurrentTopology, Readings};
 use tanist_model::ids::{BrokerId, Listener, NodeId, PartitionId};
 use tanist_model::observation::{
-    BrokerObservation, ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeKind, ProbeRequest,
-    Reachability, Report,
+    ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeKind, ProbeRequest, Reachability, Report,
 };
 use tanist_model::operator::view::DetectionView;
-use tanist_model::time::{Timestamp, truncate_to_ms};
+use tanist_model::time::Timestamp;
 
 /// The most partitions that one extra offset probe names. Above this number, a request for all partitions is smaller.
 const PROBE_PARTITIONS_MAX: usize = 1000;
@@ -56,11 +53,11 @@ pub struct TrackerUpdate {
 }
 
 impl BrokerTracker {
-    pub fn new(me: NodeId, policy: &Policy, path: Listener, no_vote_on: BTreeSet<BrokerId>) -> Self {
+    pub fn new(me: NodeId, policy: &Policy, listener: Listener, no_vote_on: BTreeSet<BrokerId>) -> Self {
         Self {
             me,
             policy: policy.detect.clone(),
-            listener: path,
+            listener,
             no_vote_on,
             connections: BTreeMap::new(),
             metadata_lags: MetadataLagTracker::default(),
@@ -96,9 +93,7 @@ impl BrokerTracker {
                 // waits for.
                 report_now |= !self.traffic_checks.is_empty();
             }
-            Fact::Quorum(reading) => {
-                self.metadata_lags.note(at, reading);
-            }
+            Fact::Quorum(reading) => self.metadata_lags.note(at, reading),
             Fact::Offsets(reading) => {
                 for check in self.traffic_checks.values_mut() {
                     check.note(reading);
@@ -170,12 +165,10 @@ impl BrokerTracker {
     }
 
     fn apply_topology(&mut self, at: Timestamp) {
-        let Some(current) = &self.readings.topology else { return };
-        let (topology, loads) = (std::sync::Arc::clone(&current.topology), std::sync::Arc::clone(&current.loads));
+        let Some(CurrentTopology { topology, loads, .. }) = &self.readings.topology else { return };
         for broker in topology.brokers.keys() {
-            let takes_part = loads.get(broker).is_some_and(|load| 0 < load.partitions_led + load.shared_isrs);
-            let connection = self.connection(*broker, at);
-            if takes_part {
+            let connection = connection_entry(&mut self.connections, *broker, at);
+            if loads.get(broker).is_some_and(|load| 0 < load.partitions_led + load.shared_isrs) {
                 connection.takes_part();
             }
         }
@@ -184,7 +177,7 @@ impl BrokerTracker {
             topology.brokers.contains_key(broker) || connection.reachability() == Reachability::Reachable
         });
         for (broker, check) in &mut self.traffic_checks {
-            check.retain_led(*broker, &topology);
+            check.retain_led(*broker, topology);
         }
     }
 
@@ -219,8 +212,7 @@ impl BrokerTracker {
     }
 
     fn start_traffic_check(&mut self, broker: BrokerId, at: Timestamp) -> Vec<ProbeRequest> {
-        let topology = self.readings.topology.as_ref().map(|current| current.topology.as_ref());
-        let mut check = ClientTrafficCheck::new(broker, at, topology);
+        let mut check = ClientTrafficCheck::new(broker, at, self.readings.topology());
         self.metadata_lags.became_unreachable(broker, at);
         let excluded = self.brokers_to_skip(broker);
         let mut probes = vec![ProbeRequest::Quorum { excluded: excluded.clone() }];
@@ -236,37 +228,19 @@ impl BrokerTracker {
     }
 
     pub fn report(&self, now: Timestamp) -> Report {
+        let observation = |(broker, connection): (&BrokerId, &BrokerConnection)| {
+            let (lag, traffic) = (self.metadata_lags.lag_of(*broker, now), self.client_traffic(*broker));
+            (*broker, connection.observation(now, &self.policy, self.listener.clone(), lag, traffic))
+        };
         Report {
             local_health: self.local_health.score(),
             reaches_controller: self.readings.controller_ok_ago(now).is_some_and(|ago| ago <= METADATA_LAG_AGE_MAX),
-            brokers: self.connections.keys().map(|broker| (*broker, self.broker_observation(*broker, now))).collect(),
+            brokers: self.connections.iter().map(observation).collect(),
             no_vote_on: self.no_vote_on.clone(),
         }
     }
 
-    fn broker_observation(&self, broker: BrokerId, now: Timestamp) -> BrokerObservation {
-        let ago = |at: Timestamp| truncate_to_ms(now.since(at));
-        let connection = self.connections.get(&broker);
-        BrokerObservation {
-            listener: self.listener.clone(),
-            reachability: connection.map_or(
-                Reachability::Unknown(tanist_model::observation::ProbeError::NotTried),
-                BrokerConnection::reachability,
-            ),
-            unchanged_for: connection.map_or(Duration::ZERO, |connection| ago(connection.since())),
-            last_success_sent_ago: connection.and_then(BrokerConnection::answer_sent_at).map(ago),
-            silent_for: connection.and_then(BrokerConnection::answered_at).map(ago),
-            timeout: connection.map_or(self.policy.timeout, |connection| connection.timeout(now, &self.policy)),
-            metadata_lag: self.metadata_lags.lag_of(broker, now),
-            client_traffic: self.progress(broker),
-            new_connection_error: connection.and_then(BrokerConnection::new_connection_error),
-            long_pauses: connection.map_or(0, |connection| connection.long_pauses(now)),
-            slow_answers: connection.and_then(BrokerConnection::slow_answers),
-            is_catching_up: connection.is_some_and(BrokerConnection::is_catching_up),
-        }
-    }
-
-    fn progress(&self, broker: BrokerId) -> ClientTraffic {
+    fn client_traffic(&self, broker: BrokerId) -> ClientTraffic {
         self.traffic_checks.get(&broker).map_or(ClientTraffic::Unknown, ClientTrafficCheck::progress)
     }
 
@@ -281,7 +255,7 @@ impl BrokerTracker {
     fn change_keys(&self, now: Timestamp, affected: AffectedBrokers) -> impl Iterator<Item = ChangeKey> {
         self.affected_connections(affected).map(move |(broker, connection)| {
             let metadata_lag = self.metadata_lags.lag_of(*broker, now);
-            ChangeKey::new(*broker, connection.reachability(), metadata_lag, self.progress(*broker))
+            ChangeKey::new(*broker, connection.reachability(), metadata_lag, self.client_traffic(*broker))
         })
     }
 
@@ -291,6 +265,38 @@ impl BrokerTracker {
 
     fn is_unchanged(&self, now: Timestamp, affected: AffectedBrokers, before: &PreviousState) -> bool {
         self.local_health.score() == before.local_health && self.change_keys(now, affected).eq(before.change_keys())
+    }
+
+    /// Returns the number of unreachable brokers and the number of all brokers.
+    ///
+    /// Leaves out unreachable brokers that Kafka does not use either, or that have left the cluster. They do not suggest
+    /// that this node is at fault.
+    fn count_unreachable(&self) -> (usize, usize) {
+        let out_of_service = |broker: &BrokerId| {
+            let registration = self.readings.topology().map(|topology| topology.brokers.get(broker));
+            registration.is_some_and(|known| known.is_none_or(|known| known.state.is_out_of_service()))
+        };
+        let (ignored, counted): (Vec<_>, Vec<_>) = self.unreachable_brokers().partition(out_of_service);
+        (counted.len(), self.connections.len() - ignored.len())
+    }
+
+    /// Returns the brokers that are unreachable or lag in the metadata log. Their metadata may be old.
+    pub fn unhealthy_brokers(&self, now: Timestamp) -> BTreeSet<BrokerId> {
+        let lagging = |broker: &BrokerId| self.metadata_lags.lag_of(*broker, now).state.is_lagging();
+        let unhealthy = self
+            .connections
+            .iter()
+            .filter(|(broker, connection)| connection.reachability().is_unreachable() || lagging(broker));
+        unhealthy.map(|(broker, _)| *broker).collect()
+    }
+
+    pub fn unreachable_brokers(&self) -> impl Iterator<Item = BrokerId> {
+        let unreachable = self.connections.iter().filter(|(_, connection)| connection.reachability().is_unreachable());
+        unreachable.map(|(broker, _)| *broker)
+    }
+
+    fn brokers_to_skip(&self, broker: BrokerId) -> BTreeSet<BrokerId> {
+        self.unreachable_brokers().chain([broker]).collect()
     }
 
     pub fn local_health(&self) -> u8 {
@@ -307,12 +313,7 @@ impl BrokerTracker {
 
     /// Returns how long this node tolerates the silence of a broker, and why.
     pub fn detection(&self, broker: BrokerId, now: Timestamp) -> Option<DetectionView> {
-        let connection = self.connections.get(&broker)?;
-        Some(DetectionView {
-            response_gap: connection.usual_gap(),
-            longest_pause: connection.longest_pause(now),
-            timeout: connection.timeout(now, &self.policy),
-        })
+        Some(self.connections.get(&broker)?.detection(now, &self.policy))
     }
 
     /// Returns whether the last irregularity of a broker was a late answer, and not a failure.

@@ -52,7 +52,7 @@ impl VoteCount {
     }
 }
 
-pub(super) fn votes_needed(snapshot: &Snapshot) -> usize {
+fn votes_needed(snapshot: &Snapshot) -> usize {
     (snapshot.voters.len() / 2 + 1).max(2)
 }
 
@@ -87,16 +87,9 @@ pub(super) fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy
 
 fn unreachable_for(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Duration {
     let unreachable = snapshot.voters.iter().filter_map(|node| {
-        match observation_status(broker, snapshot.reports.get(node), &policy.limits) {
-            ObservationStatus::Observed(observation, age) if observation.reachability.is_unreachable() => {
-                Some(observation.unchanged_for.saturating_add(age))
-            }
-            ObservationStatus::Observed(..)
-            | ObservationStatus::NoReport(_)
-            | ObservationStatus::Abstains(_)
-            | ObservationStatus::NoVote(_)
-            | ObservationStatus::NotObserved(_) => None,
-        }
+        let received = snapshot.reports.get(node)?;
+        let observation = counted_observation(broker, received, &policy.limits).ok()?;
+        observation.reachability.is_unreachable().then(|| observation.unchanged_for.saturating_add(received.age))
     });
     unreachable.max().unwrap_or_default()
 }
@@ -107,55 +100,38 @@ pub(super) fn votes_on(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> impl Iterator<Item = (NodeId, Vote)> {
-    let view = move |node| observation_status(broker, snapshot.reports.get(node), &policy.limits);
-    snapshot.voters.iter().map(move |node| (*node, vote(&view(node), unreachable_for)))
-}
-
-#[derive(Debug, Clone, Copy)]
-enum ObservationStatus<'a> {
-    NoReport(Duration),
-    Abstains(Duration),
-    NoVote(Duration),
-    /// The node reports, but has not observed this broker.
-    NotObserved(Duration),
-    Observed(&'a BrokerObservation, Duration),
-}
-
-fn observation_status<'a>(
-    broker: BrokerId,
-    received: Option<&'a ReceivedReport>,
-    limits: &Limits,
-) -> ObservationStatus<'a> {
-    let Some(received) = received else { return ObservationStatus::NoReport(Duration::ZERO) };
-    let age = received.age;
-    if limits.report_age_max < age {
-        ObservationStatus::NoReport(age)
-    } else if limits.abstain_at_health_score <= received.report.local_health {
-        ObservationStatus::Abstains(age)
-    } else if received.report.no_vote_on.contains(&broker) {
-        ObservationStatus::NoVote(age)
-    } else {
-        received
-            .report
-            .brokers
-            .get(&broker)
-            .map_or(ObservationStatus::NotObserved(age), |observation| ObservationStatus::Observed(observation, age))
-    }
-}
-
-fn vote(view: &ObservationStatus<'_>, unreachable_for: Duration) -> Vote {
     let without_observation = |ballot, age| Vote { ballot, age, reachability: None, unchanged_for: Duration::ZERO };
-    match *view {
-        ObservationStatus::NoReport(age) => without_observation(Ballot::NoReport, age),
-        ObservationStatus::Abstains(age) => without_observation(Ballot::Abstained, age),
-        ObservationStatus::NoVote(age) => without_observation(Ballot::NoVote, age),
-        ObservationStatus::NotObserved(age) => without_observation(Ballot::Unavailable(ProbeError::NotTried), age),
-        ObservationStatus::Observed(observation, age) => Vote {
-            ballot: ballot(observation, age, unreachable_for),
-            age,
-            reachability: Some(observation.reachability),
-            unchanged_for: observation.unchanged_for,
-        },
+    let vote = move |node: &NodeId| {
+        let Some(received) = snapshot.reports.get(node) else {
+            return without_observation(Ballot::NoReport, Duration::ZERO);
+        };
+        match counted_observation(broker, received, &policy.limits) {
+            Ok(observation) => Vote {
+                ballot: ballot(observation, received.age, unreachable_for),
+                age: received.age,
+                reachability: Some(observation.reachability),
+                unchanged_for: observation.unchanged_for,
+            },
+            Err(ballot) => without_observation(ballot, received.age),
+        }
+    };
+    snapshot.voters.iter().map(move |node| (*node, vote(node)))
+}
+
+/// Returns what a node has observed of a broker, or the ballot that says why no observation counts.
+fn counted_observation<'a>(
+    broker: BrokerId,
+    received: &'a ReceivedReport,
+    limits: &Limits,
+) -> Result<&'a BrokerObservation, Ballot> {
+    if limits.report_age_max < received.age {
+        Err(Ballot::NoReport)
+    } else if limits.abstain_at_health_score <= received.report.local_health {
+        Err(Ballot::Abstained)
+    } else if received.report.no_vote_on.contains(&broker) {
+        Err(Ballot::NoVote)
+    } else {
+        received.report.brokers.get(&broker).ok_or(Ballot::Unavailable(ProbeError::NotTried))
     }
 }
 
@@ -180,15 +156,8 @@ pub(super) fn broker_observations<'a>(
 ) -> impl Iterator<Item = &'a BrokerObservation> {
     let own = snapshot.voters.iter().filter(|node| **node == snapshot.taken_by);
     let others = snapshot.voters.iter().filter(|node| **node != snapshot.taken_by);
-    own.chain(others).filter_map(move |node| {
-        match observation_status(broker, snapshot.reports.get(node), &policy.limits) {
-            ObservationStatus::Observed(observation, _) => Some(observation),
-            ObservationStatus::NoReport(_)
-            | ObservationStatus::Abstains(_)
-            | ObservationStatus::NoVote(_)
-            | ObservationStatus::NotObserved(_) => None,
-        }
-    })
+    own.chain(others)
+        .filter_map(move |node| counted_observation(broker, snapshot.reports.get(node)?, &policy.limits).ok())
 }
 
 /// Returns whether a broker follows the metadata log, as seen by the node that has counted the most records.
@@ -251,9 +220,7 @@ pub(super) fn caught_up_since_failure(
 
 /// Returns how many long pauses of the broker a majority has seen recently.
 pub(super) fn long_pauses(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> u32 {
-    let mut seen: Vec<u32> = broker_observations(broker, snapshot, policy).map(|own| own.long_pauses).collect();
-    seen.sort_unstable_by(|a, b| b.cmp(a));
-    seen.get(votes_needed(snapshot).saturating_sub(1)).copied().unwrap_or_default()
+    reached_by_majority(broker_observations(broker, snapshot, policy).map(|own| own.long_pauses), snapshot).unwrap_or(0)
 }
 
 /// Returns whether the broker has been in no ISR since it returned, according to a majority.
@@ -262,9 +229,13 @@ pub(super) fn is_catching_up(broker: BrokerId, snapshot: &Snapshot, policy: &Pol
 }
 
 /// Returns how long the broker's answers take, if a majority finds them slow.
-pub(super) fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
-    let mut seen: Vec<Duration> =
-        broker_observations(broker, snapshot, policy).filter_map(|own| own.slow_answers).collect();
+pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Duration> {
+    reached_by_majority(broker_observations(broker, snapshot, policy).filter_map(|own| own.slow_answers), snapshot)
+}
+
+/// Returns the highest value that a majority has seen or exceeded.
+fn reached_by_majority<T: Ord + Copy>(values: impl Iterator<Item = T>, snapshot: &Snapshot) -> Option<T> {
+    let mut seen: Vec<T> = values.collect();
     seen.sort_unstable_by(|a, b| b.cmp(a));
     seen.get(votes_needed(snapshot).saturating_sub(1)).copied()
 }
@@ -276,7 +247,7 @@ pub(super) fn new_connection_error(broker: BrokerId, snapshot: &Snapshot, policy
 }
 
 /// Returns whether clients still write to the broker. If any node sees growth, they do.
-pub(super) fn progress(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> ClientTraffic {
+pub(super) fn client_traffic(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> ClientTraffic {
     broker_observations(broker, snapshot, policy)
         .map(|observation| observation.client_traffic)
         .max()

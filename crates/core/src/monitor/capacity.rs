@@ -17,7 +17,7 @@ impl Monitor {
     /// Returns sizes, the present traffic, and a forecast. `None` if the metadata is not known yet.
     pub fn capacity(&self, traffic: Traffic) -> Option<CapacityView> {
         let readings = &self.readings;
-        let topology = &readings.topology.as_ref()?.topology;
+        let topology = readings.topology()?;
         let mut disks: Vec<DiskView> = disk_outlooks(readings, traffic, |_, own| own).iter().map(disk_view).collect();
         disks.sort_by_key(|disk| {
             let percent = disk.percent_then.unwrap_or(u16::MAX);
@@ -67,7 +67,7 @@ fn disk_view(outlook: &DiskOutlook) -> DiskView {
     DiskView {
         broker: outlook.broker,
         total_bytes: outlook.volume.total,
-        free_bytes: outlook.volume.total.saturating_sub(outlook.volume.used),
+        free_bytes: outlook.volume.free(),
         percent_then: outlook.percent_then,
         full_after: outlook.full_after,
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::readings::Readings;
-use tanist_model::ids::BrokerId;
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, Topology, has_same_brokers};
 
@@ -49,7 +49,7 @@ impl ChangeCounts {
     fn compare(&mut self, before: &LastTopology) {
         let Some(now) = &self.last else { return };
         let has_gap = READING_GAP_MAX < now.confirmed_at.since(before.confirmed_at);
-        for (old, new) in partitions_in_both(&before.topology, &now.topology) {
+        for (_, old, new) in partitions_in_both(&before.topology, &now.topology) {
             let Some(leader) = new.leader.filter(|_| new.leader != old.leader) else { continue };
             self.leader_changes += 1;
             self.unclean_elections += u64::from(!has_gap && was_unclean(old, new, leader));
@@ -78,15 +78,15 @@ fn brokers_out_of_sync(topology: &Topology) -> BTreeSet<BrokerId> {
     out_of_sync
 }
 
-/// Both maps are sorted, so one pass over each is enough.
-fn partitions_in_both<'a>(
+/// Returns each partition that both have, in its old and its new state. Both maps are sorted, so one pass over each is enough.
+pub(super) fn partitions_in_both<'a>(
     before: &'a Topology,
     now: &'a Topology,
-) -> impl Iterator<Item = (&'a Partition, &'a Partition)> {
+) -> impl Iterator<Item = (&'a PartitionId, &'a Partition, &'a Partition)> {
     let mut old = before.partitions.iter().peekable();
     now.partitions.iter().filter_map(move |(id, new)| {
         while old.next_if(|(other, _)| *other < id).is_some() {}
-        old.next_if(|(same, _)| *same == id).map(|(_, old)| (old, new))
+        old.next_if(|(same, _)| *same == id).map(|(_, old)| (id, old, new))
     })
 }
 

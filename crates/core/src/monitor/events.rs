@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Monitor;
+use super::changes::partitions_in_both;
 use crate::decide::readings::Readings;
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::observation::{ConnectionEvent, TopicSettings};
@@ -36,7 +37,7 @@ pub(super) struct EndedProcesses {
 
 impl EndedProcesses {
     pub(super) fn note(&mut self, broker: BrokerId, event: ConnectionEvent, readings: &Readings) {
-        let is_fenced = readings.topology.as_ref().is_some_and(|current| !current.topology.is_active(broker));
+        let is_fenced = readings.topology().is_some_and(|topology| !topology.is_active(broker));
         if event == ConnectionEvent::Refused && is_fenced && self.ended.insert(broker) {
             *self.counts.entry(broker).or_default() += 1;
         } else if event == ConnectionEvent::Opened {
@@ -61,14 +62,14 @@ impl Monitor {
         Some(ClusterState {
             topology: Arc::clone(&self.readings.topology.as_ref()?.topology),
             topic_settings: Arc::clone(&self.readings.topic_settings),
-            controller: self.readings.controller.map(|(id, ..)| id),
+            controller: self.readings.controller.map(|(id, _)| id),
             ended_processes: self.ended_processes.counts.clone(),
         })
     }
 
     /// Returns the current state of a partition.
     pub fn partition(&self, name: &NamedPartition) -> Option<&Partition> {
-        let topology = &self.readings.topology.as_ref()?.topology;
+        let topology = self.readings.topology()?;
         let (topic, _) = topology.topics.iter().find(|(_, topic)| topic.name == name.topic)?;
         topology.partitions.get(&PartitionId { topic: *topic, number: name.number })
     }
@@ -86,13 +87,8 @@ pub fn changes(before: &ClusterState, after: &ClusterState) -> Vec<ClusterChange
         found.extend(broker_changes(&before.topology, &after.topology));
     }
     let has_ended = |(broker, count): &(&BrokerId, &u64)| before.ended_processes.get(broker) < Some(count);
-    found.extend(
-        after
-            .ended_processes
-            .iter()
-            .filter(has_ended)
-            .map(|(broker, _)| ClusterChange::BrokerEnded { broker: *broker }),
-    );
+    let ended = after.ended_processes.iter().filter(has_ended);
+    found.extend(ended.map(|(broker, _)| ClusterChange::BrokerEnded { broker: *broker }));
     if !Arc::ptr_eq(&before.topology, &after.topology) {
         found.extend(topic_changes(&before.topology, &after.topology));
         found.extend(partition_changes(&before.topology, &after.topology));
@@ -148,11 +144,7 @@ type Groups<K> = BTreeMap<K, Vec<PartitionId>>;
 fn partition_changes(before: &Topology, after: &Topology) -> Vec<ClusterChange> {
     let mut leaders: Groups<(Option<BrokerId>, Option<BrokerId>)> = Groups::new();
     let [mut left_isr, mut joined_isr, mut removed, mut added]: [Groups<BrokerId>; 4] = Default::default();
-    // Both maps are sorted, so one pass over each is enough.
-    let mut known = before.partitions.iter().peekable();
-    for (id, new) in &after.partitions {
-        while known.next_if(|(other, _)| *other < id).is_some() {}
-        let Some((_, old)) = known.next_if(|(other, _)| *other == id) else { continue };
+    for (id, old, new) in partitions_in_both(before, after) {
         if old.leader != new.leader {
             leaders.entry((old.leader, new.leader)).or_default().push(*id);
         }

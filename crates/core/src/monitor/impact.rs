@@ -73,7 +73,7 @@ impl Monitor {
 
     fn partitions_at_risk(&self, status: &StatusView) -> PartitionsAtRisk {
         let mut at_risk = PartitionsAtRisk::default();
-        let Some(topology) = self.readings.topology.as_ref().map(|current| &current.topology) else { return at_risk };
+        let Some(topology) = self.readings.topology() else { return at_risk };
         let failures = FreshFailures::of(&status.brokers, &self.readings);
         for row in topology.partitions_with_topics() {
             match (failures.outlook(topology, row).now, row.1.replicas.len()) {
@@ -87,7 +87,7 @@ impl Monitor {
 
     /// Returns what clients feel now, the worst first. `status` says which brokers do not answer, and since when.
     pub fn impacts(&self, status: &StatusView, now: Timestamp) -> Vec<Impact> {
-        let Some(topology) = self.readings.topology.as_ref().map(|current| &current.topology) else {
+        let Some(topology) = self.readings.topology() else {
             return Vec::new();
         };
         let failures = FreshFailures::of(&status.brokers, &self.readings);

@@ -10,7 +10,7 @@ use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::observation::OffsetsReading;
 use tanist_model::operator::replication::Lag;
 use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::topology::Partition;
 
 /// The most positions that are kept for one partition. Only partitions with a lagging follower need more than two.
 const POSITIONS_MAX: usize = 12;
@@ -33,7 +33,7 @@ struct LogPosition {
 impl LeaderLogs {
     /// Notes the log ends of the partitions that the broker leads. `readings` must already contain them.
     pub(super) fn note(&mut self, reading: &OffsetsReading, readings: &Readings) {
-        let Some(topology) = readings.topology.as_ref().map(|current| &current.topology) else { return };
+        let Some(topology) = readings.topology() else { return };
         for (id, end) in &reading.log_ends {
             let Some(partition) = topology.partitions.get(id).filter(|found| found.leader == Some(reading.broker))
             else {
@@ -44,12 +44,8 @@ impl LeaderLogs {
             log.forget_before(slowest_follower(id, partition, readings).unwrap_or(end.offset));
         }
         if topology.partitions.len() < self.0.len() {
-            self.forget_deleted(topology);
+            self.0.retain(|id, _| topology.partitions.contains_key(id));
         }
-    }
-
-    fn forget_deleted(&mut self, topology: &Topology) {
-        self.0.retain(|id, _| topology.partitions.contains_key(id));
     }
 
     /// Returns the lag of a replica whose log ended at `offset` at the time `at`.

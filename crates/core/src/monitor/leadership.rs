@@ -10,7 +10,7 @@ impl Monitor {
     /// Returns why the broker leads many more or fewer partitions than the others. `None` if it does not, or if nothing is
     /// known.
     pub fn leadership(&self, broker: BrokerId) -> Option<LeadershipView> {
-        let topology = &self.readings.topology.as_ref()?.topology;
+        let topology = self.readings.topology()?;
         let (mut led, mut all, mut preferred) = (0_u32, 0_u32, 0_u32);
         let (mut leads_for, mut led_by) = (BTreeMap::new(), BTreeMap::new());
         for partition in topology.partitions.values() {

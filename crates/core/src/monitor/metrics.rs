@@ -14,7 +14,6 @@ use super::risks::throttled_topics;
 use crate::decide::partition_health::FreshFailures;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::{LogDirState, LogEnd, ProbeError, ProbeKind};
-use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::replication::{BrokerReplicasView, Lag, PartitionCounts};
 use tanist_model::per_replica::PerReplica;
 use tanist_model::time::Timestamp;
@@ -92,11 +91,7 @@ impl Monitor {
     /// Returns the newest metadata and log ends, which other tasks can read without locking the monitor.
     pub fn topic_metrics(&self) -> Option<TopicMetrics> {
         let topology = Arc::clone(&self.readings.topology.as_ref()?.topology);
-        let mut log_ends = PerReplica::default();
-        for (broker, own) in &self.readings.log_ends {
-            log_ends.set_broker(*broker, own.since(Timestamp(0)));
-        }
-        Some(TopicMetrics { topology, log_ends })
+        Some(TopicMetrics { topology, log_ends: self.readings.log_ends_since(Timestamp(0)) })
     }
 
     fn replication_metrics(
@@ -106,10 +101,7 @@ impl Monitor {
         log_end_age_max: Duration,
         replicas_min: u32,
     ) -> ReplicationMetrics {
-        let brokers = match self.brokers(&BTreeSet::new(), now, log_end_age_max) {
-            OperatorResponse::Brokers(view) => view.brokers,
-            _ => Vec::new(),
-        };
+        let brokers = self.brokers(&BTreeSet::new(), now, log_end_age_max).map(|view| view.brokers).unwrap_or_default();
         let mut metrics = ReplicationMetrics {
             reassignment_idle: self.reassignments.stalled(now, Duration::ZERO).1,
             throttled_topics: throttled_topics(&self.readings).count(),
@@ -148,7 +140,7 @@ impl Monitor {
     /// The brokers answer metadata requests even if the controllers have lost their majority.
     fn has_controller(&self, now: Timestamp) -> Option<bool> {
         let recent = |at: Timestamp| now.since(at) <= CONTROLLER_AGE_MAX;
-        if self.readings.controller.is_some_and(|(_, _, at)| recent(at)) {
+        if self.readings.controller.is_some_and(|(_, at)| recent(at)) {
             return Some(true);
         }
         let (since, error) = self.readings.probe_errors.get(&ProbeKind::Quorum)?;

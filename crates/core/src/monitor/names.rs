@@ -23,7 +23,7 @@ impl Monitor {
     }
 
     fn unknown_topic(&self, name: &str) -> Option<NotFound> {
-        let topology = &self.readings.topology.as_ref()?.topology;
+        let topology = self.readings.topology()?;
         if topology.topics.values().any(|topic| topic.name == name) {
             return None;
         }
@@ -32,7 +32,7 @@ impl Monitor {
 
     fn unknown_partition(&self, partition: &NamedPartition) -> Option<NotFound> {
         self.unknown_topic(&partition.topic).or_else(|| {
-            let topology = &self.readings.topology.as_ref()?.topology;
+            let topology = self.readings.topology()?;
             let (id, _) = topology.topics.iter().find(|(_, topic)| topic.name == partition.topic)?;
             let partitions = u32::try_from(topology.partitions_of(*id).count()).unwrap_or(u32::MAX);
             let is_unknown = u32::try_from(partition.number).is_ok_and(|number| partitions <= number);
@@ -41,7 +41,7 @@ impl Monitor {
     }
 
     fn unknown_broker(&self, broker: BrokerId) -> Option<NotFound> {
-        let brokers = &self.readings.topology.as_ref()?.topology.brokers;
+        let brokers = &self.readings.topology()?.brokers;
         let known = || brokers.keys().copied().map(FailureTarget::Broker).collect();
         (!brokers.contains_key(&broker))
             .then(|| NotFound::FailureTarget { target: FailureTarget::Broker(broker), known: known() })

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::decide::readings::Readings;
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::per_replica::PerReplica;
 use tanist_model::time::Timestamp;
 
 /// The reassignments in progress, and when each of them last made progress.
@@ -27,21 +26,15 @@ impl Reassignments {
         if partitions.is_empty() {
             return self.0.clear();
         }
-        let mut log_ends = PerReplica::default();
-        for (broker, own) in &readings.log_ends {
-            log_ends.set_broker(*broker, own.since(Timestamp(0)));
-        }
+        let log_ends = readings.log_ends_since(Timestamp(0));
         self.0.retain(|id, _| partitions.contains_key(id));
         for id in partitions.keys() {
             let Some(partition) = current.topology.partitions.get(id) else { continue };
             let behind = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker));
             let copied = behind.map(|broker| log_ends.get(id, *broker).map(|end| end.offset.0)).collect();
             let state = CopyState { replicas: partition.replicas.clone(), isr: partition.isr.clone(), copied };
-            match self.0.get(id) {
-                Some((before, _)) if *before == state => {}
-                _ => {
-                    self.0.insert(*id, (state, at));
-                }
+            if self.0.get(id).is_none_or(|(before, _)| *before != state) {
+                self.0.insert(*id, (state, at));
             }
         }
     }

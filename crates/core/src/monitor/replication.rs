@@ -44,10 +44,13 @@ pub(super) struct LagReader<'a> {
 impl Monitor {
     /// Returns all brokers with their replicas. `silent` are those that do not answer: the nodes notice that earlier than
     /// Kafka. Log ends that are older than `log_end_age_max` do not count.
-    pub fn brokers(&self, silent: &BTreeSet<BrokerId>, now: Timestamp, log_end_age_max: Duration) -> OperatorResponse {
-        let Some(current) = &self.readings.topology else {
-            return OperatorResponse::Refused(RequestRefusal::NoMetadata);
-        };
+    pub fn brokers(
+        &self,
+        silent: &BTreeSet<BrokerId>,
+        now: Timestamp,
+        log_end_age_max: Duration,
+    ) -> Option<BrokersView> {
+        let current = self.readings.topology.as_ref()?;
         let lags = self.lags(now, log_end_age_max);
         let mut out_of_sync: BTreeMap<BrokerId, u32> = BTreeMap::new();
         let mut slowest: BTreeMap<BrokerId, (Lag, &PartitionId)> = BTreeMap::new();
@@ -86,7 +89,7 @@ impl Monitor {
             }
         };
         let metadata_age = now.since(current.confirmed_at);
-        OperatorResponse::Brokers(BrokersView { metadata_age, brokers: current.loads.iter().map(view).collect() })
+        Some(BrokersView { metadata_age, brokers: current.loads.iter().map(view).collect() })
     }
 
     /// Lists partitions. Log ends that are older than `log_end_age_max` do not count.
@@ -214,13 +217,8 @@ impl LagReader<'_> {
             let topic = current.topology.topics.get(&id.topic);
             let lags = partition.replicas.iter().filter_map(|replica| self.of(id, partition, *replica));
             let lag = lags.max().unwrap_or_default();
-            PartitionRow {
-                id,
-                partition,
-                topic,
-                lag,
-                problems: problems(&current.topology, (id, partition, topic), failures, lag),
-            }
+            let problems = problems(&current.topology, (id, partition, topic), failures, lag);
+            PartitionRow { id, partition, topic, lag, problems }
         })
     }
 
@@ -357,9 +355,7 @@ mod tests {
     #[test]
     fn broker_shows_its_slowest_replica() {
         let monitor = lagging();
-        let OperatorResponse::Brokers(view) = monitor.brokers(&BTreeSet::new(), at(131), AGE_MAX) else {
-            panic!("no brokers")
-        };
+        let view = monitor.brokers(&BTreeSet::new(), at(131), AGE_MAX).unwrap();
         let told: Vec<_> = view
             .brokers
             .iter()
@@ -369,9 +365,7 @@ mod tests {
             .collect();
         let lag = Lag { records: 300, time: Duration::from_secs(30) };
         assert_eq!(told, [(5, 1, Some(Lag::default()), None), (4, 0, Some(lag), Some("t1-0")), (3, 2, None, None)]);
-        let OperatorResponse::Brokers(later) = monitor.brokers(&BTreeSet::new(), at(143), AGE_MAX) else {
-            panic!("no brokers")
-        };
+        let later = monitor.brokers(&BTreeSet::new(), at(143), AGE_MAX).unwrap();
         assert!(later.brokers.iter().all(|broker| broker.lag.is_none()), "the log ends are too old");
     }
 

@@ -270,7 +270,7 @@ mod tests {
         check("p0 led b1 of 1,2,3 isr 1 elr 2,3 min 2", &[]);
         // Nobody can copy from b1, so another leader helps.
         let mut monitor = monitor("p0 led b1 of 1,2,3 isr 1,2,3 min 2");
-        let id = *monitor.readings.topology.as_ref().unwrap().topology.partitions.keys().next().unwrap();
+        let id = *monitor.readings.topology().unwrap().partitions.keys().next().unwrap();
         for (seconds, broker, offset) in
             [(90, 1, 100), (90, 2, 100), (90, 3, 100), (96, 1, 900), (97, 2, 100), (97, 3, 100)]
         {
@@ -315,7 +315,7 @@ mod tests {
         assert_eq!(found, ["UnderMinIsr", "b2 not in sync"]);
 
         let mut lagging = monitor(partitions);
-        let id = *lagging.readings.topology.as_ref().unwrap().topology.partitions.keys().next().unwrap();
+        let id = *lagging.readings.topology().unwrap().partitions.keys().next().unwrap();
         for end in [(80, 1, 100), (85, 1, 200), (90, 1, 300), (95, 1, 400), (96, 3, 150)] {
             note_log_end(&mut lagging, id, end);
         }

@@ -84,7 +84,7 @@ impl Monitor {
         now: Timestamp,
         log_end_age_max: Duration,
     ) -> Option<Result<FailureForecast, UnknownTarget>> {
-        let topology = self.readings.topology.as_ref()?.topology.as_ref();
+        let topology = self.readings.topology()?;
         let racks = || topology.brokers.values().filter_map(|broker| broker.rack.as_ref());
         let meant = |target: &FailureTarget| match target {
             FailureTarget::Rack(rack) => FailureTarget::Rack(meant_rack(&rack.0, racks()).unwrap_or(rack).clone()),
@@ -253,7 +253,7 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
             && !catching_up.contains(&broker)
             && !readings.topic_settings.is_empty()
         {
-            let free_bytes = volume.total.saturating_sub(volume.used);
+            let free_bytes = volume.free();
             let mut growths: BTreeMap<_, u64> = BTreeMap::new();
             for (id, bytes_per_s) in readings.log_dirs.get(&broker).map(|dirs| dirs.rates()).unwrap_or_default().iter()
             {

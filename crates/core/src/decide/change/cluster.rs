@@ -7,11 +7,10 @@ use super::undo::drained_brokers;
 use super::{DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, SMALL_COPY_BYTES};
 use crate::decide::balance::{BalanceInput, BalanceLimits, BrokerCapacity, PlacedPartition};
 use crate::decide::policy::{Policy, PromotionRule};
-use crate::decide::readings::{BrokerLogDirs, Disks, Readings, Volume};
+use crate::decide::readings::{BrokerLogDirs, Disks, Readings, Volume, per_replica};
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ExcludedBrokers};
 use tanist_model::ids::{BrokerId, PartitionId, Rack, TopicId};
 use tanist_model::operator::TopicName;
-use tanist_model::per_replica::PerReplica;
 use tanist_model::topology::{BrokerState, Partition, Topic, Topology};
 
 pub(super) struct Cluster<'a> {
@@ -23,7 +22,7 @@ pub(super) struct Cluster<'a> {
 
 /// Returns whether a volume has so much space left that a small copy does no harm, however full it is.
 pub(super) fn takes_small_copy(volume: Volume) -> bool {
-    SMALL_COPY_BYTES.saturating_mul(10) <= volume.total.saturating_sub(volume.used)
+    SMALL_COPY_BYTES.saturating_mul(10) <= volume.free()
 }
 
 impl<'a> Cluster<'a> {
@@ -126,11 +125,8 @@ impl<'a> Cluster<'a> {
             let may_lead = policy.score.promotion.get(id) != Some(&PromotionRule::Never);
             (*id, BrokerCapacity { rack, disk_bytes, usable: self.is_usable(*id), may_lead })
         };
-        let (mut sizes, mut rates) = (PerReplica::default(), PerReplica::default());
-        for (broker, dirs) in &self.readings.log_dirs {
-            sizes.set_broker(*broker, dirs.replica_sizes());
-            rates.set_broker(*broker, dirs.rates());
-        }
+        let sizes = per_replica(&self.readings.log_dirs, |dirs| dirs.replica_sizes());
+        let rates = per_replica(&self.readings.log_dirs, |dirs| dirs.rates());
         let (mut sizes, mut rates) = (sizes.sorted_lookup(), rates.sorted_lookup());
         let partition = |(id, partition): (&PartitionId, &Partition)| PlacedPartition {
             id: *id,

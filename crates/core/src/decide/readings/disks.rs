@@ -25,6 +25,10 @@ pub struct Volume {
 }
 
 impl Volume {
+    pub fn free(self) -> u64 {
+        self.total.saturating_sub(self.used)
+    }
+
     pub fn percent(self) -> u16 {
         u16::try_from(self.used.saturating_mul(100) / self.total.max(1)).unwrap_or(u16::MAX)
     }
@@ -77,10 +81,7 @@ impl Disks {
     /// Adds a replica where Kafka would create it, and returns the position of that directory. Kafka chooses the one with
     /// the fewest replicas, however full it is (`LogManager.nextLogDirs`).
     pub fn add(&mut self, bytes: u64) -> Option<usize> {
-        let free = |dir: &LogDir| {
-            let volume = self.volumes.get(dir.volume?)?;
-            Some(volume.total.saturating_sub(volume.used))
-        };
+        let free = |dir: &LogDir| Some(self.volumes.get(dir.volume?)?.free());
         let open = self.dirs.iter().enumerate().filter(|(_, dir)| dir.takes_replicas);
         // Among equal ones, expect the worst.
         let (position, _) = open.min_by_key(|(position, dir)| (dir.replicas, free(dir), *position))?;

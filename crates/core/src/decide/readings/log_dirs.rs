@@ -99,7 +99,7 @@ impl BrokerLogDirs {
         }
         for (position, dir) in after.reading.dirs.iter_mut().enumerate() {
             let volume = disks.as_ref().and_then(|disks| disks.volume(position));
-            dir.volume_bytes = volume.map(|volume| (volume.total, volume.total.saturating_sub(volume.used)));
+            dir.volume_bytes = volume.map(|volume| (volume.total, volume.free()));
         }
         after
     }
@@ -132,8 +132,7 @@ impl BrokerLogDirs {
         !self.dirs().is_empty() && self.dirs().iter().all(|dir| dir.cordoned == Some(true))
     }
 
-    /// Returns whether the broker runs Kafka 4.3 or later.
-    pub fn is_kafka_4_3(&self) -> bool {
+    pub fn is_kafka_4_3_or_later(&self) -> bool {
         self.dirs().iter().any(|dir| dir.cordoned.is_some())
     }
 

@@ -14,7 +14,7 @@ use tanist_model::topology::Topology;
 /// The shortest interval from which a rate is calculated. In a shorter one, a single batch changes the rate too much.
 pub(super) const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BrokerLogEnds {
     log_ends: BrokerValues<LogEnd>,
     /// When the request for each offset was sent.
@@ -30,18 +30,6 @@ struct ReplicaLogEnd {
     end: LogEnd,
     requested_at: Timestamp,
     records_per_s: u64,
-}
-
-impl Default for BrokerLogEnds {
-    fn default() -> Self {
-        Self {
-            log_ends: BrokerValues::default(),
-            requested_at: Vec::new(),
-            oldest: Timestamp(u64::MAX),
-            newest: Timestamp(0),
-            records_per_s: BrokerValues::default(),
-        }
-    }
 }
 
 impl BrokerLogEnds {
@@ -91,8 +79,8 @@ impl BrokerLogEnds {
         *self = Self {
             log_ends: Arc::new(rows.iter().map(|row| (row.id, row.end)).collect()),
             requested_at: rows.iter().map(|row| row.requested_at).collect(),
-            oldest: rows.iter().map(|row| row.requested_at).min().unwrap_or(Timestamp(u64::MAX)),
-            newest: rows.iter().map(|row| row.requested_at).max().unwrap_or(Timestamp(0)),
+            oldest: rows.iter().map(|row| row.requested_at).min().unwrap_or_default(),
+            newest: rows.iter().map(|row| row.requested_at).max().unwrap_or_default(),
             records_per_s: rates,
         };
     }

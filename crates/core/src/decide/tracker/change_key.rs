@@ -98,10 +98,6 @@ impl PreviousState {
             let index = self.others.binary_search_by_key(&broker, |key| key.broker).ok()?;
             self.others.get(index)
         };
-        self.first
-            .as_ref()
-            .filter(|first| first.broker == broker)
-            .or_else(among_others)
-            .map(|change_key| change_key.reachability)
+        self.first.as_ref().filter(|first| first.broker == broker).or_else(among_others).map(|key| key.reachability)
     }
 }

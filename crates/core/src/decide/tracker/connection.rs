@@ -5,8 +5,12 @@
 use std::time::Duration;
 
 use crate::decide::policy::DetectPolicy;
-use tanist_model::observation::{PING_INTERVAL, ProbeError, Reachability};
-use tanist_model::time::Timestamp;
+use tanist_model::ids::Listener;
+use tanist_model::observation::{
+    BrokerObservation, ClientTraffic, MetadataLag, PING_INTERVAL, ProbeError, Reachability,
+};
+use tanist_model::operator::view::DetectionView;
+use tanist_model::time::{Timestamp, truncate_to_ms};
 
 /// The broker counts as unreachable after this many refused connections. A single one can happen during a restart.
 const REFUSALS_MAX: u32 = 2;
@@ -33,6 +37,7 @@ const LONG_PAUSE_MEMORY: Duration = Duration::from_mins(10);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct BrokerConnection {
     reachability: Reachability,
+    /// When the reachability changed. For an unreachable broker: when it first became unreachable.
     since: Timestamp,
     /// Whether the reachability before this one was [`Reachability::Late`].
     was_late: bool,
@@ -44,10 +49,11 @@ pub(super) struct BrokerConnection {
     usual_response_time: Duration,
     refusals: u32,
     /// Whether the connection was closed since the last answer. Such a gap does not count as a pause.
-    interrupted: Interruption,
+    was_closed: bool,
     /// When the broker began to answer again after it was unreachable.
     answering_since: Option<Timestamp>,
-    recovery: RecoveryState,
+    /// Whether the broker must answer for some time before it is healthy.
+    must_recover: bool,
     /// Whether the broker has been in no ISR since it returned.
     is_catching_up: bool,
     /// The longest silence after which the broker answered on the same connection, and when it ended.
@@ -56,19 +62,6 @@ pub(super) struct BrokerConnection {
     long_pauses: Vec<Timestamp>,
     /// Why the last attempt to open another connection failed.
     new_connection_error: Option<ProbeError>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Interruption {
-    None,
-    Closed,
-}
-
-/// Whether the broker must answer for some time before it is healthy.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum RecoveryState {
-    NotNeeded,
-    Pending,
 }
 
 impl BrokerConnection {
@@ -83,9 +76,9 @@ impl BrokerConnection {
             usual_gap: PING_INTERVAL,
             usual_response_time: Duration::ZERO,
             refusals: 0,
-            interrupted: Interruption::None,
+            was_closed: false,
             answering_since: None,
-            recovery: RecoveryState::NotNeeded,
+            must_recover: false,
             is_catching_up: false,
             longest_pause: (Duration::ZERO, now),
             long_pauses: Vec::new(),
@@ -97,53 +90,63 @@ impl BrokerConnection {
         self.reachability
     }
 
-    /// When the reachability changed. For an unreachable broker: when it first became unreachable.
-    pub(super) fn since(&self) -> Timestamp {
-        self.since
-    }
-
     pub(super) fn was_late(&self) -> bool {
         self.was_late
     }
 
-    pub(super) fn answered_at(&self) -> Option<Timestamp> {
-        self.answered_at
+    /// Returns what this node reports about the broker, together with the results of the other checks.
+    pub(super) fn observation(
+        &self,
+        now: Timestamp,
+        policy: &DetectPolicy,
+        listener: Listener,
+        metadata_lag: MetadataLag,
+        client_traffic: ClientTraffic,
+    ) -> BrokerObservation {
+        let ago = |at: Timestamp| truncate_to_ms(now.since(at));
+        BrokerObservation {
+            listener,
+            reachability: self.reachability,
+            unchanged_for: ago(self.since),
+            last_success_sent_ago: self.answer_sent_at.map(ago),
+            silent_for: self.answered_at.map(ago),
+            timeout: self.timeout(now, policy),
+            metadata_lag,
+            client_traffic,
+            new_connection_error: self.new_connection_error(),
+            long_pauses: self.long_pauses(now),
+            slow_answers: self.slow_answers(),
+            is_catching_up: self.is_catching_up,
+        }
     }
 
-    pub(super) fn answer_sent_at(&self) -> Option<Timestamp> {
-        self.answer_sent_at
-    }
-
-    pub(super) fn usual_gap(&self) -> Duration {
-        self.usual_gap
+    pub(super) fn detection(&self, now: Timestamp, policy: &DetectPolicy) -> DetectionView {
+        let (longest_pause, timeout) = (self.longest_pause(now), self.timeout(now, policy));
+        DetectionView { response_gap: self.usual_gap, longest_pause, timeout }
     }
 
     /// Returns the longest pause of the last day, or zero.
-    pub(super) fn longest_pause(&self, now: Timestamp) -> Duration {
+    fn longest_pause(&self, now: Timestamp) -> Duration {
         let (pause, ended_at) = self.longest_pause;
         if now.since(ended_at) <= PAUSE_MEMORY { pause } else { Duration::ZERO }
     }
 
     /// Returns how many long pauses were recent at this time.
-    pub(super) fn long_pauses(&self, now: Timestamp) -> u32 {
+    fn long_pauses(&self, now: Timestamp) -> u32 {
         let recent = self.long_pauses.iter().filter(|ended_at| now.since(**ended_at) <= LONG_PAUSE_MEMORY);
         u32::try_from(recent.count()).unwrap_or(u32::MAX)
     }
 
     /// Returns how long answers take, if the broker answers and clients notice the delay.
-    pub(super) fn slow_answers(&self) -> Option<Duration> {
+    fn slow_answers(&self) -> Option<Duration> {
         let units = self.usual_response_time.as_millis() / SLOW_ANSWER_UNIT.as_millis();
         let is_slow = !self.reachability.is_unreachable() && 0 < units;
         is_slow.then(|| SLOW_ANSWER_UNIT.saturating_mul(u32::try_from(units).unwrap_or(u32::MAX)))
     }
 
     /// Returns why new connections fail. If the broker is unreachable, that says nothing more.
-    pub(super) fn new_connection_error(&self) -> Option<ProbeError> {
+    fn new_connection_error(&self) -> Option<ProbeError> {
         self.new_connection_error.filter(|_| !self.reachability.is_unreachable())
-    }
-
-    pub(super) fn is_catching_up(&self) -> bool {
-        self.is_catching_up
     }
 
     /// Must be called if the broker leads a partition or is in an ISR.
@@ -157,8 +160,8 @@ impl BrokerConnection {
 
     /// Returns the silence after which the broker counts as unreachable. A broker that has paused for long may do so
     /// again, so it gets more time.
-    pub(super) fn timeout(&self, now: Timestamp, policy: &DetectPolicy) -> Duration {
-        if self.interrupted == Interruption::Closed {
+    fn timeout(&self, now: Timestamp, policy: &DetectPolicy) -> Duration {
+        if self.was_closed {
             return TIMEOUT_AFTER_CLOSE.min(policy.timeout);
         }
         (self.longest_pause(now) * 3 / 2).clamp(policy.timeout, policy.timeout_max())
@@ -172,7 +175,7 @@ impl BrokerConnection {
         local_health: u8,
         policy: &DetectPolicy,
     ) {
-        if self.answered_at.is_some() && self.interrupted == Interruption::None {
+        if self.answered_at.is_some() && !self.was_closed {
             let gap = at.since(self.silent_since);
             // Limit the gap, so that an outage does not make long gaps look usual.
             self.usual_gap = (self.usual_gap * (AVERAGE_COUNT - 1) + gap.min(policy.timeout / 2)) / AVERAGE_COUNT;
@@ -196,13 +199,13 @@ impl BrokerConnection {
         self.answer_sent_at = self.answer_sent_at.max(sent_at);
         self.silent_since = at;
         self.refusals = 0;
-        self.interrupted = Interruption::None;
-        if self.recovery == RecoveryState::NotNeeded {
+        self.was_closed = false;
+        if !self.must_recover {
             return self.set_reachability(Reachability::Reachable, at);
         }
         let answering_since = *self.answering_since.get_or_insert(at);
         if policy.healthy_after <= at.since(answering_since) {
-            self.recovery = RecoveryState::NotNeeded;
+            self.must_recover = false;
             self.answering_since = None;
             self.set_reachability(Reachability::Reachable, at);
         } else {
@@ -211,7 +214,7 @@ impl BrokerConnection {
     }
 
     pub(super) fn closed(&mut self, at: Timestamp) {
-        self.interrupted = Interruption::Closed;
+        self.was_closed = true;
         self.refusals = 0;
         self.answering_since = None;
         if self.reachability == Reachability::Reachable {
@@ -220,7 +223,7 @@ impl BrokerConnection {
     }
 
     pub(super) fn refused(&mut self, at: Timestamp) {
-        self.interrupted = Interruption::Closed;
+        self.was_closed = true;
         self.answering_since = None;
         self.refusals = self.refusals.saturating_add(1);
         if REFUSALS_MAX <= self.refusals {
@@ -232,9 +235,8 @@ impl BrokerConnection {
     pub(super) fn unanswered(&mut self, at: Timestamp, policy: &DetectPolicy) {
         self.refusals = 0;
         self.answering_since = None;
-        match self.reachability {
-            Reachability::Reachable | Reachability::Unknown(_) => self.set_reachability(Reachability::Late, at),
-            Reachability::Late | Reachability::Recovering | Reachability::Refused | Reachability::TimedOut => {}
+        if matches!(self.reachability, Reachability::Reachable | Reachability::Unknown(_)) {
+            self.set_reachability(Reachability::Late, at);
         }
         self.check_timeout(at, policy);
     }
@@ -275,7 +277,7 @@ impl BrokerConnection {
     }
 
     fn set_unreachable(&mut self, reachability: Reachability, at: Timestamp) {
-        self.recovery = RecoveryState::Pending;
+        self.must_recover = true;
         self.answering_since = None;
         self.set_reachability(reachability, at);
     }

@@ -50,8 +50,6 @@ struct HighestOffsets {
 #[derive(Debug, Clone, Default)]
 struct BrokerPosition {
     metadata_lag: MetadataLag,
-    /// The offset in the newest reading, if the broker was in it.
-    offset: Option<u64>,
     /// The highest offset of the other brokers with which this broker has been compared.
     judged_offset: u64,
     unreachable: Option<UnreachableSince>,
@@ -91,13 +89,9 @@ impl MetadataLagTracker {
         for broker in all_brokers {
             let tracked = self.brokers.entry(broker).or_default();
             let position = reading.log_ends.get(&broker).map(|offset| offset.0);
-            tracked.offset = position;
             tracked.set_baseline(reading.sent_at, &now);
-            let others = OtherOffsets {
-                now: now.excluding(broker),
-                earlier: earlier.and_then(|earlier| earlier.excluding(broker)),
-            };
-            if is_settled { tracked.compare(position, &others) } else { tracked.reset() }
+            let others_earlier = earlier.and_then(|earlier| earlier.excluding(broker));
+            if is_settled { tracked.compare(position, now.excluding(broker), others_earlier) } else { tracked.reset() }
         }
     }
 
@@ -144,12 +138,6 @@ impl MetadataLagTracker {
     }
 }
 
-/// The highest offset that other brokers have now, and had one grace period ago.
-struct OtherOffsets {
-    now: Option<u64>,
-    earlier: Option<u64>,
-}
-
 impl BrokerPosition {
     fn reset(&mut self) {
         self.metadata_lag.state = MetadataLagState::Unknown;
@@ -168,8 +156,9 @@ impl BrokerPosition {
         }
     }
 
-    fn compare(&mut self, position: Option<u64>, others: &OtherOffsets) {
-        self.metadata_lag.state = match (position, others.now, others.earlier) {
+    /// Compares the broker with the highest offset that other brokers have now, and had one grace period ago.
+    fn compare(&mut self, position: Option<u64>, others_now: Option<u64>, others_earlier: Option<u64>) {
+        self.metadata_lag.state = match (position, others_now, others_earlier) {
             (_, None, _) => MetadataLagState::Unknown,
             (None, Some(_), _) => MetadataLagState::Missing,
             (Some(_), Some(_), None) => MetadataLagState::Unknown,
@@ -179,8 +168,8 @@ impl BrokerPosition {
             (Some(_), Some(_), Some(_)) => MetadataLagState::CaughtUp,
         };
         if self.metadata_lag.state.is_lagging() {
-            self.count_lagging(others.earlier.or(others.now).unwrap_or_default());
-        } else if let (Some(position), Some(now)) = (position, others.now)
+            self.count_lagging(others_earlier.or(others_now).unwrap_or_default());
+        } else if let (Some(position), Some(now)) = (position, others_now)
             && now <= position
         {
             self.count_caught_up(now);
@@ -222,10 +211,7 @@ impl HighestOffsets {
     }
 
     fn excluding(&self, broker: BrokerId) -> Option<u64> {
-        match self.first {
-            Some((_, first)) if first == broker => self.second,
-            Some((offset, _)) => Some(offset),
-            None => None,
-        }
+        let (offset, first) = self.first?;
+        if first == broker { self.second } else { Some(offset) }
     }
 }

@@ -9,7 +9,8 @@ use super::*;
 use crate::decide::fixture::{PLAIN, parse, partition};
 use tanist_model::ids::{LeaderEpoch, Offset};
 use tanist_model::observation::{
-    LocalHealthSample, LogEnd, MetadataLagState, OffsetsReading, ProbeError, QuorumReading, TopologyReading,
+    BrokerObservation, LocalHealthSample, LogEnd, MetadataLagState, OffsetsReading, ProbeError, QuorumReading,
+    TopologyReading,
 };
 use tanist_model::topology::{BrokerState, Registration};
 
