@@ -16,7 +16,7 @@ use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Decision, DecisionVerdict, Inaction, NoPlan};
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::Topology;
+use tanist_model::topology::{PartitionSet, Topology};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
@@ -71,13 +71,21 @@ fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> E
         Ok(plan) => plan,
         Err(reason) => return nothing(finding, Inaction::NoPlan(reason)),
     };
-    let ruling = guard(&plan, Some(&finding), snapshot, policy);
+    let (plan, ruling, inaction) = apply_guard(plan, Some(&finding), snapshot, policy);
+    Evaluation { finding, plan, ruling, inaction }
+}
+
+/// The fields `plan`, `ruling` and `inaction` of an [`Evaluation`].
+type GuardedPlan = (Option<(Plan, PlanDigest)>, Option<Ruling>, Option<Inaction>);
+
+fn apply_guard(plan: Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
+    let ruling = guard(&plan, finding, snapshot, policy);
     let inaction = match &ruling {
         Ruling::Held(objections) => Some(Inaction::Held(objections.clone())),
         Ruling::Allowed | Ruling::NeedsApproval { .. } => None,
     };
     let digest = plan_digest(&plan);
-    Evaluation { finding, plan: Some((plan, digest)), ruling: Some(ruling), inaction }
+    (Some((plan, digest)), Some(ruling), inaction)
 }
 
 /// Returns the objection if only abstaining nodes prevent a majority.
@@ -122,14 +130,15 @@ fn partitions_of(broker: BrokerId, topology: &Topology) -> BTreeSet<PartitionId>
 fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> Snapshot {
     let whole = &snapshot.topology;
     let topics: BTreeSet<_> = partitions.iter().map(|id| id.topic).collect();
+    let partition = |id: &PartitionId| Some((*id, whole.partitions.get(id)?.clone()));
+    let known_directories = |(broker, known): (&BrokerId, &Arc<PartitionSet>)| {
+        (*broker, Arc::new(partitions.iter().copied().filter(|id| known.contains(id)).collect()))
+    };
     let topology = Topology {
         cluster: whole.cluster.clone(),
         brokers: whole.brokers.clone(),
         topics: topics.iter().filter_map(|id| whole.topics.get(id).map(|topic| (*id, topic.clone()))).collect(),
-        partitions: partitions
-            .iter()
-            .filter_map(|id| whole.partitions.get(id).map(|partition| (*id, partition.clone())))
-            .collect(),
+        partitions: partitions.iter().filter_map(partition).collect(),
     };
     Snapshot {
         topology: Arc::new(topology),
@@ -146,20 +155,14 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         topology_sources: snapshot.topology_sources.clone(),
         loads: snapshot.loads.clone(),
         cordoned: snapshot.cordoned.clone(),
-        known_directories: snapshot
-            .known_directories
-            .iter()
-            .map(|(broker, known)| {
-                (*broker, Arc::new(partitions.iter().copied().filter(|id| known.contains(id)).collect()))
-            })
-            .collect(),
+        known_directories: snapshot.known_directories.iter().map(known_directories).collect(),
         constraints: snapshot.constraints.clone(),
         missing: snapshot.missing.clone(),
     }
 }
 
 pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
-    let again = match &decision.finding {
+    let (plan, ruling, inaction) = match &decision.finding {
         Some(finding) => match evaluate_broker(finding.broker, &decision.snapshot, policy) {
             Some(again) if again.finding != *finding => {
                 return differs("the finding", finding.kind, again.finding.kind);
@@ -172,7 +175,6 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
             None => return ReplayResult::Differs { what: "the record has neither a finding nor a plan".to_owned() },
         },
     };
-    let (plan, ruling, inaction) = again;
     let digest_again = plan.as_ref().map(|(_, digest)| *digest);
     if digest_again != decision.plan_digest || decision.plan.as_ref().map(plan_digest) != decision.plan_digest {
         let short = |digest: &Option<PlanDigest>| digest.map_or_else(|| "none".to_owned(), |digest| digest.short());
@@ -186,21 +188,13 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
         (DecisionVerdict::DoNothing(recorded), again) if again.as_ref() != Some(recorded) => {
             differs("the reason for not acting", format!("{recorded:?}"), format!("{again:?}"))
         }
-        (DecisionVerdict::DoNothing(_), _) => ReplayResult::Same,
-        (DecisionVerdict::Act { .. } | DecisionVerdict::WouldAct | DecisionVerdict::AwaitApproval { .. }, None) => {
-            ReplayResult::Same
-        }
-        (
-            DecisionVerdict::Act { .. } | DecisionVerdict::WouldAct | DecisionVerdict::AwaitApproval { .. },
-            Some(again),
-        ) => differs("the verdict", "an action", format!("{again:?}")),
+        (DecisionVerdict::DoNothing(_), _) | (_, None) => ReplayResult::Same,
+        (_, Some(again)) => differs("the verdict", "an action", format!("{again:?}")),
     }
 }
 
-type ReplayedParts = (Option<(Plan, PlanDigest)>, Option<Ruling>, Option<Inaction>);
-
 /// The plan of a failback or undo contains the original replica order, so it can be made again.
-fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> ReplayedParts {
+fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
     let planned = match &recorded.origin {
         Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &recorded.undo, snapshot, policy),
         Origin::Undo { incident, by } => plan_undo(*incident, by, &recorded.undo, snapshot, policy),
@@ -210,15 +204,7 @@ fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Repl
     };
     match planned {
         Err(reason) => (None, None, Some(Inaction::NoPlan(reason))),
-        Ok(plan) => {
-            let ruling = guard(&plan, None, snapshot, policy);
-            let inaction = match &ruling {
-                Ruling::Held(objections) => Some(Inaction::Held(objections.clone())),
-                Ruling::Allowed | Ruling::NeedsApproval { .. } => None,
-            };
-            let digest = plan_digest(&plan);
-            (Some((plan, digest)), Some(ruling), inaction)
-        }
+        Ok(plan) => apply_guard(plan, None, snapshot, policy),
     }
 }
 

@@ -3,10 +3,9 @@
 //! It shares no code with `plan` or `votes` and counts everything again from the snapshot, so that a single bug cannot
 //! both create a bad plan and let it pass. Each reason to hold a plan is an [`Objection`].
 
-mod broker_steps;
-mod change_steps;
 mod context;
 mod moves;
+mod steps;
 
 #[cfg(test)]
 mod tests;
@@ -16,10 +15,11 @@ use std::collections::BTreeSet;
 use self::context::{GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers};
 use super::policy::{Mode, Policy};
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId, Person};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::plan::{Origin, Plan, Precondition, Risk, Step};
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::{CoolDown, Snapshot};
+use tanist_model::topology::PartitionSet;
 
 /// How many different people must approve what can lose records.
 pub const DATA_LOSS_APPROVERS: u8 = 2;
@@ -39,8 +39,8 @@ pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy
     check_origin(plan, finding, &context, &mut objections);
     moves::check_moves(plan, &context, &mut objections);
     for step in &plan.steps {
-        broker_steps::check_broker_step(step, &context, &mut objections);
-        change_steps::check_change_step(step, &context, &mut objections);
+        steps::check_broker_step(step, &context, &mut objections);
+        steps::check_change_step(step, &context, &mut objections);
     }
     if plan.steps.is_empty() {
         objections.insert(Objection::ClusterStateChanged);
@@ -54,18 +54,16 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
     check_readiness(&context, &mut objections);
-    if let Some(broker) = failed_broker(plan) {
+    if let Origin::Finding { broker, .. } = plan.origin {
         check_blast_radius(&context, &mut objections);
-        if snapshot.constraints.maintenance.contains(&broker) {
-            objections.insert(Objection::Maintenance(broker));
-        }
+        check_maintenance(broker, &context, &mut objections);
     }
     for expected in &step.preconditions {
         check_precondition(expected, &context, &mut objections);
     }
     moves::recheck_moves(step, &context, &mut objections);
-    broker_steps::check_broker_step(step, &context, &mut objections);
-    change_steps::check_change_step(step, &context, &mut objections);
+    steps::check_broker_step(step, &context, &mut objections);
+    steps::check_change_step(step, &context, &mut objections);
     objections.into_iter().collect()
 }
 
@@ -142,9 +140,7 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
             }
             check_precondition(&Precondition::StillUnreachable(*broker), context, objections);
             check_blast_radius(context, objections);
-            if context.snapshot.constraints.maintenance.contains(broker) {
-                objections.insert(Objection::Maintenance(*broker));
-            }
+            check_maintenance(*broker, context, objections);
             // If connections are refused, do not wait for signs of client traffic.
             let refused_and_unclassified = *kind == FindingKind::LeaderUnreachable && context.mostly_refused(*broker);
             if !refused_and_unclassified && !context.is_unreachable_and_lagging(*broker) {
@@ -154,9 +150,7 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
         Origin::Failback { broker, .. } => {
             check_precondition(&Precondition::Reachable(*broker), context, objections);
             check_blast_radius(context, objections);
-            if context.snapshot.constraints.maintenance.contains(broker) {
-                objections.insert(Objection::Maintenance(*broker));
-            }
+            check_maintenance(*broker, context, objections);
         }
         // Only hold what is impossible or harmful, because the operator sees the cluster.
         Origin::Undo { .. } | Origin::Change { .. } => {}
@@ -166,6 +160,35 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
 fn check_blast_radius(context: &GuardContext<'_>, objections: &mut Objections) {
     let unreachable = unreachable_brokers(context);
     objections.extend(blast_radius_objection(&unreachable, context));
+}
+
+fn check_maintenance(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
+    if context.snapshot.constraints.maintenance.contains(&broker) {
+        objections.insert(Objection::Maintenance(broker));
+    }
+}
+
+/// Kafka refuses a list of replicas that names an unregistered or a cordoned broker.
+fn check_named_brokers<'a>(
+    brokers: impl IntoIterator<Item = &'a BrokerId>,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    for broker in brokers {
+        if !context.is_registered(*broker) {
+            objections.insert(Objection::NamesUnregistered(*broker));
+        }
+        if context.snapshot.cordoned.contains(broker) {
+            objections.insert(Objection::NamesCordoned(*broker));
+        }
+    }
+}
+
+/// Adds the objection if it applies to any partitions.
+fn object_to(partitions: Vec<PartitionId>, objection: fn(PartitionSet) -> Objection, objections: &mut Objections) {
+    if !partitions.is_empty() {
+        objections.insert(objection(partitions.into_iter().collect()));
+    }
 }
 
 fn check_client_traffic(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
@@ -198,13 +221,6 @@ fn plan_broker(plan: &Plan) -> Option<BrokerId> {
     match &plan.origin {
         Origin::Finding { broker, .. } | Origin::Failback { broker, .. } => Some(*broker),
         Origin::Undo { .. } | Origin::Change { .. } => None,
-    }
-}
-
-fn failed_broker(plan: &Plan) -> Option<BrokerId> {
-    match &plan.origin {
-        Origin::Finding { broker, .. } => Some(*broker),
-        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => None,
     }
 }
 

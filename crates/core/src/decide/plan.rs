@@ -11,13 +11,11 @@ mod tests;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use self::choose::{LeaderChange, LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
+use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
 use self::restore::{RestoreCondition, restore};
 pub use self::restore::{healthy_for, is_stable, is_written};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
-use super::policy::Policy;
-use tanist_model::canonical_json::to_canonical_bytes;
-use tanist_model::chain::sha256;
+use super::policy::{Policy, digest_of};
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::plan::{
@@ -161,15 +159,13 @@ impl<'a> PlanBuilder<'a> {
             origin: Origin::Finding { kind: self.finding.kind, broker: self.broker() },
             risk: steps.iter().map(|step| step.action.risk()).max().unwrap_or(Risk::None),
             undo: original_orders(affected.map(|(id, partition)| (*id, partition))),
-            records_at_risk: records_at_risk(chosen.targets.iter().map(leader_change)),
+            records_at_risk: records_at_risk(
+                chosen.targets.iter().map(|target| (target.id, target.unreplicated_records)),
+            ),
             choices: chosen.choices.clone(),
             steps,
         }
     }
-}
-
-fn leader_change(target: &Target<'_>) -> LeaderChange {
-    LeaderChange { id: target.id, unreplicated_records: target.unreplicated_records }
 }
 
 fn no_eligible_replica(chosen: &LeaderChoices<'_>) -> NoPlan {
@@ -225,10 +221,5 @@ struct DigestContent<'a> {
 
 /// Returns the SHA-256 that identifies a plan.
 pub fn plan_digest(plan: &Plan) -> PlanDigest {
-    let content = DigestContent { origin: &plan.origin, risk: plan.risk, steps: &plan.steps, undo: &plan.undo };
-    // Serialization of a plan cannot fail. The error branch only satisfies the compiler.
-    match to_canonical_bytes(&content) {
-        Ok(bytes) => sha256(&bytes),
-        Err(error) => sha256(error.to_string().as_bytes()),
-    }
+    digest_of(&DigestContent { origin: &plan.origin, risk: plan.risk, steps: &plan.steps, undo: &plan.undo })
 }

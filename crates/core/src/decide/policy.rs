@@ -26,7 +26,7 @@ pub struct Policy {
     pub detect: DetectPolicy,
     pub score: ScorePolicy,
     pub guard: GuardPolicy,
-    /// Left out if it equals the default, so that records from before this section keep their digest.
+    /// Records leave out this section and the following ones if they equal the default.
     #[serde(skip_serializing_if = "is_default")]
     pub change: ChangePolicy,
     #[serde(skip_serializing_if = "is_default")]
@@ -220,12 +220,14 @@ impl Policy {
 
     /// Returns the SHA-256 of the settings, which identifies the policy in each record.
     pub fn digest(&self) -> Digest {
-        // Serialization of a string map cannot fail. The error branch only satisfies the compiler.
-        match to_canonical_bytes(&self.settings()) {
-            Ok(bytes) => sha256(&bytes),
-            Err(error) => sha256(error.to_string().as_bytes()),
-        }
+        digest_of(&self.settings())
     }
+}
+
+/// Returns the SHA-256 of the canonical JSON of settings or of a plan.
+pub(super) fn digest_of(value: &impl Serialize) -> Digest {
+    // Their serialization cannot fail. The error branch only satisfies the compiler.
+    sha256(&to_canonical_bytes(value).unwrap_or_else(|error| error.to_string().into_bytes()))
 }
 
 impl ChangePolicy {

@@ -48,13 +48,21 @@ impl GuardContext<'_> {
             .map(|(_, observation, age)| (observation, age))
     }
 
+    /// Returns for how long each voting node that cannot reach the broker has seen it as unreachable.
+    fn unreachable_durations(&self, broker: BrokerId) -> Vec<Duration> {
+        let unreachable = self.voting_observations(broker).filter(|(own, _)| own.reachability.is_unreachable());
+        unreachable.map(|(own, age)| own.unchanged_for.saturating_add(age)).collect()
+    }
+
+    /// Returns the number of voting nodes whose observation of the broker matches.
+    fn count(&self, broker: BrokerId, matches: impl Fn(&BrokerObservation) -> bool) -> usize {
+        self.voting_observations(broker).filter(|(own, _)| matches(own)).count()
+    }
+
     /// Returns the number of nodes that see the broker as unreachable, minus those that contradict. A node contradicts
     /// if it got an answer to a request that it sent after the first of them saw the failure.
     pub(super) fn unreachable_votes(&self, broker: BrokerId) -> u8 {
-        let unreachable = |(observation, age): (&BrokerObservation, Duration)| {
-            observation.reachability.is_unreachable().then(|| observation.unchanged_for.saturating_add(age))
-        };
-        let durations: Vec<Duration> = self.voting_observations(broker).filter_map(unreachable).collect();
+        let durations = self.unreachable_durations(broker);
         let Some(longest) = durations.iter().max() else { return 0 };
         let contradicts = |(own, age): &(&BrokerObservation, Duration)| {
             let answers =
@@ -66,20 +74,13 @@ impl GuardContext<'_> {
     }
 
     pub(super) fn reachable_votes(&self, broker: BrokerId) -> u8 {
-        let reachable = self
-            .voting_observations(broker)
-            .filter(|(observation, _)| observation.reachability == Reachability::Reachable)
-            .count();
-        u8::try_from(reachable).unwrap_or(u8::MAX)
+        u8::try_from(self.count(broker, |own| own.reachability == Reachability::Reachable)).unwrap_or(u8::MAX)
     }
 
     /// Returns `true` if more nodes were refused than got no answer.
     pub(super) fn mostly_refused(&self, broker: BrokerId) -> bool {
-        let reachabilities: Vec<Reachability> =
-            self.voting_observations(broker).map(|(observation, _)| observation.reachability).collect();
-        let refused = reachabilities.iter().filter(|reachability| **reachability == Reachability::Refused).count();
-        let silent = reachabilities.iter().filter(|reachability| **reachability == Reachability::TimedOut).count();
-        silent < refused
+        let nodes = |reachability| self.count(broker, |own| own.reachability == reachability);
+        nodes(Reachability::TimedOut) < nodes(Reachability::Refused)
     }
 
     /// Returns `true` if a node sees the broker as unreachable and lagging, and no other node that cannot reach it has
@@ -101,11 +102,7 @@ impl GuardContext<'_> {
 
     /// Returns `true` if a majority sees the broker lag in the metadata log.
     pub(super) fn is_lagging(&self, broker: BrokerId) -> bool {
-        let lagging = self
-            .voting_observations(broker)
-            .filter(|(observation, _)| observation.metadata_lag.state.is_lagging())
-            .count();
-        usize::from(self.votes_needed()) <= lagging
+        usize::from(self.votes_needed()) <= self.count(broker, |own| own.metadata_lag.state.is_lagging())
     }
 
     /// Returns `true` if the broker has been unreachable for a long time and Kafka does not use it either. It then does
@@ -122,10 +119,7 @@ impl GuardContext<'_> {
 
     /// Returns how long a majority has seen the broker as unreachable. `None` if there is no majority.
     fn unreachable_for(&self, broker: BrokerId) -> Option<Duration> {
-        let unreachable = |(observation, age): (&BrokerObservation, Duration)| {
-            observation.reachability.is_unreachable().then(|| observation.unchanged_for.saturating_add(age))
-        };
-        let mut durations: Vec<Duration> = self.voting_observations(broker).filter_map(unreachable).collect();
+        let mut durations = self.unreachable_durations(broker);
         durations.sort_unstable_by(|a, b| b.cmp(a));
         durations.get(usize::from(self.votes_needed()).saturating_sub(1)).copied()
     }
@@ -177,9 +171,7 @@ impl GuardContext<'_> {
 /// Returns the brokers that a majority sees as unreachable. Leaves out brokers in maintenance and those that Kafka
 /// fenced long ago.
 pub(super) fn unreachable_brokers(context: &GuardContext<'_>) -> BTreeSet<BrokerId> {
-    brokers_where(context, |broker| {
-        context.voting_observations(broker).filter(|(observation, _)| observation.reachability.is_unreachable()).count()
-    })
+    brokers_where(context, |broker| context.count(broker, |own| own.reachability.is_unreachable()))
 }
 
 /// The same, but also counts nodes in poor health, which may not vote.

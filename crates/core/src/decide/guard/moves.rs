@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::Objections;
 use super::context::GuardContext;
+use super::{Objections, check_maintenance, check_named_brokers, object_to};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::plan::{Action, Move, Origin, Plan, Precondition, Step};
 use tanist_model::ruling::Objection;
-use tanist_model::topology::{Partition, PartitionSet};
+use tanist_model::topology::Partition;
 
 pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let mut earlier = BTreeMap::new();
@@ -21,14 +21,14 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
             earlier.extend(moves.iter().flat_map(|moved| moved.partitions.iter().map(move |id| (id, moved))));
         }
     }
-    check_plan_records_at_risk(plan, context, objections);
+    check_records_at_risk(plan, context, objections);
 }
 
 /// The plan may lose as many acks=1 records of a topic as the topic gains in this time. Log ends can be read 5 s apart,
 /// so a smaller limit would hold back plans that lose nothing.
 const AT_RISK_SECONDS_MAX: u64 = 20;
 
-/// So many records may always be lost, also if the topic's traffic is unknown.
+/// This many records may always be lost, also if the topic's traffic is unknown.
 const AT_RISK_RECORDS_MIN: u64 = 10_000;
 
 /// The partitions of one topic whose live leaders the plan replaces.
@@ -41,35 +41,18 @@ struct TopicAtRisk {
     lacks_log_ends: bool,
 }
 
-/// What to do if it is unknown how many records would be lost.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum MissingLogEnd {
-    Accept,
-    Reject,
-}
-
-/// Checks how many acks=1 records the plan may lose.
+/// Checks how many acks=1 records the plan may lose: for each topic, those of live leaders that the new leaders lack.
 ///
 /// If the leader is dead, they are lost in any case. For an undo, the plan shows the number to the operator. A failback
 /// is never urgent, so an unknown number is an objection.
-fn check_plan_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
-    let missing_log_end = match &plan.origin {
-        Origin::Finding { kind: FindingKind::ClientListenerUnreachable, .. } => MissingLogEnd::Accept,
-        Origin::Failback { .. } => MissingLogEnd::Reject,
+fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let needs_log_ends = match &plan.origin {
+        Origin::Finding { kind: FindingKind::ClientListenerUnreachable, .. } => false,
+        Origin::Failback { .. } => true,
         Origin::Finding { .. } | Origin::Undo { .. } | Origin::Change { .. } => return,
     };
-    check_records_at_risk(&plan.steps, missing_log_end, context, objections);
-}
-
-/// Counts, for each topic, the records of live leaders that the new leaders lack.
-fn check_records_at_risk(
-    steps: &[Step],
-    missing_log_end: MissingLogEnd,
-    context: &GuardContext<'_>,
-    objections: &mut Objections,
-) {
     let mut topics: BTreeMap<TopicId, TopicAtRisk> = BTreeMap::new();
-    for moved in steps.iter().flat_map(|step| step.action.moves()) {
+    for moved in plan.steps.iter().flat_map(|step| step.action.moves()) {
         let target = moved.new_leader;
         let Some(leader) = moved.leader.filter(|leader| *leader != target) else { continue };
         for id in moved.partitions.iter() {
@@ -88,7 +71,7 @@ fn check_records_at_risk(
     for topic in topics.into_values() {
         let limit = topic.records_per_s.saturating_mul(AT_RISK_SECONDS_MAX).max(AT_RISK_RECORDS_MIN);
         let records = Some(topic.records).filter(|_| !topic.lacks_log_ends);
-        if records.map_or(missing_log_end == MissingLogEnd::Reject, |records| limit < records) {
+        if records.map_or(needs_log_ends, |records| limit < records) {
             let partitions = topic.partitions.into_iter().collect();
             objections.insert(Objection::AtRisk { partitions, records, limit });
         }
@@ -154,23 +137,14 @@ fn check_move(
             halting.push(id);
         }
     }
-    if moved.leader != Some(target) && context.snapshot.constraints.maintenance.contains(&target) {
-        objections.insert(Objection::Maintenance(target));
+    if moved.leader != Some(target) {
+        check_maintenance(target, context, objections);
     }
-    if !reassigning.is_empty() {
-        objections.insert(Objection::ReassignmentInProgress(reassigning.into_iter().collect()));
-    }
-    if !halting.is_empty() {
-        objections.insert(Objection::MayHaltControllers(halting.into_iter().collect()));
-    }
-    if !below_min_isr.is_empty() {
-        objections.insert(Objection::MinIsr(below_min_isr.into_iter().collect()));
-    }
+    object_to(reassigning, Objection::ReassignmentInProgress, objections);
+    object_to(halting, Objection::MayHaltControllers, objections);
+    object_to(below_min_isr, Objection::MinIsr, objections);
     if let Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } = action {
-        let unregistered = moved.new_replicas.iter().filter(|broker| !context.is_registered(**broker));
-        objections.extend(unregistered.map(|broker| Objection::NamesUnregistered(*broker)));
-        let cordoned = moved.new_replicas.iter().filter(|broker| context.snapshot.cordoned.contains(broker));
-        objections.extend(cordoned.map(|broker| Objection::NamesCordoned(*broker)));
+        check_named_brokers(&moved.new_replicas, context, objections);
     }
 }
 
@@ -220,9 +194,7 @@ pub(super) fn recheck_moves(step: &Step, context: &GuardContext<'_>, objections:
     } else if reassigning.is_empty() {
         objections.insert(Objection::ClusterStateChanged);
     }
-    if !reassigning.is_empty() {
-        objections.insert(Objection::ReassignmentInProgress(reassigning.into_iter().collect::<PartitionSet>()));
-    }
+    object_to(reassigning, Objection::ReassignmentInProgress, objections);
 }
 
 /// Checks that Kafka accepts both lists of a removal from the ISR. If it refused the second one, the broker would no longer
@@ -236,10 +208,7 @@ fn check_lists_are_accepted(
     if !context.snapshot.knows_directory(id, partition) {
         objections.insert(Objection::MayHaltControllers([*id].into_iter().collect()));
     }
-    let unregistered = partition.replicas.iter().filter(|broker| !context.is_registered(**broker));
-    objections.extend(unregistered.map(|broker| Objection::NamesUnregistered(*broker)));
-    let cordoned = partition.replicas.iter().filter(|broker| context.snapshot.cordoned.contains(broker));
-    objections.extend(cordoned.map(|broker| Objection::NamesCordoned(*broker)));
+    check_named_brokers(&partition.replicas, context, objections);
 }
 
 fn is_reassigning(id: &PartitionId, partition: &Partition, context: &GuardContext<'_>) -> bool {

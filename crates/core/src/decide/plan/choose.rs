@@ -117,10 +117,6 @@ impl ChoiceGroups {
     }
 }
 
-pub(super) fn topic_kind(id: &PartitionId, snapshot: &Snapshot) -> TopicKind {
-    kind_of_topic(snapshot.topology.topics.get(&id.topic))
-}
-
 pub(super) fn kind_of_topic(topic: Option<&Topic>) -> TopicKind {
     if topic.is_some_and(|topic| topic.internal) { TopicKind::Internal } else { TopicKind::User }
 }
@@ -135,23 +131,18 @@ pub(super) fn kafka_accepts(replicas: &[BrokerId], snapshot: &Snapshot) -> bool 
     })
 }
 
-/// Returns the acks=1 records that may be lost by these changes, per topic.
-pub(super) fn records_at_risk(changes: impl Iterator<Item = LeaderChange>) -> Vec<RecordsAtRisk> {
+/// Returns the acks=1 records that may be lost by these changes, per topic. Each change is a partition with its
+/// [`unreplicated_records`].
+pub(super) fn records_at_risk(changes: impl Iterator<Item = (PartitionId, Option<u64>)>) -> Vec<RecordsAtRisk> {
     let mut topics: BTreeMap<_, (Vec<PartitionId>, Option<u64>)> = BTreeMap::new();
-    for change in changes {
-        let entry = topics.entry(change.id.topic).or_insert((Vec::new(), Some(0)));
-        entry.0.push(change.id);
-        entry.1 = entry.1.zip(change.unreplicated_records).map(|(sum, more)| sum.saturating_add(more));
+    for (id, unreplicated) in changes {
+        let entry = topics.entry(id.topic).or_insert((Vec::new(), Some(0)));
+        entry.0.push(id);
+        entry.1 = entry.1.zip(unreplicated).map(|(sum, more)| sum.saturating_add(more));
     }
     let of_topic =
         |(ids, records): (Vec<PartitionId>, _)| RecordsAtRisk { partitions: ids.into_iter().collect(), records };
     topics.into_values().map(of_topic).collect()
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(super) struct LeaderChange {
-    pub(super) id: PartitionId,
-    pub(super) unreplicated_records: Option<u64>,
 }
 
 /// Returns how many records of the old leader the new leader lacks, according to the last readings.

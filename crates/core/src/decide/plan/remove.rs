@@ -10,7 +10,7 @@ use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{BrokerState, Partition, Topic};
+use tanist_model::topology::{BrokerState, Partition, PartitionWithTopic};
 
 /// The changes of one partition.
 pub(super) struct Removal<'a> {
@@ -29,14 +29,8 @@ pub(super) fn from_led_partition<'a>(
     let Target { id, partition, leader, topic_kind, .. } = *target;
     let order = reorder(&partition.replicas, leader, broker);
     (partition.isr.contains(&leader) && may_change(id, partition, snapshot)).then(|| {
-        let first = PartitionMove::new(
-            id,
-            topic_kind,
-            partition,
-            Cow::Owned(turn(&partition.replicas, leader, broker)),
-            leader,
-        );
-        Removal::new(first, order)
+        let turned = Cow::Owned(turn(&partition.replicas, leader, broker));
+        Removal::new(PartitionMove::new(id, topic_kind, partition, turned, leader), order)
     })
 }
 
@@ -76,10 +70,7 @@ impl<'a> Removal<'a> {
 }
 
 /// Returns the partitions whose ISR contains the broker and others.
-pub(super) fn shared_isrs(
-    broker: BrokerId,
-    snapshot: &Snapshot,
-) -> impl Iterator<Item = (&PartitionId, &Partition, Option<&Topic>)> {
+pub(super) fn shared_isrs(broker: BrokerId, snapshot: &Snapshot) -> impl Iterator<Item = PartitionWithTopic<'_>> {
     snapshot
         .topology
         .partitions_with_topics()

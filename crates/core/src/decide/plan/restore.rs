@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::choose::{LeaderChange, kafka_accepts, records_at_risk, topic_kind, unreplicated_records};
+use super::choose::{kafka_accepts, kind_of_topic, records_at_risk, unreplicated_records};
 use super::steps::{PartitionMove, StepBuilder};
 use crate::decide::detect::keeps_pausing;
 use crate::decide::policy::Policy;
@@ -35,7 +35,7 @@ pub(super) fn restore(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Result<Plan, NoPlan> {
-    let (changes, waiting) = partition_moves(&origin, (condition, undo), snapshot, policy);
+    let (changes, waiting) = partition_moves(&origin, condition, undo, snapshot, policy);
     let mut changes = without_maintenance(changes, snapshot);
     // The first step shows whether followers copy from the broker. That takes a new leader, and new records.
     changes.sort_by_cached_key(|change| {
@@ -70,9 +70,9 @@ pub fn is_written(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapsho
     leader.and_then(|leader| snapshot.records_in_per_sec.get(id, leader)).is_some_and(|rate| 1 < rate)
 }
 
-fn leader_change(change: &PartitionMove<'_>, snapshot: &Snapshot) -> LeaderChange {
+fn leader_change(change: &PartitionMove<'_>, snapshot: &Snapshot) -> (PartitionId, Option<u64>) {
     let ends = snapshot.log_ends.replica_values(change.id).collect::<Vec<_>>();
-    LeaderChange { id: change.id, unreplicated_records: unreplicated_records(&ends, change.leader, change.new_leader) }
+    (change.id, unreplicated_records(&ends, change.leader, change.new_leader))
 }
 
 fn preconditions(origin: &Origin, condition: RestoreCondition) -> Vec<Precondition> {
@@ -80,9 +80,8 @@ fn preconditions(origin: &Origin, condition: RestoreCondition) -> Vec<Preconditi
     if condition == RestoreCondition::AllInSync {
         preconditions.push(Precondition::AllInSync);
     }
-    match origin {
-        Origin::Failback { broker, .. } => preconditions.push(Precondition::Reachable(*broker)),
-        Origin::Undo { .. } | Origin::Finding { .. } | Origin::Change { .. } => {}
+    if let Origin::Failback { broker, .. } = origin {
+        preconditions.push(Precondition::Reachable(*broker));
     }
     preconditions
 }
@@ -90,7 +89,8 @@ fn preconditions(origin: &Origin, condition: RestoreCondition) -> Vec<Preconditi
 /// Returns the moves that are possible now, and the partitions that must wait.
 fn partition_moves<'a>(
     origin: &Origin,
-    (condition, undo): (RestoreCondition, &'a [OriginalAssignment]),
+    condition: RestoreCondition,
+    undo: &'a [OriginalAssignment],
     snapshot: &'a Snapshot,
     policy: &Policy,
 ) -> (Vec<PartitionMove<'a>>, Vec<PartitionId>) {
@@ -106,13 +106,8 @@ fn partition_moves<'a>(
             if may_move(&id, partition, original, condition, snapshot)
                 && may_lead_again(original, origin, snapshot, policy)
             {
-                changes.push(PartitionMove::new(
-                    id,
-                    topic_kind(&id, snapshot),
-                    partition,
-                    Cow::Borrowed(&original.replicas),
-                    leader,
-                ));
+                let kind = kind_of_topic(snapshot.topology.topics.get(&id.topic));
+                changes.push(PartitionMove::new(id, kind, partition, Cow::Borrowed(&original.replicas), leader));
             } else {
                 waiting.push(id);
             }

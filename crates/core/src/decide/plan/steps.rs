@@ -45,10 +45,9 @@ impl StepBuilder {
         Self { steps: Vec::new(), partitions_max: usize::try_from(partitions_max).unwrap_or(usize::MAX).max(1) }
     }
 
-    pub(super) fn push(&mut self, when: StepCondition, action: Action, preconditions: Vec<Precondition>) -> u16 {
+    pub(super) fn push(&mut self, when: StepCondition, action: Action, preconditions: Vec<Precondition>) {
         let number = u16::try_from(self.steps.len() + 1).unwrap_or(u16::MAX);
         self.steps.push(Step { number, when, action, preconditions });
-        number
     }
 
     /// Adds as many steps as needed, first for user topics and then for internal ones.

@@ -120,7 +120,7 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
         }
         MetadataLagState::CaughtUp | MetadataLagState::Unknown => Statement::MetadataLagUnknown { broker },
     });
-    let waiting = shared_isrs(broker, snapshot);
+    let waiting = snapshot.loads.get(&broker).map_or(0, |load| load.shared_isrs);
     if 0 < waiting {
         statements.push(Statement::WritesWait { broker, partitions: waiting });
     }
@@ -203,11 +203,6 @@ pub(super) fn prioritize(mut statements: Vec<Statement>) -> Vec<Statement> {
         }
     }
     statements
-}
-
-/// Returns how many partitions count the broker and another one as in sync.
-fn shared_isrs(broker: BrokerId, snapshot: &Snapshot) -> u32 {
-    snapshot.loads.get(&broker).map_or(0, |load| load.shared_isrs)
 }
 
 /// Returns how many records a replica lacked when its log end and the leader's were last read.

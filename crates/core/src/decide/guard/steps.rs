@@ -1,7 +1,10 @@
-//! The guard's checks of steps that take a broker out of service.
+//! The guard's checks of steps that take a broker out of service, and of the steps of requested changes.
 
-use super::Objections;
+use std::collections::BTreeSet;
+
 use super::context::{GuardContext, expected_blast_radius_objection};
+use super::{Objections, check_named_brokers, object_to};
+use tanist_model::change::{ChangeStep, ReplicaChange};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, Step};
 use tanist_model::ruling::Objection;
@@ -28,12 +31,8 @@ fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &m
     if !context.is_registered(broker) || left < factor {
         objections.insert(Objection::NamesUnregistered(broker));
     }
-    let partitions: PartitionSet = topology
-        .partitions
-        .iter()
-        .filter(|(_, partition)| is_only_member(broker, partition))
-        .map(|(id, _)| *id)
-        .collect();
+    let alone = topology.partitions.iter().filter(|(_, partition)| is_only_member(broker, partition));
+    let partitions: PartitionSet = alone.map(|(id, _)| *id).collect();
     if !partitions.is_empty() {
         objections.insert(Objection::OnlyMember { broker, partitions });
     }
@@ -42,7 +41,7 @@ fn check_unregister(broker: BrokerId, context: &GuardContext<'_>, objections: &m
 /// If a broker is alone in the ISR, Kafka can elect a member of the ELR. An ELR with only this broker counts even if the ISR
 /// has members, because it can lead if the ISR is lost.
 fn is_only_member(broker: BrokerId, partition: &Partition) -> bool {
-    let only = |set: &std::collections::BTreeSet<BrokerId>| set.len() == 1 && set.contains(&broker);
+    let only = |set: &BTreeSet<BrokerId>| set.len() == 1 && set.contains(&broker);
     only(&partition.elr) || (only(&partition.isr) && partition.elr.is_empty())
 }
 
@@ -65,10 +64,49 @@ fn check_collateral(broker: BrokerId, context: &GuardContext<'_>, objections: &m
             under_min_isr.push(*id);
         }
     }
-    if !unavailable.is_empty() {
-        objections.insert(Objection::Collateral(unavailable.into_iter().collect()));
+    object_to(unavailable, Objection::Collateral, objections);
+    object_to(under_min_isr, Objection::MinIsr, objections);
+}
+
+/// Checks the new replicas of a step before it is committed and again before it is sent.
+pub(super) fn check_change_step(step: &Step, context: &GuardContext<'_>, objections: &mut Objections) {
+    let Action::Change(change) = &step.action else { return };
+    let named: BTreeSet<BrokerId> = match change {
+        ChangeStep::Reassign { partitions } => {
+            check_reassignments(partitions, context, objections);
+            partitions.iter().flat_map(|change| change.to.iter().copied()).collect()
+        }
+        ChangeStep::AddPartitions { replicas, .. } | ChangeStep::CreateTopic { replicas, .. } => {
+            replicas.iter().flatten().copied().collect()
+        }
+        ChangeStep::CancelReassignments { .. }
+        | ChangeStep::MoveLeaders { .. }
+        | ChangeStep::ChangeSettings { .. }
+        | ChangeStep::ChangeTanist { .. } => return,
+    };
+    check_named_brokers(&named, context, objections);
+}
+
+fn check_reassignments(partitions: &[ReplicaChange], context: &GuardContext<'_>, objections: &mut Objections) {
+    let topology = &context.snapshot.topology;
+    let (mut reassigning, mut too_few): (Vec<PartitionId>, Vec<PartitionId>) = (Vec::new(), Vec::new());
+    for change in partitions {
+        let id = change.partition;
+        let Some(partition) = topology.partitions.get(&id) else {
+            objections.insert(Objection::ClusterStateChanged);
+            continue;
+        };
+        if partition.reassigning || context.snapshot.reassigning.contains(&id) {
+            reassigning.push(id);
+        } else if partition.replicas != change.from && partition.replicas != change.to {
+            objections.insert(Objection::ClusterStateChanged);
+        }
+        let min_isr = partition.min_isr(topology.topics.get(&id.topic)).unwrap_or(1);
+        let different: BTreeSet<&BrokerId> = change.to.iter().collect();
+        if different.len() < change.to.len() || different.len() < min_isr {
+            too_few.push(id);
+        }
     }
-    if !under_min_isr.is_empty() {
-        objections.insert(Objection::MinIsr(under_min_isr.into_iter().collect()));
-    }
+    object_to(reassigning, Objection::ReassignmentInProgress, objections);
+    object_to(too_few, Objection::MinIsr, objections);
 }
