@@ -4,11 +4,9 @@
 //! [`copy`] turns new replicas into steps and calculates what they cost.
 
 mod advice;
-mod broker_settings;
 mod cluster;
 mod copy;
 mod effect;
-mod foreign_throttle;
 mod ownership;
 mod progress;
 mod queue;
@@ -28,22 +26,24 @@ use std::sync::Arc;
 pub use self::advice::advise;
 use self::cluster::Cluster;
 pub use self::effect::{change_effect, may_undo_itself, measure};
-pub use self::foreign_throttle::foreign_throttles;
 pub use self::progress::{NextStep, next_step};
 pub use self::queue::{expected_replicas, out_of_date, readings_after};
 pub use self::reassignment_file::{ReassignmentFileError, read_reassignment, write_reassignment};
-pub(super) use self::settings::unknown_setting;
-pub use self::throttle::{ThrottleWatch, set_throttle};
+pub(super) use self::settings::{invalid_value, unknown_setting};
+pub use self::throttle::{ThrottleWatch, foreign_throttles, set_throttle};
 pub use self::undo::{check_undo, drains};
-use super::balance::PlacementRefusal;
+use super::balance::{Balance, Placement, PlacementRefusal, place_replicas};
+use super::count;
 use super::policy::Policy;
 use super::readings::Readings;
 use tanist_model::change::{
-    ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
+    ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, ReplicaChange,
+    SettingChange,
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::plan::Risk;
+use tanist_model::topology::Topic;
 
 /// Above this share of used space, a disk is too full for more replicas.
 const DISK_PERCENT_MAX: u8 = 85;
@@ -52,7 +52,7 @@ const DISK_PERCENT_MAX: u8 = 85;
 /// must fit into a Raft snapshot of 16 MiB.
 const MOVED_PARTITIONS_MAX: usize = 20_000;
 
-/// So much may still be copied to a disk that is too full, if it has ten times as much free space.
+/// This much may still be copied to a disk that is too full, if it has ten times as much free space.
 const SMALL_COPY_BYTES: u64 = 100_000_000;
 
 /// Plans a request, or returns why that is not possible.
@@ -102,6 +102,11 @@ impl Planner<'_> {
         ChangePlan { request, risk, steps, finally: None, preview, warnings }
     }
 
+    /// Chooses brokers for replicas.
+    fn place(&self, placement: &Placement) -> Result<Balance, PlacementRefusal> {
+        place_replicas(&self.cluster.balance_input(self.policy), placement, &Cluster::limits(u64::MAX))
+    }
+
     /// Returns why no brokers were found for the replicas. `nearest` gets the topic with too many replicas, and the highest
     /// possible replication factor.
     fn no_place(
@@ -112,10 +117,10 @@ impl Planner<'_> {
         let excluded = self.cluster.excluded.clone();
         match why {
             PlacementRefusal::TooFewBrokers { partition: PartitionId { topic, .. }, replication_factor, brokers } => {
-                let available = u16::try_from(brokers).unwrap_or(u16::MAX);
+                let available = factor(brokers);
                 ChangeRefusal::TooFewBrokers {
                     topic: self.topic_name(topic),
-                    needed: u16::try_from(replication_factor).unwrap_or(u16::MAX),
+                    needed: factor(replication_factor),
                     available,
                     excluded,
                     nearest: nearest(topic, available).map(Box::new),
@@ -149,6 +154,28 @@ impl Planner<'_> {
     }
 }
 
-fn count(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
+/// Returns the settings that these steps change.
+fn setting_changes<'a>(steps: impl IntoIterator<Item = &'a ChangeStep>) -> impl Iterator<Item = &'a SettingChange> {
+    steps.into_iter().flat_map(|step| match step {
+        ChangeStep::ChangeSettings { settings } => settings.as_slice(),
+        _ => &[],
+    })
+}
+
+/// Returns the new replicas and leaders of all partitions. A partition can be in two steps.
+fn moved_partitions(plan: &ChangePlan) -> impl Iterator<Item = &ReplicaChange> {
+    plan.steps.iter().flat_map(|step| match step {
+        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.as_slice(),
+        _ => &[],
+    })
+}
+
+/// Returns `min.insync.replicas` of a topic, or 1 if it is unknown.
+fn min_isr(topic: &Topic) -> u16 {
+    topic.min_isr.unwrap_or(1).max(1)
+}
+
+/// Converts a number of replicas.
+fn factor(replicas: usize) -> u16 {
+    u16::try_from(replicas).unwrap_or(u16::MAX)
 }

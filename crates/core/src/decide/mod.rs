@@ -28,3 +28,8 @@ pub mod throttled_copies;
 pub mod tracker;
 pub mod transfer_target;
 mod votes;
+
+/// Converts a number of things for records and answers, which use 32 bits.
+fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use super::change::unknown_setting;
+use super::change::{invalid_value, unknown_setting};
 use super::policy::{Mode, Policy};
 use tanist_model::change::{
     Change, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
@@ -47,11 +47,11 @@ pub fn plan_tanist_change(
     };
     let running = changes.iter().find(|(_, change)| change.is_active()).map(|(id, _)| *id);
     Some(plan_value(file, changed, name, value.as_deref()).and_then(|new| {
-        if let Some(change) = running.filter(|_| name == MODE && new.policy.mode == Mode::Observe) {
+        let ends_failover = name == MODE && new.policy.mode == Mode::Observe;
+        if ends_failover && let Some(change) = running {
             return Err(ChangeRefusal::ChangeIsRunning { change });
         }
         let step = ChangeStep::ChangeTanist { name: name.clone(), from: own(name), to: new.value };
-        let ends_failover = name == MODE && new.policy.mode == Mode::Observe;
         Ok(ChangePlan {
             request: request.clone(),
             risk: new.risk,
@@ -77,10 +77,7 @@ fn plan_value(
     name: &str,
     value: Option<&str>,
 ) -> Result<NewValue, ChangeRefusal> {
-    let invalid = |allowed: String| {
-        let (name, value) = (name.to_owned(), value.unwrap_or("default").to_owned());
-        ChangeRefusal::InvalidValue { name, value, allowed }
-    };
+    let invalid = |allowed| invalid_value(name, value.unwrap_or("default"), allowed);
     if let Some(setting) = PersonSetting::from_name(name) {
         value.map_or(Ok(()), |value| setting.check(value)).map_err(|allowed| invalid(allowed.to_owned()))?;
         let value = value.map(str::to_owned);

@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::readings::Readings;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS, ThrottledCopies};
-use tanist_model::topology::BrokerState;
 
 /// People who limit a copy on purpose expect that it takes days, but not weeks.
 const TOO_LONG: Duration = Duration::from_hours(24 * 7);
@@ -35,11 +34,8 @@ pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -
             let Some(leader) = partition.leader else { continue };
             let size = |broker: BrokerId| readings.log_dirs.get(&broker)?.replica_bytes(&id);
             let growth = readings.log_dirs.get(&leader).and_then(|dirs| dirs.rate(&id)).unwrap_or(0);
-            let is_active = |broker: &BrokerId| {
-                topology.brokers.get(broker).is_some_and(|known| known.state == BrokerState::Active)
-            };
             let behind = partition.replicas.iter().copied().filter(|broker| !partition.isr.contains(broker));
-            for follower in behind.filter(is_active) {
+            for follower in behind.filter(|broker| topology.is_active(*broker)) {
                 let missing = size(leader).unwrap_or(0).saturating_sub(size(follower).unwrap_or(0));
                 for ((broker, rate), replicas) in [leader, follower].into_iter().zip(THROTTLE_RATES).zip(named) {
                     let own = readings.broker_settings.get(&broker).and_then(|known| known.effective.get(rate));

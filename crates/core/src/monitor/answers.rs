@@ -5,9 +5,11 @@ use std::time::Duration;
 use super::Monitor;
 use super::risks::UnknownTarget;
 use tanist_model::change::advice::AdviceView;
-use tanist_model::operator::risk::Risk;
+use tanist_model::ids::BrokerId;
+use tanist_model::operator::question::NamedPartition;
+use tanist_model::operator::risk::{FailureTarget, Risk};
 use tanist_model::operator::view::StatusView;
-use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal, TopicName};
 use tanist_model::time::Timestamp;
 
 const NO_METADATA: OperatorResponse = OperatorResponse::Refused(RequestRefusal::NoMetadata);
@@ -71,5 +73,70 @@ impl Monitor {
             }
             _ => OperatorResponse::OutcomeUnknown,
         }
+    }
+
+    /// Returns what does not exist, with the nearest names. The past can contain names that the cluster no longer has, so
+    /// ask only if there was no answer.
+    pub fn unknown_name(&self, request: &RequestBody) -> Option<NotFound> {
+        let (topic, partition, broker) = match request {
+            RequestBody::Events(filter) => (filter.topic.as_ref(), filter.partition.as_ref(), filter.broker),
+            RequestBody::Why { question } => (None, question.partition.as_ref(), question.broker),
+            RequestBody::PastPartition(past) => (None, Some(&past.partition), None),
+            _ => return None,
+        };
+        topic
+            .and_then(|topic| self.unknown_topic(topic.text()))
+            .or_else(|| partition.and_then(|partition| self.unknown_partition(partition)))
+            .or_else(|| broker.and_then(|broker| self.unknown_broker(broker)))
+    }
+
+    fn unknown_topic(&self, name: &str) -> Option<NotFound> {
+        let topology = self.readings.topology()?;
+        if topology.topics.values().any(|topic| topic.name == name) {
+            return None;
+        }
+        Some(NotFound::Topic { name: name.parse::<TopicName>().ok()?, similar: topology.topics_like(name) })
+    }
+
+    fn unknown_partition(&self, partition: &NamedPartition) -> Option<NotFound> {
+        self.unknown_topic(&partition.topic).or_else(|| {
+            let topology = self.readings.topology()?;
+            let (id, _) = topology.topics.iter().find(|(_, topic)| topic.name == partition.topic)?;
+            let partitions = u32::try_from(topology.partitions_of(*id).count()).unwrap_or(u32::MAX);
+            let is_unknown = u32::try_from(partition.number).is_ok_and(|number| partitions <= number);
+            is_unknown.then(|| NotFound::Partition { partition: partition.clone(), partitions })
+        })
+    }
+
+    fn unknown_broker(&self, broker: BrokerId) -> Option<NotFound> {
+        let brokers = &self.readings.topology()?.brokers;
+        let known = || brokers.keys().copied().map(FailureTarget::Broker).collect();
+        (!brokers.contains_key(&broker))
+            .then(|| NotFound::FailureTarget { target: FailureTarget::Broker(broker), known: known() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::decide::fixture::parse;
+    use tanist_model::observation::{Fact, Observation, TopologyReading};
+    use tanist_model::time::Timestamp;
+    use tanist_text::render::{Style, answer};
+
+    #[test]
+    fn wrong_names_get_the_nearest_ones() {
+        let mut monitor = Monitor::default();
+        let topology = parse("broker b1\nbroker b2\np0..p5 led b1 of 1,2 isr 1,2").0.topology;
+        let reading = TopologyReading { topology, sources: [].into(), sent_at: Timestamp(1) };
+        monitor.note(&Observation { at: Timestamp(1), fact: Fact::Topology(reading) });
+        let ask = |question: &str| {
+            let found = monitor.unknown_name(&RequestBody::Why { question: question.parse().unwrap() });
+            found.map(|what| answer(&tanist_model::operator::OperatorResponse::NotFound(what), Style::plain(200)))
+        };
+        assert_eq!(ask("t1-3"), None);
+        assert_eq!(ask("t2-3").as_deref(), Some("There is no topic t2. Similar names: t1.\n"));
+        assert_eq!(ask("t1-9").as_deref(), Some("t1-9 does not exist: t1 has 6 partitions, from 0 to 5\n"));
+        assert_eq!(ask("b7").as_deref(), Some("the cluster has no b7, only b1, b2\n"));
     }
 }

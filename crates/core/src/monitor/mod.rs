@@ -13,7 +13,6 @@ mod leader_logs;
 mod leadership;
 mod metadata_log;
 mod metrics;
-mod names;
 pub mod pauses;
 mod reassignments;
 mod replication;

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Cluster, Planner, count, plan_change};
+use super::{Cluster, Planner, count, factor, min_isr, plan_change};
 use crate::decide::balance::{Balance, BrokenRule, Goal, GoalProgress, balance_leaders, balance_replicas};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
@@ -43,7 +43,7 @@ pub fn advise(
     advice.extend(weak.iter().take(TOPICS_MAX).filter_map(|topic| advisor.strengthen(topic)));
     advice
         .extend(unconfirmed.iter().take(TOPICS_MAX).filter_map(|(topic, replicas)| advisor.confirm(topic, *replicas)));
-    advice.extend(load.leaders.into_iter().chain(load.replicas).chain(load.hot));
+    advice.extend(load);
     let left_out: BTreeSet<&String> = weak
         .iter()
         .map(|weak| &weak.topic.name)
@@ -58,13 +58,6 @@ struct Advisor<'a> {
     past: &'a BTreeMap<ChangeId, Arc<ChangePlan>>,
     policy: &'a Policy,
     replicas_min: u16,
-}
-
-#[derive(Default)]
-struct LoadAdvice {
-    leaders: Option<Advice>,
-    replicas: Option<Advice>,
-    hot: Option<Advice>,
 }
 
 /// A topic with too few replicas, or whose replicas must all be in sync.
@@ -84,40 +77,33 @@ impl WeakTopic<'_> {
     }
 }
 
-fn min_isr(topic: &Topic) -> u16 {
-    topic.min_isr.unwrap_or(1).max(1)
-}
-
 impl<'a> Advisor<'a> {
     fn plan(&self, request: &ChangeRequest) -> Result<ChangePlan, ChangeRefusal> {
         plan_change(request, self.cluster.readings, self.past, &self.cluster.excluded.maintenance, self.policy)
     }
 
-    fn spread_load(&self) -> Result<(LoadAdvice, Option<UncheckedLoad>), ChangeRefusal> {
+    fn spread_load(&self) -> Result<(Vec<Advice>, Option<UncheckedLoad>), ChangeRefusal> {
         let brokers = self.cluster.topology.brokers.iter();
         let down: BTreeSet<_> =
             brokers.filter(|(_, broker)| broker.state != BrokerState::Active).map(|(id, _)| *id).collect();
         if !down.is_empty() {
-            return Ok((LoadAdvice::default(), Some(UncheckedLoad::BrokersDown(down))));
+            return Ok((Vec::new(), Some(UncheckedLoad::BrokersDown(down))));
         }
         let (input, limits) = (self.cluster.balance_input(self.policy), Cluster::limits(u64::MAX));
         let leaders = balance_leaders(&input, &limits);
         let reached = leaders.goals.clone();
         let hot = self.hot_partitions(&leaders);
         let problem = uneven_load(&leaders.goals, |goal| goal.before_percent);
-        let mut load =
-            LoadAdvice { leaders: self.balance(problem, BalanceGoal::Leaders, leaders)?, hot, ..LoadAdvice::default() };
+        let move_leaders = self.balance(problem, BalanceGoal::Leaders, leaders)?;
         let replicas = balance_replicas(&input, &limits);
         // Copying data is only worth it if new leaders alone are not enough.
         let with_leaders = |goal: &GoalProgress| {
-            reached
-                .iter()
-                .find(|other| other.goal == goal.goal)
-                .map_or(goal.before_percent, |other| other.after_percent)
+            let same = reached.iter().find(|other| other.goal == goal.goal);
+            same.map_or(goal.before_percent, |other| other.after_percent)
         };
         let problem = self.shared_racks(&replicas).or_else(|| uneven_load(&replicas.goals, with_leaders));
-        load.replicas = self.balance(problem, BalanceGoal::Replicas, replicas)?;
-        Ok((load, None))
+        let move_replicas = self.balance(problem, BalanceGoal::Replicas, replicas)?;
+        Ok(([move_leaders, move_replicas, hot].into_iter().flatten().collect(), None))
     }
 
     fn balance(
@@ -164,7 +150,7 @@ impl<'a> Advisor<'a> {
         let mut weak: BTreeMap<TopicId, WeakTopic<'a>> = BTreeMap::new();
         for (id, partition, topic) in self.cluster.topology.partitions_with_topics() {
             let Some(topic) = topic else { continue };
-            let replicas = u16::try_from(partition.replicas.len()).unwrap_or(u16::MAX);
+            let replicas = factor(partition.replicas.len());
             if self.replicas_min <= replicas && partition.has_spare_replica(Some(topic)) {
                 continue;
             }
@@ -192,15 +178,12 @@ impl<'a> Advisor<'a> {
             failures_after,
         };
         if self.replicas_min.max(REPLICAS_FOR_LOWER_MIN_ISR) <= weak.replicas {
-            let value = Some(weak.replicas.saturating_sub(1).to_string());
-            let request = ChangeRequest::Setting { topic: topic.clone(), name: MIN_ISR.to_owned(), value, internal };
-            let plan = self.plan(&request);
-            return advice(problem(1), request, plan);
+            return self.change_setting(problem(1), weak.topic, MIN_ISR, &weak.replicas.saturating_sub(1).to_string());
         }
         let request = |count| ChangeRequest::Replicas { topic: topic.clone(), count, internal };
         // Other partitions of the topic may have more replicas, and must not lose them.
         let most = self.cluster.partitions_of(weak.id).map(|(_, partition)| partition.replicas.len()).max()?;
-        let most = u16::try_from(most).unwrap_or(u16::MAX);
+        let most = factor(most);
         let mut wanted = self.replicas_min.max(min_isr.saturating_add(1)).max(most);
         let mut plan = self.plan(&request(wanted));
         if let Err(ChangeRefusal::TooFewBrokers { available, .. }) = plan
@@ -245,20 +228,19 @@ impl<'a> Advisor<'a> {
 
     /// Advises that two replicas confirm each write.
     fn confirm(&self, topic: &Topic, replicas: u32) -> Option<Advice> {
-        let topic: TopicName = topic.name.parse().ok()?;
-        let (name, value) = (MIN_ISR.to_owned(), Some("2".to_owned()));
-        let request = ChangeRequest::Setting { topic: topic.clone(), name, value, internal: false };
-        let plan = self.plan(&request);
-        advice(Problem::OneConfirmation { topic, replicas }, request, plan)
+        self.change_setting(Problem::OneConfirmation { topic: topic.name.parse().ok()?, replicas }, topic, MIN_ISR, "2")
     }
 
     fn clean(&self, topic: &Topic, partitions: u32) -> Option<Advice> {
-        let (name, value) = (UNCLEAN_ELECTIONS.to_owned(), Some("false".to_owned()));
-        let internal = topic.internal;
-        let topic: TopicName = topic.name.parse().ok()?;
-        let request = ChangeRequest::Setting { topic: topic.clone(), name, value, internal };
+        let problem = Problem::UncleanElections { topic: topic.name.parse().ok()?, partitions };
+        self.change_setting(problem, topic, UNCLEAN_ELECTIONS, "false")
+    }
+
+    fn change_setting(&self, problem: Problem, topic: &Topic, name: &str, value: &str) -> Option<Advice> {
+        let (name, value, internal) = (name.to_owned(), Some(value.to_owned()), topic.internal);
+        let request = ChangeRequest::Setting { topic: topic.name.parse().ok()?, name, value, internal };
         let plan = self.plan(&request);
-        advice(Problem::UncleanElections { topic, partitions }, request, plan)
+        advice(problem, request, plan)
     }
 }
 

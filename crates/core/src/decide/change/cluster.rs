@@ -11,7 +11,7 @@ use crate::decide::readings::{BrokerLogDirs, Disks, Readings, Volume, per_replic
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ExcludedBrokers};
 use tanist_model::ids::{BrokerId, PartitionId, Rack, TopicId};
 use tanist_model::operator::TopicName;
-use tanist_model::topology::{BrokerState, Partition, Topic, Topology};
+use tanist_model::topology::{Partition, Topic, Topology};
 
 pub(super) struct Cluster<'a> {
     pub(super) readings: &'a Readings,
@@ -66,20 +66,16 @@ impl<'a> Cluster<'a> {
     }
 
     pub(super) fn active_brokers(&self) -> BTreeSet<BrokerId> {
-        self.topology.brokers.keys().copied().filter(|broker| self.is_active(*broker)).collect()
-    }
-
-    pub(super) fn is_active(&self, broker: BrokerId) -> bool {
-        self.topology.brokers.get(&broker).is_some_and(|found| found.state == BrokerState::Active)
+        self.topology.brokers.keys().copied().filter(|broker| self.topology.is_active(*broker)).collect()
     }
 
     /// Returns whether the broker can take replicas.
-    pub(super) fn is_usable(&self, broker: BrokerId) -> bool {
+    fn is_usable(&self, broker: BrokerId) -> bool {
         let has_disk = |known: &BrokerLogDirs| {
             let dirs = known.dirs();
             !known.all_cordoned() && (dirs.is_empty() || dirs.iter().any(|dir| !dir.offline))
         };
-        self.is_active(broker)
+        self.topology.is_active(broker)
             && !self.excluded.drained.contains(&broker)
             && !self.excluded.maintenance.contains(&broker)
             && self.readings.log_dirs.get(&broker).is_none_or(|known| has_disk(known))
@@ -94,9 +90,8 @@ impl<'a> Cluster<'a> {
         brokers.into_iter().map(|broker| self.rack(broker)).collect::<BTreeSet<_>>().len()
     }
 
-    /// Returns the number of racks with a broker that can take replicas.
-    pub(super) fn usable_racks(&self) -> usize {
-        self.racks(self.topology.brokers.keys().copied().filter(|broker| self.is_usable(*broker)))
+    pub(super) fn usable_brokers(&self) -> impl Iterator<Item = BrokerId> {
+        self.topology.brokers.keys().copied().filter(|broker| self.is_usable(*broker))
     }
 
     pub(super) fn has_racks(&self) -> bool {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::takes_small_copy;
-use super::{Cluster, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, Planner, SMALL_COPY_BYTES, count};
+use super::{Cluster, DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, Planner, SMALL_COPY_BYTES, count, factor, min_isr};
 use crate::decide::readings::Disks;
 use tanist_model::change::{
     ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, DiskForecast, ReplicaChange,
@@ -24,7 +24,7 @@ const THROTTLED_FROM_BYTES: u64 = 100_000_000;
 /// Kafka refuses settings with more than 32,767 characters. The rest is enough for one more batch.
 const SETTING_CHARS_MAX: usize = 20_000;
 
-/// So many topics get their throttle in one step. A failover waits until such a step has ended.
+/// At most this many topics get their throttle in one step. A failover waits until such a step has ended.
 const THROTTLED_TOPICS_MAX: usize = 500;
 
 /// Returns whether a setting belongs to a throttle.
@@ -44,10 +44,8 @@ impl Planner<'_> {
             return Err(ChangeRefusal::NothingToChange);
         }
         if MOVED_PARTITIONS_MAX < changes.len() {
-            return Err(ChangeRefusal::PlanTooLarge {
-                partitions: count(changes.len()),
-                limit: count(MOVED_PARTITIONS_MAX),
-            });
+            let (partitions, limit) = (count(changes.len()), count(MOVED_PARTITIONS_MAX));
+            return Err(ChangeRefusal::PlanTooLarge { partitions, limit });
         }
         self.check_safety(&changes)?;
         let new_leaders: Vec<ReplicaChange> = changes.iter().filter(|change| has_new_leader(change)).cloned().collect();
@@ -85,10 +83,7 @@ impl Planner<'_> {
         };
         let too_low = changes.iter().filter_map(|change| min_isr(change).filter(|lowest| change.to.len() < *lowest));
         if let Some(lowest) = too_low.max() {
-            return Err(ChangeRefusal::FactorTooLow {
-                lowest: u16::try_from(lowest).unwrap_or(u16::MAX),
-                nearest: None,
-            });
+            return Err(ChangeRefusal::FactorTooLow { lowest: factor(lowest), nearest: None });
         }
         // A drain may have spread replicas better than they were.
         let restores = matches!(self.request, ChangeRequest::Return { .. } | ChangeRequest::Undo { .. });
@@ -97,12 +92,8 @@ impl Planner<'_> {
             let Some(partition) = self.cluster.topology.partitions.get(&change.partition) else { continue };
             let needed = min_isr(change).unwrap_or(1).min(partition.isr.len());
             // Kafka removes replicas only when all new ones are in sync.
-            let in_sync: Vec<BrokerId> = change
-                .to
-                .iter()
-                .copied()
-                .filter(|id| partition.isr.contains(id) || !change.from.contains(id))
-                .collect();
+            let will_be_in_sync = |id: &BrokerId| partition.isr.contains(id) || !change.from.contains(id);
+            let in_sync: Vec<BrokerId> = change.to.iter().copied().filter(will_be_in_sync).collect();
             let racks_before = self.cluster.racks(partition.isr.iter().copied());
             if self.cluster.is_busy(&change.partition, partition) || in_sync.len() < needed {
                 unhealthy.push(change.partition);
@@ -134,12 +125,12 @@ impl Planner<'_> {
         let must_wait = change.to.len() < change.from.len()
             || change.copies_data() && !self.cluster.readings.moves_end_without_other_replicas();
         let mut kept = change.to.iter().copied().filter(|broker| change.from.contains(broker));
-        let is_down = |broker: &BrokerId| !partition.isr.contains(broker) && !self.cluster.is_active(*broker);
+        let is_down = |broker: &BrokerId| !partition.isr.contains(broker) && !self.cluster.topology.is_active(*broker);
         kept.find(is_down).filter(|_| must_wait)
     }
 
     fn warnings(&self, changes: &[ReplicaChange]) -> Vec<ChangeWarning> {
-        let usable_racks = self.cluster.usable_racks();
+        let usable_racks = self.cluster.racks(self.cluster.usable_brokers());
         let shares_rack =
             |change: &&ReplicaChange| self.cluster.racks(change.to.iter().copied()) < usable_racks.min(change.to.len());
         let shared = count(changes.iter().filter(shares_rack).count());
@@ -159,8 +150,8 @@ impl Planner<'_> {
 
     /// Returns the new number of replicas and `min.insync.replicas` if the partition has no copy to spare afterwards.
     fn lost_spare_copy(&self, change: &ReplicaChange) -> Option<(u16, u16)> {
-        let min_isr = self.cluster.topology.topics.get(&change.partition.topic)?.min_isr.unwrap_or(1).max(1);
-        let replicas = u16::try_from(change.to.len()).unwrap_or(u16::MAX);
+        let min_isr = min_isr(self.cluster.topology.topics.get(&change.partition.topic)?);
+        let replicas = factor(change.to.len());
         (change.to.len() != change.from.len() && replicas <= min_isr).then_some((replicas, min_isr))
     }
 
@@ -181,7 +172,7 @@ impl Planner<'_> {
         for first in topology.partitions.values().filter_map(|partition| partition.replicas.first()) {
             *leaders.entry(*first).or_default() += 1;
         }
-        let brokers = topology.brokers.keys().filter(|broker| self.cluster.is_usable(**broker)).count();
+        let brokers = self.cluster.usable_brokers().count();
         let fullest = |leaders: &BTreeMap<BrokerId, usize>| {
             let most = leaders.values().max()?.saturating_mul(100).saturating_mul(brokers);
             most.checked_div(topology.partitions.len()).map(count)
@@ -323,14 +314,8 @@ pub(super) struct Costs<'a> {
 
 impl<'a> Costs<'a> {
     pub(super) fn new(cluster: &'a Cluster<'a>) -> Self {
-        Self {
-            cluster,
-            disks: BTreeMap::new(),
-            sent: BTreeMap::new(),
-            received: BTreeMap::new(),
-            critical_path_bytes: 0,
-            are_sizes_known: true,
-        }
+        let (disks, sent, received) = Default::default();
+        Self { cluster, disks, sent, received, critical_path_bytes: 0, are_sizes_known: true }
     }
 
     /// Refuses if a disk would become too full.

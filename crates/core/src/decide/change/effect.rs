@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Cluster, count};
+use super::{Cluster, count, moved_partitions};
 use crate::decide::balance::NEGLIGIBLE_BYTES_PER_SEC;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::Readings;
@@ -57,8 +57,7 @@ impl Cluster<'_> {
         loads: impl Iterator<Item = (BrokerId, u64)>,
         negligible_mean: u64,
     ) -> Option<(BrokerId, u32)> {
-        let usable = self.topology.brokers.keys().filter(|broker| self.is_usable(**broker)).count();
-        let brokers = u64::try_from(usable).unwrap_or(u64::MAX);
+        let brokers = u64::try_from(self.usable_brokers().count()).unwrap_or(u64::MAX);
         let (mut total, mut highest) = (0_u64, None);
         for (broker, load) in loads {
             total = total.saturating_add(load);
@@ -109,13 +108,4 @@ fn copied_bytes(plan: &ChangePlan, readings: &Readings) -> Option<u64> {
     let copies: BTreeSet<(BrokerId, PartitionId)> = copies.collect();
     let bytes = copies.iter().map(|(broker, partition)| readings.log_dirs.get(broker)?.replica_bytes(partition));
     bytes.reduce(|sum, bytes| Some(sum?.saturating_add(bytes?))).flatten()
-}
-
-/// Returns the new replicas and leaders of all partitions. A partition can be in two steps.
-fn moved_partitions(plan: &ChangePlan) -> impl Iterator<Item = &ReplicaChange> {
-    let partitions = plan.steps.iter().map(|step| match step {
-        ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.as_slice(),
-        _ => &[],
-    });
-    partitions.flatten()
 }

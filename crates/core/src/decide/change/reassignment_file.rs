@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use tanist_model::change::{ChangePlan, ChangeStep};
+use super::moved_partitions;
+use tanist_model::change::ChangePlan;
 use tanist_model::ids::{BrokerId, IdError, PartitionId};
 use tanist_model::operator::TopicName;
 use tanist_model::topology::Topology;
@@ -81,12 +82,7 @@ pub fn read_reassignment(
 
 /// Returns the new replicas of a plan. `kafka-reassign-partitions --execute` accepts the file.
 pub fn write_reassignment(plan: &ChangePlan, names: &Topology) -> String {
-    let mut replicas: BTreeMap<PartitionId, &Vec<BrokerId>> = BTreeMap::new();
-    for step in &plan.steps {
-        if let ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } = step {
-            replicas.extend(partitions.iter().map(|change| (change.partition, &change.to)));
-        }
-    }
+    let replicas: BTreeMap<_, _> = moved_partitions(plan).map(|change| (change.partition, &change.to)).collect();
     let entry = |(id, replicas): (PartitionId, &Vec<BrokerId>)| {
         let topic = names.topics.get(&id.topic)?.name.clone();
         Some(Entry { topic, partition: id.number, replicas: replicas.clone(), log_dirs: Vec::new() })

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ownership::OwnedField;
-use super::{Cluster, MOVED_PARTITIONS_MAX, Planner, count};
-use crate::decide::balance::{Balance, Placement, ReplicaMove, balance_leaders, balance_replicas, place_replicas};
+use super::{Cluster, MOVED_PARTITIONS_MAX, Planner, count, min_isr};
+use crate::decide::balance::{Balance, Placement, ReplicaMove, balance_leaders, balance_replicas};
 use tanist_model::change::{BalanceGoal, ChangePlan, ChangeRefusal, ChangeRequest, ChangeWarning, ReplicaChange};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::TopicName;
@@ -22,7 +22,7 @@ impl Planner<'_> {
         let (id, found) = self.cluster.topic(topic)?;
         let intended = ChangeRequest::Replicas { topic: topic.clone(), count: factor, internal: true };
         Self::check_internal(topic, found, internal, intended)?;
-        let min_isr = found.min_isr.unwrap_or(1).max(1);
+        let min_isr = min_isr(found);
         let wanted = usize::from(factor);
         let partitions: Vec<(PartitionId, &Partition)> =
             self.cluster.partitions_of(id).filter(|(_, partition)| partition.replicas.len() != wanted).collect();
@@ -44,9 +44,9 @@ impl Planner<'_> {
             let current =
                 self.cluster.partitions_of(id).map(|(_, partition)| partition.replicas.len()).max().unwrap_or(0);
             let has_more = |available: &u16| min_isr <= *available && current < usize::from(*available);
-            let placed =
-                place_replicas(&self.cluster.balance_input(self.policy), &placement, &Cluster::limits(u64::MAX))
-                    .map_err(|why| self.no_place(why, |_, available| Some(available).filter(has_more).map(request)))?;
+            let placed = self
+                .place(&placement)
+                .map_err(|why| self.no_place(why, |_, available| Some(available).filter(has_more).map(request)))?;
             changes.extend(replica_changes(placed));
             changes.sort_by_key(|change| change.partition);
         }
@@ -80,15 +80,15 @@ impl Planner<'_> {
     pub(super) fn drain(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
         self.cluster.check_broker(broker)?;
         let placement = Placement::Drain { broker };
-        let placed = place_replicas(&self.cluster.balance_input(self.policy), &placement, &Cluster::limits(u64::MAX))
+        let placed = self
+            .place(&placement)
             .map_err(|why| self.no_place(why, |topic, available| self.fewer_replicas(topic, available)))?;
         self.change_replicas(replica_changes(placed))
     }
 
     /// Returns the request with which a drain leaves enough brokers for a topic.
     fn fewer_replicas(&self, topic: TopicId, count: u16) -> Option<ChangeRequest> {
-        let found =
-            self.cluster.topology.topics.get(&topic).filter(|found| found.min_isr.unwrap_or(1).max(1) <= count)?;
+        let found = self.cluster.topology.topics.get(&topic).filter(|found| min_isr(found) <= count)?;
         Some(ChangeRequest::Replicas { topic: found.name.parse().ok()?, count, internal: found.internal })
     }
 
@@ -122,8 +122,8 @@ impl Planner<'_> {
         Ok(plan)
     }
 
-    fn waits(&self, one: &ReplicaMove) -> bool {
-        self.awaited_broker(&replica_change(one)).is_some()
+    fn waits(&self, moved: &ReplicaMove) -> bool {
+        self.awaited_broker(&replica_change(moved)).is_some()
     }
 
     /// Moves partitions to brokers that somebody has chosen.
@@ -148,7 +148,7 @@ impl Planner<'_> {
                 }
                 to.iter().try_for_each(|broker| self.cluster.check_broker(*broker))?;
                 if to.len() != current.replicas.len() {
-                    self.check_owner(topic, &[OwnedField::ReplicationFactor(factor(to))])?;
+                    self.check_owner(topic, &[OwnedField::ReplicationFactor(super::factor(to.len()))])?;
                 }
                 changes.push(ReplicaChange { partition, from: current.replicas.clone(), to: to.clone() });
             }
@@ -159,14 +159,10 @@ impl Planner<'_> {
     }
 }
 
-fn factor(replicas: &[BrokerId]) -> u16 {
-    u16::try_from(replicas.len()).unwrap_or(u16::MAX)
-}
-
 fn replica_changes(balance: Balance) -> impl Iterator<Item = ReplicaChange> {
     balance.moves.into_iter().map(|moved| replica_change(&moved))
 }
 
-fn replica_change(one: &ReplicaMove) -> ReplicaChange {
-    ReplicaChange { partition: one.partition, from: one.old.clone(), to: one.new.clone() }
+fn replica_change(moved: &ReplicaMove) -> ReplicaChange {
+    ReplicaChange { partition: moved.partition, from: moved.old.clone(), to: moved.new.clone() }
 }

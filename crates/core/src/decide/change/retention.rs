@@ -63,11 +63,8 @@ impl Planner<'_> {
             within_s: within.as_secs(),
             fits_ms: now.time.filter(|_| name == RETENTION_MS).and_then(|now| longest(now, then.time, fits)),
         });
-        Some((self.topic_growth(topic, now, then), disk, warning))
-    }
-
-    fn topic_growth(&self, topic: TopicId, now: Retention, then: Retention) -> RetentionForecast {
-        self.add_up_replicas(topic, now, |bytes, bytes_per_s| then.final_bytes(bytes_per_s).map(|then| then.max(bytes)))
+        let final_bytes = |bytes: u64, bytes_per_s| then.final_bytes(bytes_per_s).map(|then| then.max(bytes));
+        Some((self.add_up_replicas(topic, now, final_bytes), disk, warning))
     }
 
     fn topic_shrinkage(

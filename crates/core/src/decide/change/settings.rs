@@ -1,14 +1,14 @@
-//! Requests that change a topic's settings.
+//! Requests that change settings of topics and brokers.
 
 use std::collections::BTreeSet;
 
-use super::Planner;
 use super::ownership::OwnedField;
-use tanist_model::broker_setting::broker_setting;
+use super::{Planner, factor};
+use tanist_model::broker_setting::{BROKER_SETTINGS, BrokerSetting, SettingScope, broker_setting};
 use tanist_model::change::{
     ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, SettingChange, SettingOwner,
 };
-use tanist_model::ids::TopicId;
+use tanist_model::ids::{BrokerId, TopicId};
 use tanist_model::operator::TopicName;
 use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::plan::Risk;
@@ -32,11 +32,8 @@ impl Planner<'_> {
         let Some(setting) = topic_setting(name) else {
             return Err(unknown_setting(name, TOPIC_SETTINGS.iter().map(|setting| setting.name)));
         };
-        let invalid = |value: &str, allowed| {
-            let (name, value) = (name.to_owned(), value.to_owned());
-            ChangeRefusal::InvalidValue { name, value, allowed }
-        };
-        let to = value.map(|value| setting.parse(value).map_err(|allowed| invalid(value, allowed))).transpose()?;
+        let invalid = |allowed| invalid_value(name, value.unwrap_or_default(), allowed);
+        let to = value.map(|value| setting.parse(value).map_err(invalid)).transpose()?;
         let intended = ChangeRequest::Setting {
             topic: topic.clone(),
             name: name.to_owned(),
@@ -51,11 +48,9 @@ impl Planner<'_> {
         }
         self.check_owner(topic, &[OwnedField::Setting { name, value: to.as_deref() }])?;
         if name == MIN_ISR {
-            self.check_min_isr(SettingOwner::Topic(id), to.as_deref())
-                .map_err(|allowed| invalid(value.unwrap_or_default(), allowed))?;
+            self.check_min_isr(SettingOwner::Topic(id), to.as_deref()).map_err(invalid)?;
         }
-        self.check_segment_size(id, name, to.as_deref())
-            .map_err(|allowed| invalid(value.unwrap_or_default(), allowed))?;
+        self.check_segment_size(id, name, to.as_deref()).map_err(invalid)?;
         let mut warnings = Vec::new();
         if found.internal {
             warnings.push(ChangeWarning::InternalTopic);
@@ -72,6 +67,70 @@ impl Planner<'_> {
             plan.warnings.extend(warning);
         }
         Ok(plan)
+    }
+
+    /// Changes a setting of one broker, or of all brokers.
+    pub(super) fn change_broker_setting(
+        &self,
+        broker: Option<BrokerId>,
+        name: &str,
+        value: Option<&str>,
+    ) -> Result<ChangePlan, ChangeRefusal> {
+        let Some(found) = broker_setting(name) else {
+            return Err(unknown_setting(name, BROKER_SETTINGS.iter().map(|known| known.setting.name)));
+        };
+        if let Some(broker) = broker {
+            self.cluster.check_broker(broker)?;
+            if found.scope == SettingScope::Cluster {
+                let (name, value) = (name.to_owned(), value.map(str::to_owned));
+                let nearest = ChangeRequest::BrokerSetting { broker: None, name: name.clone(), value };
+                return Err(ChangeRefusal::OnlyForAllBrokers { name, nearest: Box::new(nearest) });
+            }
+        }
+        let invalid = |allowed| invalid_value(name, value.unwrap_or("default"), allowed);
+        let to = value.map(|value| found.setting.parse(value).map_err(invalid)).transpose()?;
+        self.check_amount(found, broker, to.as_deref()).map_err(invalid)?;
+        let owner = broker.map_or(SettingOwner::AllBrokers, SettingOwner::Broker);
+        let own = self.own_value(owner, name);
+        let change = |owner, from, to| SettingChange { owner, name: name.to_owned(), from, to };
+        let mut changes = vec![change(owner, own.clone().flatten(), to.clone())];
+        if broker.is_none() {
+            // A broker's own value would hide the new one.
+            let brokers = self.cluster.topology.brokers.keys().map(|id| SettingOwner::Broker(*id));
+            let own_values = brokers.filter_map(|owner| Some((owner, self.own_value(owner, name)??)));
+            changes.extend(own_values.map(|(owner, value)| change(owner, Some(value), None)));
+        }
+        if own.as_ref() == Some(&to) && changes.len() == 1 {
+            return Err(ChangeRefusal::NothingToChange);
+        }
+        let warnings = if own.is_none() { vec![ChangeWarning::OldValueUnknown] } else { Vec::new() };
+        Ok(self.change_settings(changes, warnings))
+    }
+
+    /// Checks what Kafka and the topics allow now. Errors: the values that are allowed.
+    fn check_amount(&self, found: &BrokerSetting, broker: Option<BrokerId>, to: Option<&str>) -> Result<(), String> {
+        let Some(new) = to.and_then(|value| value.parse::<usize>().ok()) else { return Ok(()) };
+        let name = found.setting.name;
+        if found.scope == SettingScope::Threads {
+            let known = self.cluster.readings.broker_settings.iter();
+            for (id, settings) in known.filter(|(id, _)| broker.is_none_or(|broker| broker == **id)) {
+                let Some(now) = settings.effective.get(name).and_then(|value| value.parse::<usize>().ok()) else {
+                    continue;
+                };
+                let (min, max) = ((now / 2).max(1), now.saturating_mul(2));
+                if !(min..=max).contains(&new) {
+                    return Err(format!(
+                        "{min} to {max}, because {id} has {now}, and Kafka at most halves or doubles it"
+                    ));
+                }
+            }
+        }
+        if name == "message.max.bytes" {
+            let own = &self.cluster.readings.own_topic_settings;
+            let mut with_default = own.iter().filter(|(_, values)| !values.contains_key(MAX_MESSAGE_BYTES));
+            with_default.try_for_each(|(topic, _)| self.check_segment_size(*topic, MAX_MESSAGE_BYTES, to))?;
+        }
+        if name == MIN_ISR { self.check_min_isr(SettingOwner::AllBrokers, to) } else { Ok(()) }
     }
 
     /// Returns the plan for new values. The risk follows from what they do.
@@ -101,7 +160,7 @@ impl Planner<'_> {
 
     /// Refuses a value of `min.insync.replicas` with which Kafka would refuse writes that it accepts now. Errors: the values
     /// that are allowed.
-    pub(super) fn check_min_isr(&self, owner: SettingOwner, to: Option<&str>) -> Result<(), String> {
+    fn check_min_isr(&self, owner: SettingOwner, to: Option<&str>) -> Result<(), String> {
         let wanted: Option<usize> = to.and_then(|value| value.parse().ok());
         let accepts = |(partition, topic): &(&Partition, Option<&Topic>)| {
             partition.leader.is_some() && partition.min_isr(*topic).unwrap_or(1) <= partition.isr.len()
@@ -117,7 +176,7 @@ impl Planner<'_> {
 
     /// Refuses batches that fit into no segment, because Kafka would refuse them although `max.message.bytes` allows them.
     /// Errors: the values that are allowed.
-    pub(super) fn check_segment_size(&self, topic: TopicId, name: &str, to: Option<&str>) -> Result<(), String> {
+    fn check_segment_size(&self, topic: TopicId, name: &str, to: Option<&str>) -> Result<(), String> {
         let size = |other: &str| {
             let value = if other == name { to.map(str::to_owned) } else { self.effective_value(topic, other) };
             value.or_else(|| self.default_value(other))?.parse::<u64>().ok()
@@ -150,13 +209,9 @@ impl Planner<'_> {
 
     fn no_copy_to_spare(&self, change: &SettingChange) -> Option<ChangeWarning> {
         let min_isr: u16 = change.to.as_ref().filter(|_| change.name == MIN_ISR)?.parse().ok()?;
-        let replicas = u16::try_from(self.fewest_replicas(change.owner)?).unwrap_or(u16::MAX);
+        let replicas = factor(self.partitions_of(change.owner).map(|(partition, _)| partition.replicas.len()).min()?);
         // A partition with one replica has no copy to spare with any value.
         (1 < min_isr && replicas <= min_isr).then_some(ChangeWarning::NoCopyToSpare { replicas, min_isr })
-    }
-
-    fn fewest_replicas(&self, owner: SettingOwner) -> Option<usize> {
-        self.partitions_of(owner).map(|(partition, _)| partition.replicas.len()).min()
     }
 
     /// Returns the partitions for which this owner's `min.insync.replicas` counts.
@@ -216,6 +271,10 @@ impl Planner<'_> {
 pub(in crate::decide) fn unknown_setting<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> ChangeRefusal {
     let similar = similar(name, known, SIMILAR_MAX).into_iter().map(str::to_owned).collect();
     ChangeRefusal::UnknownSetting { name: name.to_owned(), similar }
+}
+
+pub(in crate::decide) fn invalid_value(name: &str, value: &str, allowed: String) -> ChangeRefusal {
+    ChangeRefusal::InvalidValue { name: name.to_owned(), value: value.to_owned(), allowed }
 }
 
 fn broker_setting_values(name: &str) -> Option<&'static KafkaSetting> {

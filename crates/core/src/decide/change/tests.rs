@@ -11,7 +11,7 @@ use std::sync::Arc;
 use expect_test::{Expect, expect};
 
 use self::clusters::{Cluster, show, topic};
-use super::foreign_throttle::READ_WITHIN;
+use super::throttle::READ_WITHIN;
 use super::*;
 use crate::decide::balance::{Balance, ReplicaMove};
 use crate::decide::policy::PromotionRule;

@@ -1,13 +1,16 @@
-//! Lowers the limit of a copy while other replicas fall behind, and then stops it.
+//! Lowers the limit of a copy while other replicas fall behind, and then stops it. Also finds the throttles that
+//! somebody else has set, before a change replaces them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::change::{ChangePlan, ChangeStep, SettingChange};
+use super::setting_changes;
+use crate::decide::readings::Readings;
+use tanist_model::change::{Change, ChangePlan, ChangeStep, SettingChange, SettingOwner};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::throttle::THROTTLE_RATES;
-use tanist_model::time::Timestamp;
-use tanist_model::topology::{BrokerState, Partition, Topology};
+use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::topology::{Partition, Topology};
 
 /// How long replicas must be behind before the limit is halved. Kafka needs 30 s to notice that one is behind. The same
 /// time must pass before the limit is halved again.
@@ -18,6 +21,10 @@ const FASTER_AFTER: Duration = Duration::from_mins(5);
 
 /// Below this share of the planned limit, new replicas of busy partitions would never catch up, so copying stops.
 const LOWEST_SHARE: u64 = 8;
+
+/// Settings are read every 30 s, and later if a broker is busy. Until then, the throttle of a change that has just ended
+/// looks as if somebody else had set it.
+pub(super) const READ_WITHIN: Duration = Duration::from_mins(2);
 
 /// Whether other replicas have fallen behind since a copy began.
 #[derive(Debug, Clone)]
@@ -75,10 +82,7 @@ impl ThrottleWatch {
 /// Counts the partitions with a replica out of sync although its broker runs. Replicas that the plan adds or removes do not
 /// count.
 fn partitions_behind(plan: &ChangePlan, (topology, unstable): (&Topology, &BTreeSet<BrokerId>)) -> usize {
-    let is_active = |broker: &BrokerId| {
-        !unstable.contains(broker)
-            && topology.brokers.get(broker).is_some_and(|known| known.state == BrokerState::Active)
-    };
+    let is_active = |broker: &BrokerId| !unstable.contains(broker) && topology.is_active(*broker);
     let behind = |partition: &Partition| -> Vec<BrokerId> {
         let missing = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker) && is_active(broker));
         missing.copied().collect()
@@ -100,13 +104,38 @@ fn partitions_behind(plan: &ChangePlan, (topology, unstable): (&Topology, &BTree
 
 /// Returns the step that changes the limit of all brokers of a plan.
 pub fn set_throttle(plan: &ChangePlan, bytes_per_s: u64) -> ChangeStep {
-    let settings = plan.steps.iter().flat_map(|step| match step {
-        ChangeStep::ChangeSettings { settings } => settings.as_slice(),
-        _ => &[],
-    });
-    let rates = settings.filter(|setting| THROTTLE_RATES.contains(&setting.name.as_str()));
+    let rates = setting_changes(&plan.steps).filter(|setting| THROTTLE_RATES.contains(&setting.name.as_str()));
     let changed = rates.map(|rate| SettingChange { to: Some(bytes_per_s.to_string()), ..rate.clone() });
     ChangeStep::ChangeSettings { settings: changed.collect() }
+}
+
+/// Returns the throttles that the plan replaces, as changes that restore them.
+pub fn foreign_throttles<'a>(
+    plan: &ChangePlan,
+    readings: &Readings,
+    changes: impl Iterator<Item = &'a Change>,
+    now: LogTime,
+) -> Vec<SettingChange> {
+    let is_recent = |change: &&Change| change.unthrottled_at.is_some_and(|at| now.since(at) < READ_WITHIN);
+    let removed: Vec<ChangeStep> = changes.filter(is_recent).filter_map(Change::cleanup).collect();
+    let removed: BTreeMap<(SettingOwner, &str), &Option<String>> =
+        setting_changes(&removed).map(|setting| ((setting.owner, setting.name.as_str()), &setting.to)).collect();
+    let current = |setting: &SettingChange| match removed.get(&(setting.owner, setting.name.as_str())) {
+        Some(restored) => (*restored).clone(),
+        None => read_setting(readings, setting).filter(|value| !value.is_empty()),
+    };
+    setting_changes(&plan.finally)
+        .filter_map(|setting| Some(SettingChange { from: None, to: Some(current(setting)?), ..setting.clone() }))
+        .collect()
+}
+
+fn read_setting(readings: &Readings, setting: &SettingChange) -> Option<String> {
+    let values = match setting.owner {
+        SettingOwner::Topic(topic) => readings.topic_settings.get(&topic)?,
+        SettingOwner::Broker(broker) => &readings.broker_settings.get(&broker)?.own,
+        SettingOwner::AllBrokers => return None,
+    };
+    values.get(&setting.name).cloned()
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::ownership::OwnedField;
-use super::{Cluster, Planner, count};
-use crate::decide::balance::{PlacedPartition, Placement, PlacementRefusal, place_replicas};
+use super::{Planner, count};
+use crate::decide::balance::{PlacedPartition, Placement};
 use tanist_model::change::{
     ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, PartitionCount, TopicProfile,
 };
@@ -48,12 +48,10 @@ impl Planner<'_> {
         }
         self.check_owner(topic, &[OwnedField::Partitions(total)])?;
         let factor = self.cluster.partitions_of(id).map(|(_, partition)| partition.replicas.len()).max().unwrap_or(1);
-        let replicas = self.place_new(id, current..total, factor).map_err(|why| self.no_place(why, |_, _| None))?;
+        let replicas = self.place_new(id, current..total, factor)?;
         let mut warnings = vec![ChangeWarning::KeysMoveToOtherPartitions, ChangeWarning::ConsumersMissRecords];
-        warnings.extend(
-            application(topic.text())
-                .map(|application| ChangeWarning::OwnedByApplication { application: application.to_owned() }),
-        );
+        let application = application(topic.text()).map(str::to_owned);
+        warnings.extend(application.map(|application| ChangeWarning::OwnedByApplication { application }));
         let step = ChangeStep::AddPartitions { topic: id, existing: current, replicas };
         Ok(self.plan(Risk::Costly, vec![step], warnings))
     }
@@ -82,8 +80,7 @@ impl Planner<'_> {
             TopicProfile::Standard | TopicProfile::Critical => 3,
             TopicProfile::Scratch => 1,
         };
-        let usable = self.cluster.topology.brokers.keys().filter(|broker| self.cluster.is_usable(**broker)).count();
-        let factor = wanted.min(u16::try_from(usable).unwrap_or(u16::MAX)).max(1);
+        let factor = wanted.min(super::factor(self.cluster.usable_brokers().count())).max(1);
         let min_isr = factor.saturating_sub(1).max(1);
         let mut settings = BTreeMap::from([(MIN_ISR.to_owned(), min_isr.to_string())]);
         if profile == TopicProfile::Critical {
@@ -92,18 +89,13 @@ impl Planner<'_> {
         let mut fields = vec![OwnedField::Partitions(partitions), OwnedField::ReplicationFactor(factor)];
         fields.extend(settings.iter().map(|(name, value)| OwnedField::Setting { name, value: Some(value) }));
         self.check_owner(topic, &fields)?;
-        let replicas = self
-            .place_new(TopicId::default(), 0..partitions, usize::from(factor))
-            .map_err(|why| self.no_place(why, |_, _| None))?;
+        let replicas = self.place_new(TopicId::default(), 0..partitions, usize::from(factor))?;
         let mut warnings = Vec::new();
         if factor < wanted {
             warnings.push(ChangeWarning::FewerReplicas { wanted, replicas: factor });
         }
-        Ok(self.plan(
-            Risk::Costly,
-            vec![ChangeStep::CreateTopic { topic: topic.clone(), replicas, settings }],
-            warnings,
-        ))
+        let step = ChangeStep::CreateTopic { topic: topic.clone(), replicas, settings };
+        Ok(self.plan(Risk::Costly, vec![step], warnings))
     }
 
     /// Returns the brokers of each new partition.
@@ -112,7 +104,7 @@ impl Planner<'_> {
         topic: TopicId,
         numbers: std::ops::Range<u32>,
         replication_factor: usize,
-    ) -> Result<Vec<Vec<BrokerId>>, PlacementRefusal> {
+    ) -> Result<Vec<Vec<BrokerId>>, ChangeRefusal> {
         let new = |number: u32| PlacedPartition {
             id: PartitionId { topic, number: i32::try_from(number).unwrap_or(i32::MAX) },
             replicas: Vec::new(),
@@ -122,7 +114,7 @@ impl Planner<'_> {
             movable: true,
         };
         let placement = Placement::NewPartitions { partitions: numbers.map(new).collect(), replication_factor };
-        let placed = place_replicas(&self.cluster.balance_input(self.policy), &placement, &Cluster::limits(u64::MAX))?;
+        let placed = self.place(&placement).map_err(|why| self.no_place(why, |_, _| None))?;
         let by_number: BTreeMap<PartitionId, Vec<BrokerId>> =
             placed.moves.into_iter().map(|moved| (moved.partition, moved.new)).collect();
         Ok(by_number.into_values().collect())

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Planner;
 use super::copy::is_throttle;
+use super::{Planner, moved_partitions, setting_changes};
 use tanist_model::change::{
-    Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeStep, ChangeWarning, ChangedSince,
+    Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeWarning, ChangedSince,
     ReplicaChange, SettingChange, SettingOwner,
 };
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -102,12 +102,8 @@ impl Planner<'_> {
 
     /// Returns the old values of the settings, without those that somebody has changed since. The readings can be older than the change.
     fn old_settings(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<SettingChange> {
-        let settings = past.steps.iter().flat_map(|step| match step {
-            ChangeStep::ChangeSettings { settings } => settings.as_slice(),
-            _ => &[],
-        });
         let mut old = Vec::new();
-        for change in settings.filter(|change| !is_throttle(&change.name)) {
+        for change in setting_changes(&past.steps).filter(|change| !is_throttle(&change.name)) {
             let owner = match change.owner {
                 SettingOwner::Topic(topic) => self.cluster.topology.topics.get(&topic).map(|topic| topic.name.clone()),
                 SettingOwner::Broker(broker) => {
@@ -129,12 +125,8 @@ impl Planner<'_> {
 
     /// Returns the old replicas of the partitions that are still on the brokers of the change.
     fn old_replicas(&self, past: &ChangePlan, since: &mut ChangedSince) -> Vec<ReplicaChange> {
-        let mut changes: BTreeMap<PartitionId, &ReplicaChange> = BTreeMap::new();
-        for step in &past.steps {
-            if let ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } = step {
-                changes.extend(partitions.iter().map(|change| (change.partition, change)));
-            }
-        }
+        let changes: BTreeMap<PartitionId, _> =
+            moved_partitions(past).map(|change| (change.partition, change)).collect();
         let (mut old, mut moved_since) = (Vec::new(), Vec::new());
         for (id, change) in changes {
             let Some(partition) = self.cluster.topology.partitions.get(&id) else { continue };

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::decide::count;
 use tanist_model::change::{ChangePlan, ChangeRequest, ChangeWarning};
 use tanist_model::finding::{Ballot, Finding};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -216,8 +217,4 @@ fn records_behind(broker: BrokerId, id: PartitionId, snapshot: &Snapshot) -> Opt
 fn share_rack(one: BrokerId, other: BrokerId, snapshot: &Snapshot) -> bool {
     let rack = |id| snapshot.topology.brokers.get(&id).and_then(|known| known.rack.as_ref());
     rack(one).is_some() && rack(one) == rack(other)
-}
-
-fn count(length: usize) -> u32 {
-    u32::try_from(length).unwrap_or(u32::MAX)
 }
