@@ -27,12 +27,12 @@ use tanist_model::ids::{
 };
 use tanist_model::login::LoginFailure;
 use tanist_model::observation::{
-    BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, ProbeError, ProbeKind, Reachability,
-    Report,
+    BrokerObservation, ClientTraffic, LogDirState, LogDirsReading, LogEnd, MetadataLag, MetadataLagState,
+    OffsetsReading, ProbeError, ProbeKind, Reachability, Report, TopologyReading,
 };
 use tanist_model::per_replica::PerReplica;
 use tanist_model::snapshot::{ActiveConstraints, CoolDown, MissingData, OpenIncident, ReceivedReport, Snapshot};
-use tanist_model::time::LogTime;
+use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 /// Three brokers in three racks and six partitions that b1 leads. Everything is healthy.
@@ -49,6 +49,47 @@ pub(crate) fn topic(number: u8) -> TopicId {
 
 pub(crate) fn partition(number: i32) -> PartitionId {
     PartitionId { topic: topic(1), number }
+}
+
+/// Returns [`PLAIN`] and [`REFUSED`] with more lines.
+pub(crate) fn refused(extra: &str) -> String {
+    format!("{PLAIN}{REFUSED}{extra}")
+}
+
+/// Returns [`PLAIN`] after a crash of b1, with more lines.
+pub(crate) fn crashed(extra: &str) -> String {
+    format!(
+        "{PLAIN}n1 sees b1 refused 400ms\nn2 sees b1 refused 400ms\nn3 sees b1 late 100ms\n\
+         n1 metadata b1 lagging 1 records 1\nn2 metadata b1 lagging 1 records 1\n{extra}"
+    )
+}
+
+pub(crate) fn topology_reading(text: &str, sent_at: Timestamp) -> TopologyReading {
+    TopologyReading { topology: parse(text).0.topology, sources: BTreeSet::new(), sent_at }
+}
+
+/// Returns a reading without high watermarks.
+pub(crate) fn offsets_reading(
+    broker: i32,
+    sent_at: Timestamp,
+    log_ends: BTreeMap<PartitionId, LogEnd>,
+) -> OffsetsReading {
+    OffsetsReading { broker: BrokerId(broker), sent_at, log_ends, high_watermarks: BTreeMap::new() }
+}
+
+/// Returns a reading that does not say which directory contains a replica.
+pub(crate) fn log_dirs_reading(
+    broker: i32,
+    sent_at: Timestamp,
+    dirs: Vec<LogDirState>,
+    replica_bytes: BTreeMap<PartitionId, u64>,
+) -> LogDirsReading {
+    LogDirsReading { broker: BrokerId(broker), sent_at, dirs, replica_bytes, replica_dirs: BTreeMap::new() }
+}
+
+/// Returns a directory that works, with the total and the free bytes of its volume.
+pub(crate) fn log_dir(path: &str, volume_bytes: Option<(u64, u64)>) -> LogDirState {
+    LogDirState { path: path.to_owned(), offline: false, volume_bytes, cordoned: Some(false) }
 }
 
 /// Panics with the line that it cannot parse.

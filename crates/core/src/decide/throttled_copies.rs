@@ -83,8 +83,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::decide::fixture::{parse, partition, topic};
-    use tanist_model::observation::{BrokerSettings, LogDirsReading, TopologyReading};
+    use crate::decide::fixture::{log_dirs_reading, partition, topic, topology_reading};
+    use tanist_model::observation::BrokerSettings;
     use tanist_model::time::Timestamp;
 
     const GB: u64 = 1_000_000_000;
@@ -92,14 +92,12 @@ mod tests {
     /// Copies 800 GB from b1 to b2 with this limit on b1, while producers write `written` bytes per second.
     fn copies(bytes_per_s: &str, replicas: &str, written: u64) -> Option<ThrottledCopies> {
         let mut readings = Readings::default();
-        let topology = parse("broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr 1,3\n").0.topology;
-        readings.note_topology(&TopologyReading { topology, sources: [].into(), sent_at: Timestamp(1) });
-        let reading = |broker, second: u64, bytes| LogDirsReading {
-            broker: BrokerId(broker),
-            sent_at: Timestamp(second * 1_000_000),
-            dirs: Vec::new(),
-            replica_bytes: [(partition(0), bytes)].into(),
-            replica_dirs: BTreeMap::new(),
+        readings.note_topology(&topology_reading(
+            "broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr 1,3\n",
+            Timestamp(1),
+        ));
+        let reading = |broker, second: u64, bytes| {
+            log_dirs_reading(broker, Timestamp(second * 1_000_000), Vec::new(), [(partition(0), bytes)].into())
         };
         readings.note_log_dirs(&reading(1, 10, 800 * GB - 10 * written));
         readings.note_log_dirs(&reading(1, 20, 800 * GB));

@@ -119,17 +119,13 @@ impl Monitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::decide::fixture::parse;
-    use tanist_model::observation::{Fact, Observation, TopologyReading};
+    use crate::monitor::tests::monitor_at;
     use tanist_model::time::Timestamp;
     use tanist_text::render::{Style, answer};
 
     #[test]
     fn wrong_names_get_the_nearest_ones() {
-        let mut monitor = Monitor::default();
-        let topology = parse("broker b1\nbroker b2\np0..p5 led b1 of 1,2 isr 1,2").0.topology;
-        let reading = TopologyReading { topology, sources: [].into(), sent_at: Timestamp(1) };
-        monitor.note(&Observation { at: Timestamp(1), fact: Fact::Topology(reading) });
+        let monitor = monitor_at(Timestamp(1), "broker b1\nbroker b2\np0..p5 led b1 of 1,2 isr 1,2");
         let ask = |question: &str| {
             let found = monitor.unknown_name(&RequestBody::Why { question: question.parse().unwrap() });
             found.map(|what| answer(&tanist_model::operator::OperatorResponse::NotFound(what), Style::plain(200)))

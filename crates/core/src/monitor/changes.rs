@@ -93,10 +93,10 @@ pub(super) fn partitions_in_both<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::decide::fixture::parse;
+    use crate::decide::fixture::topology_reading;
     use crate::monitor::Monitor;
     use tanist_model::ids::BrokerId;
-    use tanist_model::observation::{Fact, Observation, ProbeError, ProbeKind, TopologyReading};
+    use tanist_model::observation::{Fact, Observation, ProbeError, ProbeKind};
 
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
 
@@ -108,8 +108,7 @@ mod tests {
             let fact = if *text == "gap" {
                 Fact::Unavailable { broker: None, probe: ProbeKind::Metadata, error: ProbeError::NoAnswer }
             } else {
-                let topology = parse(&format!("{BROKERS}{text}")).0.topology;
-                Fact::Topology(TopologyReading { topology, sources: [].into(), sent_at: at })
+                Fact::Topology(topology_reading(&format!("{BROKERS}{text}"), at))
             };
             monitor.note(&Observation { at, fact });
         }

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::{AnswerSettings, Monitor};
-use crate::decide::fixture::parse;
+use super::AnswerSettings;
+use super::tests::monitor_at;
 use tanist_model::ids::BrokerId;
-use tanist_model::observation::{Fact, Observation, TopologyReading};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::replication::{PartitionPage, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartObjection};
@@ -54,10 +53,7 @@ fn cluster() -> impl Strategy<Value = (String, BTreeSet<i32>)> {
 proptest! {
     #[test]
     fn answers_never_contradict_each_other((text, silent) in cluster()) {
-        let mut monitor = Monitor::default();
-        let reading =
-            TopologyReading { topology: parse(&text).0.topology, sources: [].into(), sent_at: NOW };
-        monitor.note(&Observation { at: NOW, fact: Fact::Topology(reading) });
+        let monitor = monitor_at(NOW, &text);
         let brokers = silent.iter().map(|id| BrokerView::silent(BrokerId(*id), Duration::from_secs(1))).collect();
         let status = StatusView { brokers, ..StatusView::empty() };
         let risks = monitor.risks(&status, NOW, SETTINGS).unwrap();

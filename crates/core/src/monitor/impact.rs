@@ -167,8 +167,7 @@ fn wall_ms_of(at: Timestamp, now: Timestamp, now_wall_ms: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::decide::fixture::parse;
-    use tanist_model::observation::{Fact, Observation, TopologyReading};
+    use crate::monitor::tests::note_topology;
     use tanist_text::render::impact_text;
 
     const BROKERS: &str = "broker b1\nbroker b2\nbroker b3\n";
@@ -185,9 +184,7 @@ mod tests {
         let mut monitor = Monitor::default();
         let mut now = at(0);
         for text in topologies {
-            let topology = parse(&format!("{BROKERS}{text}")).0.topology;
-            let reading = TopologyReading { topology, sources: [].into(), sent_at: now };
-            monitor.note(&Observation { at: now, fact: Fact::Topology(reading) });
+            note_topology(&mut monitor, now, &format!("{BROKERS}{text}"));
             now = now.plus(Duration::from_secs(10));
         }
         let now = now.minus(Duration::from_secs(5));
@@ -213,9 +210,7 @@ mod tests {
     fn status_counts_what_the_next_failure_stops_and_calms_down_slowly() {
         let mut monitor = Monitor::default();
         let mut status_after = |seconds, partitions: &str| {
-            let topology = parse(&format!("{BROKERS}{partitions}\np9 led b1 of 1 isr 1")).0.topology;
-            let reading = TopologyReading { topology, sources: [].into(), sent_at: at(seconds) };
-            monitor.note(&Observation { at: at(seconds), fact: Fact::Topology(reading) });
+            note_topology(&mut monitor, at(seconds), &format!("{BROKERS}{partitions}\np9 led b1 of 1 isr 1"));
             let mut status = StatusView::empty();
             if 0 < seconds {
                 monitor.complete_status(&mut status, None, at(seconds + 1));

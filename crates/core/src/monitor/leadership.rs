@@ -33,16 +33,12 @@ impl Monitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::decide::fixture::parse;
-    use tanist_model::observation::{Fact, Observation, TopologyReading};
+    use crate::monitor::tests::monitor_at;
     use tanist_model::time::Timestamp;
     use tanist_text::render::leadership_text;
 
     fn explain(partitions: &str) -> Option<String> {
-        let mut monitor = Monitor::default();
-        let topology = parse(&format!("broker b1\nbroker b2\nbroker b3\n{partitions}")).0.topology;
-        let reading = TopologyReading { topology, sources: [].into(), sent_at: Timestamp(1) };
-        monitor.note(&Observation { at: Timestamp(1), fact: Fact::Topology(reading) });
+        let monitor = monitor_at(Timestamp(1), &format!("broker b1\nbroker b2\nbroker b3\n{partitions}"));
         monitor.leadership(BrokerId(1)).map(|view| leadership_text(&view))
     }
 

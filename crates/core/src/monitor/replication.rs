@@ -264,9 +264,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::decide::fixture::parse;
+    use crate::monitor::tests::monitor_at;
     use tanist_model::ids::Offset;
-    use tanist_model::observation::{Fact, LogEnd, Observation, OffsetsReading, TopologyReading};
+    use tanist_model::observation::{Fact, LogEnd, Observation, OffsetsReading};
 
     const AGE_MAX: Duration = Duration::from_secs(12);
 
@@ -274,13 +274,6 @@ mod tests {
 
     fn at(seconds: u64) -> Timestamp {
         Timestamp(1_000_000 * seconds)
-    }
-
-    fn monitor(topology: Arc<Topology>) -> Monitor {
-        let mut monitor = Monitor::default();
-        let reading = TopologyReading { topology, sources: [].into(), sent_at: at(100) };
-        monitor.note(&Observation { at: at(100), fact: Fact::Topology(reading) });
-        monitor
     }
 
     /// Reads the log ends of all replicas of a broker.
@@ -307,7 +300,7 @@ mod tests {
             "{BROKERS}p0..p1 led b1 of 1,2 isr 1,2 min 1\np2 led none of 3 isr 3\np3 led b2 of 1,2,3 isr 2\n\
              p4 led b1 of 1,2,3 isr 1,2 reassigning\np5 led b1 of 1 isr 1\n"
         );
-        let mut monitor = monitor(parse(&text).0.topology);
+        let mut monitor = monitor_at(at(100), &text);
         for seconds in (100..=130).step_by(5) {
             read_log_ends(&mut monitor, 1, seconds, |_| 10 * seconds);
             read_log_ends(&mut monitor, 2, seconds, |id| if id.number == 0 { 1000 } else { 10 * seconds });
@@ -371,7 +364,7 @@ mod tests {
 
     #[test]
     fn all_pages_together_contain_each_partition_once() {
-        let monitor = monitor(parse(&format!("{BROKERS}p0..p4999 led b1 of 1,2,3 isr 1,2\n")).0.topology);
+        let monitor = monitor_at(at(100), &format!("{BROKERS}p0..p4999 led b1 of 1,2,3 isr 1,2\n"));
         let (mut seen, mut last, mut pages) = (Vec::new(), None, 0);
         loop {
             let view = partitions(&monitor, Some(PartitionProblem::UnderReplicated), PartitionPage::After(last));

@@ -212,31 +212,23 @@ impl RestartEffect {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::decide::fixture::parse;
+    use crate::decide::fixture::{offsets_reading, partition};
+    use crate::monitor::tests::monitor_at;
     use tanist_model::change::{ChangeId, ChangeRequest};
-    use tanist_model::ids::{IncidentId, Offset, PartitionId, Person};
-    use tanist_model::observation::{Fact, LogEnd, Observation, OffsetsReading, QuorumReading, TopologyReading};
+    use tanist_model::ids::{IncidentId, Offset, Person};
+    use tanist_model::observation::{Fact, LogEnd, Observation, QuorumReading};
     use tanist_model::operator::view::BrokerView;
 
     const BROKERS: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\n";
     const AT: Timestamp = Timestamp(100_000_000);
 
     fn monitor(partitions: &str) -> Monitor {
-        let mut monitor = Monitor::default();
-        let topology = parse(&format!("{BROKERS}{partitions}")).0.topology;
-        let reading = TopologyReading { topology, sources: [].into(), sent_at: AT };
-        monitor.note(&Observation { at: AT, fact: Fact::Topology(reading) });
-        monitor
+        monitor_at(AT, &format!("{BROKERS}{partitions}"))
     }
 
-    fn note_log_end(monitor: &mut Monitor, id: PartitionId, (seconds, broker, offset): (u64, i32, u64)) {
-        let log_ends = [(id, LogEnd { offset: Offset(offset), leader_epoch: None })].into();
-        let reading = OffsetsReading {
-            broker: BrokerId(broker),
-            sent_at: Timestamp(seconds * 1_000_000),
-            log_ends,
-            high_watermarks: BTreeMap::new(),
-        };
+    fn note_log_end(monitor: &mut Monitor, (seconds, broker, offset): (u64, i32, u64)) {
+        let log_ends = [(partition(0), LogEnd { offset: Offset(offset), leader_epoch: None })].into();
+        let reading = offsets_reading(broker, Timestamp(seconds * 1_000_000), log_ends);
         monitor.note(&Observation { at: AT, fact: Fact::Offsets(reading) });
     }
 
@@ -270,14 +262,13 @@ mod tests {
         check("p0 led b1 of 1,2,3 isr 1 elr 2,3 min 2", &[]);
         // Nobody can copy from b1, so another leader helps.
         let mut monitor = monitor("p0 led b1 of 1,2,3 isr 1,2,3 min 2");
-        let id = *monitor.readings.topology().unwrap().partitions.keys().next().unwrap();
         for (seconds, broker, offset) in
             [(90, 1, 100), (90, 2, 100), (90, 3, 100), (96, 1, 900), (97, 2, 100), (97, 3, 100)]
         {
-            note_log_end(&mut monitor, id, (seconds, broker, offset));
+            note_log_end(&mut monitor, (seconds, broker, offset));
         }
         for (seconds, broker, offset) in [(99, 1, 1900), (100, 2, 100), (100, 3, 100)] {
-            note_log_end(&mut monitor, id, (seconds, broker, offset));
+            note_log_end(&mut monitor, (seconds, broker, offset));
         }
         let check = RestartCheck { broker: BrokerId(1), interruption: Interruption::Forbidden };
         let view = monitor.restart_check(check, &StatusView::empty(), (AT, AT), Duration::from_secs(12));
@@ -315,9 +306,8 @@ mod tests {
         assert_eq!(found, ["UnderMinIsr", "b2 not in sync"]);
 
         let mut lagging = monitor(partitions);
-        let id = *lagging.readings.topology().unwrap().partitions.keys().next().unwrap();
         for end in [(80, 1, 100), (85, 1, 200), (90, 1, 300), (95, 1, 400), (96, 3, 150)] {
-            note_log_end(&mut lagging, id, end);
+            note_log_end(&mut lagging, end);
         }
         let found = objections(&lagging, &StatusView::empty(), Interruption::Forbidden);
         assert_eq!(found, ["UnderMinIsr", "b3 not in sync"]);

@@ -1,4 +1,4 @@
-//! Shows what `tanist risks` prints for typical clusters.
+//! Shows what `tanist risks` prints for typical clusters. The tests of the other files use the helpers too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,13 +7,10 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use super::{AnswerSettings, Monitor};
-use crate::decide::fixture::{parse, partition, topic};
+use crate::decide::fixture::{log_dir, log_dirs_reading, offsets_reading, partition, topic, topology_reading};
 use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset};
 use tanist_model::login::CertificateExpiry;
-use tanist_model::observation::{
-    Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
-    TopologyReading,
-};
+use tanist_model::observation::{Fact, LogDirState, LogEnd, Observation, ProbeError, ProbeKind, QuorumReading};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::risk::{FailureTarget, Risk, RisksView};
 use tanist_model::operator::view::StatusView;
@@ -29,14 +26,14 @@ fn note(monitor: &mut Monitor, at: Timestamp, fact: Fact) {
     monitor.note(&Observation { at, fact });
 }
 
-fn note_topology(monitor: &mut Monitor, at: Timestamp, text: &str) {
-    let topology = Arc::clone(&parse(text).0.topology);
-    note(monitor, at, Fact::Topology(TopologyReading { topology, sources: [].into(), sent_at: at }));
+pub(super) fn note_topology(monitor: &mut Monitor, at: Timestamp, text: &str) {
+    note(monitor, at, Fact::Topology(topology_reading(text, at)));
 }
 
-fn monitor(text: &str) -> Monitor {
+/// Returns a monitor that has read this cluster.
+pub(super) fn monitor_at(at: Timestamp, text: &str) -> Monitor {
     let mut monitor = Monitor::default();
-    note_topology(&mut monitor, START, text);
+    note_topology(&mut monitor, at, text);
     monitor
 }
 
@@ -57,7 +54,7 @@ fn show_forecast(monitor: &Monitor, failed: &str, expected: &Expect) {
 
 #[test]
 fn healthy_cluster_has_no_risks() {
-    let monitor = monitor(&format!("{THREE_RACKS}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
+    let monitor = monitor_at(START, &format!("{THREE_RACKS}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
     show_risks(
         &monitor,
         START,
@@ -86,7 +83,7 @@ fn healthy_cluster_has_no_risks() {
 fn too_few_or_lagging_replicas_are_risks() {
     let partitions = "p0..p5 led b1 of 1,2,3 isr 1,2 min 2\np6 led none of 3 isr 3\np7 led b1 of 1 isr 1\n\
                       p0..p49 led b2 of 2 isr 2 internal\np8..p9 led b2 of 2,3 isr 2,3\n";
-    let monitor = monitor(&format!("{THREE_RACKS}{partitions}"));
+    let monitor = monitor_at(START, &format!("{THREE_RACKS}{partitions}"));
     show_risks(
         &monitor,
         START,
@@ -142,7 +139,8 @@ fn too_few_or_lagging_replicas_are_risks() {
 #[test]
 fn replicas_that_share_a_rack_are_a_risk() {
     let brokers = "broker b1 rack a\nbroker b2 rack a\nbroker b3 rack a\nbroker b4 rack b\n";
-    let monitor = monitor(&format!("{brokers}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\np6 led b1 of 1,2,4 isr 1,2,4\n"));
+    let monitor =
+        monitor_at(START, &format!("{brokers}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\np6 led b1 of 1,2,4 isr 1,2,4\n"));
     show_risks(
         &monitor,
         START,
@@ -165,19 +163,11 @@ fn replicas_that_share_a_rack_are_a_risk() {
 
 #[test]
 fn disks_controllers_throttles_and_leaders_are_checked() {
-    let mut monitor = monitor(&format!("{THREE_RACKS}p0..p39 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
-    let dir = |path: &str, offline, free| LogDirState {
-        path: path.to_owned(),
-        offline,
-        volume_bytes: Some((500_000_000_000, free)),
-        cordoned: Some(false),
-    };
+    let mut monitor = monitor_at(START, &format!("{THREE_RACKS}p0..p39 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
+    let dir = |path: &str, offline, free| LogDirState { offline, ..log_dir(path, Some((500_000_000_000, free))) };
     let dirs =
         vec![dir("/data1", false, 45_000_000_000), dir("/data2", true, 0), dir("/data3", false, 250_000_000_000)];
-    let broker = BrokerId(2);
-    let reading =
-        LogDirsReading { broker, sent_at: START, dirs, replica_dirs: BTreeMap::new(), replica_bytes: BTreeMap::new() };
-    note(&mut monitor, START, Fact::LogDirs(reading));
+    note(&mut monitor, START, Fact::LogDirs(log_dirs_reading(2, START, dirs, BTreeMap::new())));
     let ago = [Some(Duration::ZERO), Some(MINUTE), Some(Duration::from_millis(400))];
     let voters = [101, 102, 103].map(ControllerId).into_iter().zip(ago).collect();
     let quorum = QuorumReading { voters, ..QuorumReading::sample(101, START, Offset(9), BTreeMap::new()) };
@@ -241,7 +231,7 @@ fn certificates_are_a_risk_near_the_end_of_their_lifetime() {
 
 #[test]
 fn reassignment_is_stalled_after_ten_minutes_without_progress() {
-    let mut monitor = monitor(&format!("{THREE_RACKS}p0..p1 led b1 of 1,2,3 isr 1,2 min 1\n"));
+    let mut monitor = monitor_at(START, &format!("{THREE_RACKS}p0..p1 led b1 of 1,2,3 isr 1,2 min 1\n"));
     let is_stalled = |monitor: &Monitor, now| {
         let view = risks(monitor, now, 2);
         format!("{:?}", view.risks).contains("StalledReassignment")
@@ -253,16 +243,7 @@ fn reassignment_is_stalled_after_ten_minutes_without_progress() {
         let at = START.plus(MINUTE * minute);
         let end = |offset: u32| LogEnd { offset: Offset(offset.into()), leader_epoch: Some(LeaderEpoch(7)) };
         let log_ends = [(partition(0), end(100 * minute)), (partition(1), end(100 * minute.min(5)))].into();
-        note(
-            &mut monitor,
-            at,
-            Fact::Offsets(OffsetsReading {
-                broker: BrokerId(3),
-                sent_at: at,
-                log_ends,
-                high_watermarks: BTreeMap::new(),
-            }),
-        );
+        note(&mut monitor, at, Fact::Offsets(offsets_reading(3, at, log_ends)));
         note(&mut monitor, at, Fact::Reassignments { sent_at: at, partitions: moves(&[0, 1]) });
         assert_eq!(is_stalled(&monitor, at), 15 <= minute, "minute {minute}");
     }

@@ -14,12 +14,13 @@ use self::clusters::{Cluster, show, topic};
 use super::throttle::READ_WITHIN;
 use super::*;
 use crate::decide::balance::{Balance, ReplicaMove};
+use crate::decide::fixture::log_dir;
 use crate::decide::policy::PromotionRule;
 use tanist_model::change::{
     BalanceGoal, Change, ChangeStatus, PartitionCount, ReplicaChange, TopicOwner, TopicProfile,
 };
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person, TopicId};
-use tanist_model::observation::{BrokerSettings, LogDirState, LogDirsReading};
+use tanist_model::observation::{BrokerSettings, LogDirsReading};
 use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_model::time::{LogTime, Timestamp};
 
@@ -38,6 +39,11 @@ fn setting(name: &str, value: Option<&str>) -> ChangeRequest {
 
 fn check(cluster: &str, request: &ChangeRequest, expected: &Expect) {
     expected.assert_eq(&show(Cluster::parse(cluster).plan(request)));
+}
+
+#[track_caller]
+fn check_refusal(cluster: &str, request: &ChangeRequest, expected: &str) {
+    assert_eq!(show(Cluster::parse(cluster).plan(request)), format!("refused: {expected}\n"));
 }
 
 #[test]
@@ -144,58 +150,36 @@ fn fewer_replicas_keep_the_leader_the_synchronous_and_the_racks() {
 
 #[test]
 fn impossible_replication_factors_name_the_nearest_one() {
-    check(
+    check_refusal(
         SMALL,
         &replicas(5),
-        &expect![[r#"
-            refused: TooFewBrokers { topic: "t1", needed: 5, available: 4, excluded: ExcludedBrokers { drained: {}, maintenance: {} }, nearest: Some(Replicas { topic: TopicName("t1"), count: 4, internal: false }) }
-        "#]],
+        r#"TooFewBrokers { topic: "t1", needed: 5, available: 4, excluded: ExcludedBrokers { drained: {}, maintenance: {} }, nearest: Some(Replicas { topic: TopicName("t1"), count: 4, internal: false }) }"#,
     );
-    check(
+    check_refusal(
         SMALL,
         &replicas(0),
-        &expect![[r#"
-        refused: FactorTooLow { lowest: 1, nearest: Some(Replicas { topic: TopicName("t1"), count: 1, internal: false }) }
-    "#]],
+        r#"FactorTooLow { lowest: 1, nearest: Some(Replicas { topic: TopicName("t1"), count: 1, internal: false }) }"#,
     );
-    check(
-        &SMALL.replace("min 1", "min 2"),
-        &replicas(1),
-        &expect![[r#"
-            refused: FactorTooLow { lowest: 2, nearest: None }
-        "#]],
-    );
-    check(
-        SMALL,
-        &replicas(2),
-        &expect![[r#"
-        refused: NothingToChange
-    "#]],
-    );
-    check(
+    check_refusal(&SMALL.replace("min 1", "min 2"), &replicas(1), "FactorTooLow { lowest: 2, nearest: None }");
+    check_refusal(SMALL, &replicas(2), "NothingToChange");
+    check_refusal(
         &SMALL.replace("isr 3,1", "isr 3,1 reassigning"),
         &replicas(3),
-        &expect![[r#"
-        refused: Unhealthy { partitions: {"t1": {2}} }
-    "#]],
+        r#"Unhealthy { partitions: {"t1": {2}} }"#,
     );
-    check(
+    check_refusal(
         &SMALL.replace("isr 3,1", "isr 3,1 reassigning"),
         &ChangeRequest::Partitions { topic: topic("t1"), count: PartitionCount::By(1) },
-        &expect![[r#"
-        refused: Unhealthy { partitions: {"t1": {2}} }
-    "#]],
+        r#"Unhealthy { partitions: {"t1": {2}} }"#,
     );
 }
 
 #[test]
 fn plan_that_fills_a_disk_is_refused() {
-    check(
+    check_refusal(
         &SMALL.replace("100000000000 50000000000", "100000000000 500000000"),
         &replicas(3),
-        &expect![[r#"
-            refused: TooLittleDisk { partitions: {"t1": {0, 1, 2}}, excluded: ExcludedBrokers { drained: {}, maintenance: {} } }
-        "#]],
+        r#"TooLittleDisk { partitions: {"t1": {0, 1, 2}}, excluded: ExcludedBrokers { drained: {}, maintenance: {} } }"#,
     );
 }
 
@@ -258,19 +242,12 @@ fn brokers_in_maintenance_get_nothing_and_some_never_lead() {
 
     excluded.policy.score.promotion.insert(BrokerId(2), PromotionRule::Never);
     let leads = |plan: &ChangePlan| {
-        let changes = plan.steps.iter().flat_map(|step| match step {
-            ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.clone(),
-            ChangeStep::CreateTopic { replicas, .. } => {
-                let change = |to: &Vec<BrokerId>| ReplicaChange {
-                    partition: PartitionId { topic: TopicId::default(), number: 0 },
-                    from: Vec::new(),
-                    to: to.clone(),
-                };
-                replicas.iter().map(change).collect()
-            }
-            _ => Vec::new(),
+        let created = plan.steps.iter().flat_map(|step| match step {
+            ChangeStep::CreateTopic { replicas, .. } => replicas.as_slice(),
+            _ => &[],
         });
-        changes.map(|change| change.to[0].0).collect::<BTreeSet<_>>()
+        let moved = moved_partitions(plan).map(|change| &change.to);
+        moved.chain(created).map(|replicas| replicas[0].0).collect::<BTreeSet<_>>()
     };
     let leaders = ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None };
     assert_eq!(excluded.plan(&leaders), Err(ChangeRefusal::NothingToChange));
@@ -291,12 +268,7 @@ fn each_disk_counts_and_kafka_fills_the_one_with_fewest_replicas() {
     let plan = |few: u64, many: u64| {
         let mut cluster =
             Cluster::parse("broker b1\nbroker b2\nbroker b3\np0..p3 led b1 of 1,2 isr 1,2 min 1\nsize 1000000000\n");
-        let dir = |path: &str, free: u64| LogDirState {
-            path: path.to_owned(),
-            offline: false,
-            volume_bytes: Some((100_000_000_000, free)),
-            cordoned: Some(false),
-        };
+        let dir = |path: &str, free: u64| log_dir(path, Some((100_000_000_000, free)));
         let other = |number| PartitionId { topic: TopicId([8; 16]), number };
         cluster.readings.note_log_dirs(&LogDirsReading {
             broker: BrokerId(3),
@@ -328,12 +300,10 @@ fn each_disk_counts_and_kafka_fills_the_one_with_fewest_replicas() {
 fn internal_topic_must_be_named_as_such() {
     let cluster = "broker b1\nbroker b2\np0 led b1 of 1 isr 1 min 1 internal\nsize 1000\n";
     let request = |internal| ChangeRequest::Replicas { topic: topic("t9"), count: 2, internal };
-    check(
+    check_refusal(
         cluster,
         &request(false),
-        &expect![[r#"
-        refused: InternalTopic { topic: TopicName("t9"), nearest: Replicas { topic: TopicName("t9"), count: 2, internal: true } }
-    "#]],
+        r#"InternalTopic { topic: TopicName("t9"), nearest: Replicas { topic: TopicName("t9"), count: 2, internal: true } }"#,
     );
     check(
         cluster,
@@ -346,13 +316,7 @@ fn internal_topic_must_be_named_as_such() {
     "#]],
     );
     let partitions = ChangeRequest::Partitions { topic: topic("t9"), count: PartitionCount::By(1) };
-    check(
-        cluster,
-        &partitions,
-        &expect![[r#"
-        refused: FixedPartitions { topic: TopicName("t9") }
-    "#]],
-    );
+    check_refusal(cluster, &partitions, r#"FixedPartitions { topic: TopicName("t9") }"#);
 }
 
 #[test]
@@ -368,26 +332,12 @@ fn partitions_are_added_on_all_brokers() {
               warning: ConsumersMissRecords
         "#]],
     );
-    check(
-        SMALL,
-        &request(PartitionCount::To(2)),
-        &expect![[r#"
-        refused: FewerPartitions { current: 3 }
-    "#]],
-    );
-    check(
-        SMALL,
-        &request(PartitionCount::By(0)),
-        &expect![[r#"
-        refused: NothingToChange
-    "#]],
-    );
-    check(
+    check_refusal(SMALL, &request(PartitionCount::To(2)), "FewerPartitions { current: 3 }");
+    check_refusal(SMALL, &request(PartitionCount::By(0)), "NothingToChange");
+    check_refusal(
         SMALL,
         &request(PartitionCount::By(9999)),
-        &expect![[r#"
-        refused: TooManyPartitions { limit: 2000, nearest: Partitions { topic: TopicName("t1"), count: To(2003) } }
-    "#]],
+        r#"TooManyPartitions { limit: 2000, nearest: Partitions { topic: TopicName("t1"), count: To(2003) } }"#,
     );
 }
 
@@ -411,13 +361,7 @@ fn topics_are_created_with_the_profile() {
           warning: FewerReplicas { wanted: 3, replicas: 2 }
     "#]],
     );
-    check(
-        SMALL,
-        &request("t1", TopicProfile::Scratch),
-        &expect![[r#"
-        refused: TopicExists { topic: TopicName("t1") }
-    "#]],
-    );
+    check_refusal(SMALL, &request("t1", TopicProfile::Scratch), r#"TopicExists { topic: TopicName("t1") }"#);
 }
 
 #[test]
@@ -441,26 +385,16 @@ fn settings_are_checked_and_their_risk_is_known() {
               warning: DeletesRecords
         "#]],
     );
-    check(
-        cluster,
-        &setting("retention.ms", Some("7d")),
-        &expect![[r#"
-        refused: NothingToChange
-    "#]],
-    );
-    check(
+    check_refusal(cluster, &setting("retention.ms", Some("7d")), "NothingToChange");
+    check_refusal(
         cluster,
         &setting("retention.ms", Some("long")),
-        &expect![[r#"
-        refused: InvalidValue { name: "retention.ms", value: "long", allowed: "a time such as 7d or 12h, or -1 for no limit" }
-    "#]],
+        r#"InvalidValue { name: "retention.ms", value: "long", allowed: "a time such as 7d or 12h, or -1 for no limit" }"#,
     );
-    check(
+    check_refusal(
         cluster,
         &setting("retention", Some("1d")),
-        &expect![[r#"
-        refused: UnknownSetting { name: "retention", similar: ["retention.ms", "retention.bytes", "delete.retention.ms"] }
-    "#]],
+        r#"UnknownSetting { name: "retention", similar: ["retention.ms", "retention.bytes", "delete.retention.ms"] }"#,
     );
     check(
         cluster,
@@ -471,12 +405,10 @@ fn settings_are_checked_and_their_risk_is_known() {
           warning: NoCopyToSpare { replicas: 2, min_isr: 2 }
     "#]],
     );
-    check(
+    check_refusal(
         cluster,
         &setting("min.insync.replicas", Some("3")),
-        &expect![[r#"
-        refused: InvalidValue { name: "min.insync.replicas", value: "3", allowed: "at most 2, because a partition has only this many replicas in sync" }
-    "#]],
+        r#"InvalidValue { name: "min.insync.replicas", value: "3", allowed: "at most 2, because a partition has only this many replicas in sync" }"#,
     );
 }
 
@@ -680,19 +612,15 @@ fn drained_broker_stays_empty_until_it_is_returned() {
 fn refused_drain_names_the_topic_and_a_lower_factor() {
     let cluster = "broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr 1,2,3 min 2 internal\n";
     let drain = ChangeRequest::Drain { broker: BrokerId(1) };
-    check(
+    check_refusal(
         cluster,
         &drain,
-        &expect![[r#"
-            refused: TooFewBrokers { topic: "t9", needed: 3, available: 2, excluded: ExcludedBrokers { drained: {}, maintenance: {} }, nearest: Some(Replicas { topic: TopicName("t9"), count: 2, internal: true }) }
-        "#]],
+        r#"TooFewBrokers { topic: "t9", needed: 3, available: 2, excluded: ExcludedBrokers { drained: {}, maintenance: {} }, nearest: Some(Replicas { topic: TopicName("t9"), count: 2, internal: true }) }"#,
     );
-    check(
+    check_refusal(
         &cluster.replace("min 2", "min 3"),
         &drain,
-        &expect![[r#"
-            refused: TooFewBrokers { topic: "t9", needed: 3, available: 2, excluded: ExcludedBrokers { drained: {}, maintenance: {} }, nearest: None }
-        "#]],
+        r#"TooFewBrokers { topic: "t9", needed: 3, available: 2, excluded: ExcludedBrokers { drained: {}, maintenance: {} }, nearest: None }"#,
     );
 }
 

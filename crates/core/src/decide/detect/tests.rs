@@ -6,15 +6,25 @@ use super::{awaiting_topology, detect};
 use crate::decide::fixture::{PLAIN, REFUSED, parse};
 use tanist_model::ids::BrokerId;
 
-/// Compares the findings with `expected`. Only this function calls `detect`.
-fn check(fixture: &str, expected: Expect) {
+/// Returns one line for each finding.
+fn findings(fixture: &str) -> String {
     let (snapshot, policy) = parse(fixture);
     let findings = detect(&snapshot, &policy);
     let lines = findings.iter().map(|finding| {
         let votes: Vec<String> = finding.votes.iter().map(|(node, vote)| format!("{node} {:?}", vote.ballot)).collect();
         format!("{} {}: {}\n", finding.kind, finding.broker, votes.join(", "))
     });
-    expected.assert_eq(&lines.collect::<String>());
+    lines.collect()
+}
+
+fn check(fixture: &str, expected: Expect) {
+    expected.assert_eq(&findings(fixture));
+}
+
+/// Expects one finding of this kind about b1, which two of the three nodes cannot reach.
+#[track_caller]
+fn check_b1(fixture: &str, kind: &str) {
+    assert_eq!(findings(fixture), format!("{kind} b1: n1 Unreachable, n2 Unreachable, n3 Undecided\n"));
 }
 
 fn plain(extra: &str) -> String {
@@ -37,96 +47,46 @@ fn healthy_cluster_has_no_findings() {
 
 #[test]
 fn leader_that_refuses_connections_is_unreachable() {
-    check(
-        &plain(REFUSED),
-        expect![[r#"
-            LeaderUnreachable b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&plain(REFUSED), "LeaderUnreachable");
 }
 
 #[test]
 fn leader_that_answers_no_ping_is_unreachable() {
-    check(
-        &b1_with("timed-out", "unknown"),
-        expect![[r#"
-            LeaderUnreachable b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&b1_with("timed-out", "unknown"), "LeaderUnreachable");
 }
 
 #[test]
 fn refusing_and_lagging_broker_has_crashed() {
-    check(
-        &b1_with("refused", "lagging 1 records 1"),
-        expect![[r#"
-            BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&b1_with("refused", "lagging 1 records 1"), "BrokerCrashed");
 }
 
 #[test]
 fn refusing_broker_missing_in_quorum_has_crashed() {
-    check(
-        &b1_with("refused", "missing records 1"),
-        expect![[r#"
-            BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&b1_with("refused", "missing records 1"), "BrokerCrashed");
 }
 
 #[test]
 fn silent_and_lagging_broker_is_unresponsive() {
-    check(
-        &b1_with("timed-out", "lagging 2 records 1"),
-        expect![[r#"
-            BrokerUnresponsive b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&b1_with("timed-out", "lagging 2 records 1"), "BrokerUnresponsive");
 }
 
 #[test]
 fn crashed_follower_is_reported() {
     let fixture = b1_with("refused", "lagging 1 records 1").replace("led b1 of 1,2,3", "led b2 of 2,1,3");
-    check(
-        &fixture,
-        expect![[r#"
-            BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&fixture, "BrokerCrashed");
 }
 
 #[test]
 fn unreachable_but_caught_up_broker_has_lost_its_clients() {
-    check(
-        &b1_with("refused", "caught-up records 1"),
-        expect![[r#"
-            ClientListenerUnreachable b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
-    check(
-        &b1_with("timed-out", "caught-up records 1"),
-        expect![[r#"
-            ClientListenerUnreachable b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&b1_with("refused", "caught-up records 1"), "ClientListenerUnreachable");
+    check_b1(&b1_with("timed-out", "caught-up records 1"), "ClientListenerUnreachable");
 }
 
 #[test]
 fn refusing_broker_that_has_caught_up_again_is_recovering() {
-    check(
-        &b1_with("refused", "caught-up records 2 once-lagging"),
-        expect![[r#"
-            BrokerRecovering b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&b1_with("refused", "caught-up records 2 once-lagging"), "BrokerRecovering");
     let fenced = b1_with("refused", "caught-up records 2").replace("epoch 101", "epoch 101 fenced");
-    check(
-        &fenced,
-        expect![[r#"
-            BrokerRecovering b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&fenced, "BrokerRecovering");
 }
 
 #[test]
@@ -134,19 +94,11 @@ fn broker_that_lagged_is_judged_after_two_new_records() {
     let no_finding = || expect![""];
     check(&b1_with("refused", "caught-up records 1 once-lagging"), no_finding());
     check(&b1_with("timed-out", "caught-up records 1 once-lagging"), no_finding());
-    let unchanged = expect![[r#"
-        BrokerShutDown b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-    "#]];
-    check(
+    check_b1(
         &format!("{}incident b1 inc-5 broker_shut_down idle\n", b1_with("refused", "caught-up records 1 once-lagging")),
-        unchanged,
+        "BrokerShutDown",
     );
-    check(
-        &b1_with("timed-out", "caught-up records 2 once-lagging"),
-        expect![[r#"
-            ClientListenerUnreachable b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&b1_with("timed-out", "caught-up records 2 once-lagging"), "ClientListenerUnreachable");
 }
 
 #[test]
@@ -173,12 +125,7 @@ fn metadata_records_before_the_failure_do_not_count() {
 fn refusing_broker_outside_all_isrs_has_shut_down() {
     let left_all_isrs =
         b1_with("refused", "missing records 1").replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
-    check(
-        &left_all_isrs,
-        expect![[r#"
-            BrokerShutDown b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&left_all_isrs, "BrokerShutDown");
 }
 
 #[test]
@@ -186,19 +133,9 @@ fn refusing_broker_is_judged_after_newer_metadata_arrives() {
     let older = b1_with("refused", "missing records 1") + "single-source\ntopology-age 2s\n";
     check(&older, expect![""]);
     let newer = b1_with("refused", "missing records 1") + "single-source\ntopology-age 200ms\n";
-    check(
-        &newer,
-        expect![[r#"
-            BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&newer, "BrokerCrashed");
     let wait_is_over = older.replace("refused 900ms", "refused 1200ms");
-    check(
-        &wait_is_over,
-        expect![[r#"
-            BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&wait_is_over, "BrokerCrashed");
 }
 
 #[test]
@@ -240,12 +177,7 @@ fn disagreement_of_the_nodes_is_reported_after_a_second() {
 fn answer_to_an_earlier_request_is_no_contradiction() {
     let sent_before = "n1 sees b1 refused 60ms\nn2 sees b1 refused 50ms\nn3 sees b1 reachable 60s sent 61ms\n\
         n1 metadata b1 unknown\nn2 metadata b1 unknown\n";
-    check(
-        &plain(sent_before),
-        expect![[r#"
-            LeaderUnreachable b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&plain(sent_before), "LeaderUnreachable");
 }
 
 #[test]
@@ -289,11 +221,9 @@ fn old_reports_and_abstaining_nodes_do_not_count() {
     for lost in ["n2 age 501ms", "n2 local-health 4", "n2 no-vote b1", "n2 unheard"] {
         check(&plain(&format!("{REFUSED}{lost}\n")), expect![""]);
     }
-    check(
+    check_b1(
         &plain(&format!("{REFUSED}n2 age 500ms\nn2 local-health 3\nn3 sees b1 late 20ms sent 900ms\n")),
-        expect![[r#"
-            LeaderUnreachable b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
+        "LeaderUnreachable",
     );
 }
 
@@ -302,12 +232,7 @@ fn incident_keeps_its_finding_until_the_broker_is_healthy() {
     // Tanist has taken the broker out of all ISRs. That must not look like a controlled shutdown.
     let after_fence =
         b1_with("refused", "missing records 3").replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 1,2,3 isr 2,3");
-    check(
-        &format!("{after_fence}incident b1 inc-5 broker_crashed acted\n"),
-        expect![[r#"
-            BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
-    );
+    check_b1(&format!("{after_fence}incident b1 inc-5 broker_crashed acted\n"), "BrokerCrashed");
     check(
         &plain("n1 sees b1 recovering 2s\nn2 sees b1 recovering 2s\nincident b1 inc-5 broker_unresponsive acted\n"),
         expect![[r#"
@@ -319,17 +244,13 @@ fn incident_keeps_its_finding_until_the_broker_is_healthy() {
 
 #[test]
 fn finding_of_an_incident_changes_when_more_is_known() {
-    check(
+    check_b1(
         &format!("{}incident b1 inc-5 leader_unreachable acted\n", b1_with("refused", "lagging 1 records 1")),
-        expect![[r#"
-            BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
+        "BrokerCrashed",
     );
-    check(
+    check_b1(
         &format!("{}incident b1 inc-5 broker_crashed acted\n", b1_with("refused", "caught-up records 2 once-lagging")),
-        expect![[r#"
-            BrokerRecovering b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
+        "BrokerRecovering",
     );
 }
 
@@ -354,14 +275,12 @@ fn crash_can_become_a_shutdown_only_within_two_seconds() {
             BrokerCrashed b1: n1 Unreachable, n2 Unreachable, n3 Unreachable
         "#]],
     );
-    check(
+    check_b1(
         &format!(
             "{}incident b1 inc-5 broker_shut_down open\n",
             b1_with("refused", "missing records 1").replace("led b1 of", "led b2 of")
         ),
-        expect![[r#"
-            BrokerShutDown b1: n1 Unreachable, n2 Unreachable, n3 Undecided
-        "#]],
+        "BrokerShutDown",
     );
 }
 

@@ -1,7 +1,5 @@
 //! Properties of decisions about random clusters, and tests of recorded decisions.
 
-mod local_health;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
@@ -10,13 +8,11 @@ use proptest::test_runner::TestRunner;
 
 use super::*;
 use crate::decide::assemble::{SnapshotInputs, assemble};
-use crate::decide::fixture::{PLAIN, REFUSED, parse, partition};
+use crate::decide::fixture::{PLAIN, REFUSED, offsets_reading, parse, partition};
 use crate::decide::tracker::BrokerTracker;
 use tanist_model::chain::chunk::ENTRY_BYTES_MAX;
-use tanist_model::ids::{Listener, NodeId, Offset};
-use tanist_model::observation::{
-    ConnectionEvent, Fact, Observation, OffsetsReading, PingOutcome, QuorumReading, TopologyReading,
-};
+use tanist_model::ids::{Listener, NodeId, Offset, Rack};
+use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, QuorumReading, TopologyReading};
 use tanist_model::plan::{Action, OriginalAssignment, StepCondition};
 use tanist_model::time::{LogTime, Timestamp};
 
@@ -321,12 +317,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
         for id in snapshot.topology.partitions.keys() {
             let Some(end) = snapshot.log_ends.get(id, *broker) else { continue };
             let log_ends = [(*id, end)].into();
-            sources.push(vec![Fact::Offsets(OffsetsReading {
-                broker: *broker,
-                sent_at: ago(40),
-                log_ends,
-                high_watermarks: BTreeMap::new(),
-            })]);
+            sources.push(vec![Fact::Offsets(offsets_reading(broker.0, ago(40), log_ends))]);
         }
         sources.push(connection_facts(*broker, snapshot, ago(70)));
     }
@@ -404,4 +395,27 @@ fn shuffle<T>(rng: &mut u64, items: &mut [T]) {
     for last in (1..items.len()).rev() {
         items.swap(last, pick(rng, last + 1).unwrap());
     }
+}
+
+#[test]
+fn blast_radius_is_named_even_if_no_node_may_vote() {
+    let inaction = |extra: &str| {
+        let refused = |broker: &str| {
+            (1..=3).map(|n| format!("n{n} sees {broker} refused 9s sent 9s\nn{n} local-health 8\n")).collect::<String>()
+        };
+        let (snapshot, policy) = parse(&format!(
+            "{PLAIN}incident b1 inc-4 broker_crashed open\n{}{}",
+            refused("b1"),
+            extra.replace("b2 is gone", &refused("b2"))
+        ));
+        evaluate(&snapshot, &policy)
+            .into_iter()
+            .find(|evaluation| evaluation.finding.broker == BrokerId(1))
+            .and_then(|evaluation| evaluation.inaction)
+    };
+    let held = |objection| Some(Inaction::Held(vec![objection]));
+    assert_eq!(inaction(""), held(Objection::NoMajority { votes: 0, needed: 2 }));
+    let racks = ["a", "b"].map(|rack| Rack(rack.to_owned())).into();
+    assert_eq!(inaction("b2 is gone"), held(Objection::BlastRadius { unreachable: 2, limit: 1, racks }));
+    assert_eq!(inaction("b2 is gone\nmaintenance b2\n"), held(Objection::NoMajority { votes: 0, needed: 2 }));
 }

@@ -1,13 +1,10 @@
 //! Tests of the guard. Each objection has a test in which one change causes it.
 
-mod recheck;
-mod unhealthy;
-
 use expect_test::expect;
 
-use super::guard;
+use super::{guard, recheck};
 use crate::decide::detect::detect;
-use crate::decide::fixture::{PLAIN, REFUSED, parse, partition};
+use crate::decide::fixture::{crashed, parse, partition, refused};
 use crate::decide::plan::{plan_failback, plan_for};
 use crate::decide::policy::Policy;
 use tanist_model::change::{ChangeStep, ReplicaChange};
@@ -18,14 +15,15 @@ use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::PartitionSet;
 
-const CRASHED: &str = "n1 sees b1 refused 400ms\nn2 sees b1 refused 400ms\nn3 sees b1 late 100ms\n\
-    n1 metadata b1 lagging 1 records 1\nn2 metadata b1 lagging 1 records 1\n";
+fn first_plan(fixture: &str) -> (Plan, Finding, Snapshot, Policy) {
+    let (snapshot, policy) = parse(fixture);
+    let finding = detect(&snapshot, &policy).remove(0);
+    (plan_for(&finding, &snapshot, &policy).expect("a plan"), finding, snapshot, policy)
+}
 
 /// Makes a plan that the guard allows.
 fn allowed_plan(fixture: &str) -> (Plan, Finding, Snapshot, Policy) {
-    let (snapshot, policy) = parse(fixture);
-    let finding = detect(&snapshot, &policy).remove(0);
-    let plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
+    let (plan, finding, snapshot, policy) = first_plan(fixture);
     assert_eq!(guard(&plan, Some(&finding), &snapshot, &policy), Ruling::Allowed, "allowed without the change");
     (plan, finding, snapshot, policy)
 }
@@ -53,14 +51,6 @@ fn held(ruling: Ruling) -> Vec<Objection> {
 
 fn names(objections: &[Objection]) -> Vec<&'static str> {
     objections.iter().map(Objection::name).collect()
-}
-
-fn refused(extra: &str) -> String {
-    format!("{PLAIN}{REFUSED}{extra}")
-}
-
-fn crashed(extra: &str) -> String {
-    format!("{PLAIN}{CRASHED}{extra}")
 }
 
 fn cut_off_from_clients() -> String {
@@ -195,9 +185,7 @@ fn collateral() {
     // Since the plan was made, b1 answers two nodes again. p7 works, and its only in-sync replica is on b1.
     let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     let back = "n2 sees b1 reachable 60s\np7 led b1 of 1 isr 1\n";
-    let (snapshot, policy) = parse(&alone);
-    let finding = detect(&snapshot, &policy).remove(0);
-    let plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
+    let (plan, finding, ..) = first_plan(&alone);
     let (snapshot, policy) = parse(&format!("{alone}{back}"));
     let objections = held(guard(&plan, Some(&finding), &snapshot, &policy));
     assert!(names(&objections).contains(&"Collateral"), "{objections:?}");
@@ -241,9 +229,7 @@ fn only_member() {
 /// The objections to the unregistration of a live leader that is alone in the ISR, if `change` is added to the fixture.
 fn objections_to_unregistration(change: &str) -> Vec<Objection> {
     let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
-    let (snapshot, policy) = parse(&alone);
-    let finding = detect(&snapshot, &policy).remove(0);
-    let plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
+    let (plan, finding, snapshot, policy) = first_plan(&alone);
     assert!(matches!(plan.steps[0].action, Action::Unregister { .. }), "{plan:?}");
     assert!(matches!(guard(&plan, Some(&finding), &snapshot, &policy), Ruling::NeedsApproval { .. }));
     let (snapshot, policy) = parse(&format!("{alone}{change}"));
@@ -319,9 +305,7 @@ fn cluster_state_changed() {
 #[test]
 fn mode_and_risk_decide_who_must_approve() {
     let ruling = |fixture: &str, risk: Option<Risk>| {
-        let (snapshot, policy) = parse(fixture);
-        let finding = detect(&snapshot, &policy).remove(0);
-        let mut plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
+        let (mut plan, finding, snapshot, policy) = first_plan(fixture);
         plan.risk = risk.unwrap_or(plan.risk);
         format!("{:?}", guard(&plan, Some(&finding), &snapshot, &policy))
     };
@@ -365,4 +349,69 @@ fn edit_move(plan: &mut Plan, edit: impl FnOnce(&mut Vec<BrokerId>)) {
         panic!("{:?} changes no replicas", plan.steps[0].action)
     };
     edit(&mut moves[0].new_replicas);
+}
+
+/// The objections to the first step if `change` is added to the fixture after the plan was made.
+fn recheck_step(fixture: &str, change: &str) -> Vec<Objection> {
+    let (plan, _, _, _) = allowed_plan(fixture);
+    let (snapshot, policy) = parse(&format!("{fixture}{change}"));
+    recheck(&plan.steps[0], &plan, &snapshot, &policy)
+}
+
+#[test]
+fn removal_is_checked_again_before_it_is_sent() {
+    let own = "in-flight inc-9\ncool-down b1 inc-9 10s\n";
+    assert_eq!(recheck_step(&refused(""), own), []);
+    let objection_names = |change: &str| names(&recheck_step(&refused(""), &format!("{own}{change}")));
+    assert_eq!(objection_names("paused\n"), ["Paused"]);
+    assert_eq!(objection_names("n1 no-controller\n"), ["ControllerUnreachable"]);
+    assert_eq!(objection_names("maintenance b1\n"), ["Maintenance"]);
+    let split = objection_names("n2 sees b1 recovering 10ms sent 5ms\n");
+    assert!(split.contains(&"NoMajority"), "{split:?}");
+}
+
+#[test]
+fn step_is_sent_if_at_least_one_partition_can_still_move() {
+    let step = refused("");
+    assert_eq!(recheck_step(&step, "p0..p4 led b1 of 1,3,2 isr 1,2,3 min 2\n"), []);
+    assert_eq!(recheck_step(&step, "p0..p5 led b1 of 3,2,1 isr 1,2,3 min 2\n"), [Objection::ClusterStateChanged]);
+    assert_eq!(names(&recheck_step(&step, "p0..p5 led b1 of 1,2,3 isr 1 min 2\n")), ["TargetNotInSync"]);
+    assert_eq!(names(&recheck_step(&step, "reassigning p0..p5\n")), ["ReassignmentInProgress"]);
+}
+
+#[test]
+fn long_fenced_broker_does_not_count_towards_the_blast_radius() {
+    let b2_refused = "n1 sees b2 refused 31s\nn3 sees b2 refused 31s\n";
+    let fenced = "broker b2 rack b fenced\np0..p5 led b1 of 1,2,3 isr 1,3 min 2\n";
+    let held = |change: String| names(&objections(&refused(""), &change)).contains(&"BlastRadius");
+    assert!(!held(format!("{fenced}{b2_refused}")));
+    assert!(held(b2_refused.to_owned()), "Kafka has not fenced it");
+    assert!(held(format!("{fenced}{}", b2_refused.replace("31s", "29s"))), "both may have failed together");
+    assert!(
+        held(format!("{fenced}{}", b2_refused.replacen("31s", "1s", 1))),
+        "only one node has seen it for long enough"
+    );
+}
+
+#[test]
+fn lagging_broker_must_not_become_leader() {
+    let two_nodes_see_lag = "n1 metadata b2 lagging 4 records 0\nn2 metadata b2 lagging 4 records 0\n";
+    assert!(names(&objections(&refused(""), two_nodes_see_lag)).contains(&"TargetNotInSync"));
+    assert_eq!(
+        names(&objections(&refused(""), "n1 metadata b2 lagging 4 records 0\n")),
+        [""; 0],
+        "only one node sees the lag"
+    );
+}
+
+#[test]
+fn broker_is_not_removed_while_another_one_may_have_failed() {
+    let b2_may_have_failed = "n1 metadata b2 lagging 1 records 0\nn1 sees b2 reachable 9s sent 500ms\nn2 sees b2 reachable 9s sent 500ms\n\
+        n3 sees b2 reachable 9s sent 500ms\n";
+    let held = |fixture: &str, change: &str| names(&objections(fixture, change)).contains(&"BlastRadius");
+    let crash = crashed("");
+    assert!(held(&crash, b2_may_have_failed));
+    assert!(!held(&crash, &b2_may_have_failed.replacen("500ms", "100ms", 1)), "b2 has answered since");
+    let long_ago = crash.replace("400ms", "6s").replace("late 100ms", "late 100ms sent 9s");
+    assert!(!held(&long_ago, &b2_may_have_failed.replace("500ms", "7s")), "b2 would count as unreachable by now");
 }

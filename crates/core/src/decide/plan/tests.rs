@@ -5,7 +5,7 @@ use expect_test::{Expect, expect};
 use super::{plan_digest, plan_for};
 use crate::decide::detect::detect;
 use crate::decide::evaluate::evaluate;
-use crate::decide::fixture::{PLAIN, REFUSED, parse, partition, show, show_choices};
+use crate::decide::fixture::{PLAIN, REFUSED, crashed, parse, partition, refused, show, show_choices};
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::BrokerId;
 use tanist_model::plan::{Plan, Step};
@@ -26,17 +26,6 @@ fn plan(fixture: &str) -> Plan {
     let (snapshot, policy) = parse(fixture);
     let mut evaluations = evaluate(&snapshot, &policy);
     evaluations.remove(0).plan.expect("a plan").0
-}
-
-const CRASHED: &str = "n1 sees b1 refused 400ms\nn2 sees b1 refused 400ms\nn1 metadata b1 lagging 1 records 1\nn2 metadata b1 lagging 1 records 1\n\
-    n3 sees b1 late 100ms\n";
-
-fn refused(extra: &str) -> String {
-    format!("{PLAIN}{REFUSED}{extra}")
-}
-
-fn crashed(extra: &str) -> String {
-    format!("{PLAIN}{CRASHED}{extra}")
 }
 
 #[test]

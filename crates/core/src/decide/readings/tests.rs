@@ -1,18 +1,12 @@
 //! Tests of the readings.
 
-use std::sync::Arc;
-
 use super::*;
-use crate::decide::fixture::{PLAIN, parse, partition};
+use crate::decide::fixture::{PLAIN, log_dirs_reading, offsets_reading, parse, partition, topology_reading};
 use tanist_model::ids::{LeaderEpoch, Offset};
 use tanist_model::observation::LogEnd;
 
 fn at(ms: u64) -> Timestamp {
     Timestamp(1000 * ms)
-}
-
-fn topology_reading(text: &str, sent_at: Timestamp) -> TopologyReading {
-    TopologyReading { topology: Arc::clone(&parse(text).0.topology), sources: BTreeSet::new(), sent_at }
 }
 
 fn leader(readings: &Readings) -> (Option<BrokerId>, LeaderEpoch) {
@@ -41,11 +35,8 @@ fn metadata_answer_older_than_the_last_one_is_ignored() {
 
 #[test]
 fn answer_for_some_partitions_keeps_the_other_log_ends() {
-    let reading = |sent_at, number, offset| OffsetsReading {
-        broker: BrokerId(2),
-        sent_at,
-        log_ends: [(partition(number), LogEnd { offset: Offset(offset), leader_epoch: None })].into(),
-        high_watermarks: BTreeMap::new(),
+    let reading = |sent_at, number, offset| {
+        offsets_reading(2, sent_at, [(partition(number), LogEnd { offset: Offset(offset), leader_epoch: None })].into())
     };
     let mut readings = Readings::default();
     readings.note_offsets(&reading(at(1), 0, 10));
@@ -62,21 +53,16 @@ fn answer_for_some_partitions_keeps_the_other_log_ends() {
 
 #[test]
 fn log_ends_of_deleted_topics_are_dropped() {
-    let both = parse(&format!("{PLAIN}p6 led b1 of 1,2,3 isr 1,2,3\n")).0;
     let end = LogEnd { offset: Offset(5), leader_epoch: None };
     let mut readings = Readings::default();
-    let reading_of = |numbers: std::ops::RangeInclusive<i32>| OffsetsReading {
-        broker: BrokerId(2),
-        sent_at: at(1),
-        log_ends: numbers.map(|number| (partition(number), end)).collect(),
-        high_watermarks: BTreeMap::new(),
+    let reading_of = |numbers: std::ops::RangeInclusive<i32>| {
+        offsets_reading(2, at(1), numbers.map(|number| (partition(number), end)).collect())
     };
     readings.note_topology(&topology_reading(PLAIN, at(1)));
     readings.note_offsets(&reading_of(0..=6));
     let count = |readings: &Readings| readings.log_ends[&BrokerId(2)].since(at(0)).len();
     assert_eq!(count(&readings), 6, "partition 6 does not exist yet");
-    let reading = TopologyReading { topology: Arc::clone(&both.topology), sources: [].into(), sent_at: at(2) };
-    readings.note_topology(&reading);
+    readings.note_topology(&topology_reading(&format!("{PLAIN}p6 led b1 of 1,2,3 isr 1,2,3\n"), at(2)));
     readings.note_offsets(&reading_of(6..=6));
     assert_eq!(count(&readings), 7);
 }
@@ -86,12 +72,7 @@ fn last_growth_rate_is_kept_when_a_log_stops_growing() {
     let mut readings = Readings::default();
     let mut rate = |ms, offset| {
         let log_ends = [(partition(0), LogEnd { offset: Offset(offset), leader_epoch: None })].into();
-        readings.note_offsets(&OffsetsReading {
-            broker: BrokerId(2),
-            sent_at: at(ms),
-            log_ends,
-            high_watermarks: BTreeMap::new(),
-        });
+        readings.note_offsets(&offsets_reading(2, at(ms), log_ends));
         readings.log_ends[&BrokerId(2)].rates().first().map(|(_, rate)| *rate)
     };
     assert_eq!(rate(1000, 10), None);
@@ -109,13 +90,7 @@ fn incoming_bytes_need_two_log_dir_readings() {
     readings.note_topology(&topology_reading(&format!("{PLAIN}p6 led b2 of 1,2,3 isr 1,2,3\n"), at(1)));
     let mut usage = |ms, broker, sizes: [u64; 2]| {
         let bytes = [(partition(0), sizes[0]), (partition(6), sizes[1])].into();
-        readings.note_log_dirs(&LogDirsReading {
-            broker: BrokerId(broker),
-            sent_at: at(ms),
-            dirs: Vec::new(),
-            replica_dirs: BTreeMap::new(),
-            replica_bytes: bytes,
-        });
+        readings.note_log_dirs(&log_dirs_reading(broker, at(ms), Vec::new(), bytes));
         readings.disk_usage[&BrokerId(broker)]
     };
     assert_eq!(usage(1000, 1, [100, 1000]), (1100, None));

@@ -1,16 +1,13 @@
 //! Tests of the tracker. Times are in milliseconds since the start of the test.
 
-mod metadata_lag;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
-use crate::decide::fixture::{PLAIN, parse, partition};
+use crate::decide::fixture::{self, PLAIN, offsets_reading, partition};
 use tanist_model::ids::{LeaderEpoch, Offset};
 use tanist_model::observation::{
-    BrokerObservation, LocalHealthSample, LogEnd, MetadataLagState, OffsetsReading, ProbeError, QuorumReading,
-    TopologyReading,
+    BrokerObservation, LocalHealthSample, LogEnd, MetadataLagState, ProbeError, QuorumReading, TopologyReading,
 };
 use tanist_model::topology::{BrokerState, Registration};
 
@@ -43,12 +40,18 @@ impl Story {
         for broker in (1..=3).map(BrokerId) {
             let end = LogEnd { offset: Offset(1), leader_epoch: Some(LeaderEpoch(1)) };
             let log_ends = topology_reading(0).topology.partitions.keys().map(|id| (*id, end)).collect();
-            story.fact(
-                at(0),
-                Fact::Offsets(OffsetsReading { broker, sent_at: at(0), log_ends, high_watermarks: BTreeMap::new() }),
-            );
+            story.fact(at(0), Fact::Offsets(offsets_reading(broker.0, at(0), log_ends)));
         }
         story.probes.clear();
+        story
+    }
+
+    /// The same brokers, after they have fetched the metadata log up to offset 12 at 1000 ms.
+    fn caught_up() -> Self {
+        let mut story = Self::healthy();
+        for (ms, offset) in [(0, 10), (500, 11), (1000, 12)] {
+            story.metadata_lag(ms, [Some(offset); 3]);
+        }
         story
     }
 
@@ -97,15 +100,7 @@ impl Story {
     fn offsets(&mut self, ms: u64, broker: i32, offset: u64, epoch: i32) -> bool {
         let end = LogEnd { offset: Offset(offset), leader_epoch: Some(LeaderEpoch(epoch)) };
         let log_ends = [(partition(0), end)].into();
-        self.fact(
-            at(ms),
-            Fact::Offsets(OffsetsReading {
-                broker: BrokerId(broker),
-                sent_at: at(ms),
-                log_ends,
-                high_watermarks: BTreeMap::new(),
-            }),
-        )
+        self.fact(at(ms), Fact::Offsets(offsets_reading(broker, at(ms), log_ends)))
     }
 
     fn sees(&self, ms: u64) -> BrokerObservation {
@@ -123,14 +118,17 @@ fn answered(broker: i32, sent_at: Timestamp) -> Fact {
 }
 
 fn topology_reading(ms: u64) -> TopologyReading {
-    let topology = std::sync::Arc::clone(&parse(PLAIN).0.topology);
-    TopologyReading { topology, sources: BTreeSet::new(), sent_at: at(ms) }
+    fixture::topology_reading(PLAIN, at(ms))
 }
 
 fn refused_twice(story: &mut Story) {
-    story.connection_event(10, ConnectionEvent::Closed);
-    story.connection_event(30, ConnectionEvent::Refused);
-    story.connection_event(50, ConnectionEvent::Refused);
+    refused_twice_after(story, 0);
+}
+
+fn refused_twice_after(story: &mut Story, ms: u64) {
+    story.connection_event(ms + 10, ConnectionEvent::Closed);
+    story.connection_event(ms + 30, ConnectionEvent::Refused);
+    story.connection_event(ms + 50, ConnectionEvent::Refused);
 }
 
 #[test]
@@ -269,11 +267,7 @@ fn log_ends_are_requested_unless_the_broker_lags() {
     for (ms, offset) in [(0, 10), (500, 11), (1000, 12)] {
         lagging.metadata_lag(ms, [Some(10), Some(offset), Some(offset)]);
     }
-    for (ms, event) in
-        [(1010, ConnectionEvent::Closed), (1030, ConnectionEvent::Refused), (1050, ConnectionEvent::Refused)]
-    {
-        lagging.connection_event(ms, event);
-    }
+    refused_twice_after(&mut lagging, 1000);
     lagging.tick(1400);
     assert_eq!(offsets(&lagging.probes), 0);
 }
@@ -295,8 +289,7 @@ fn growth_under_a_new_leader_is_no_client_traffic() {
     story.offsets(60, 2, 100, 7);
     story.offsets(400, 2, 150, 8);
     assert_eq!(story.sees(400).client_traffic, ClientTraffic::Unknown);
-    let moved = std::sync::Arc::clone(&parse(&PLAIN.replace("led b1", "led b2")).0.topology);
-    let reading = TopologyReading { topology: moved, sources: [].into(), sent_at: at(500) };
+    let reading = fixture::topology_reading(&PLAIN.replace("led b1", "led b2"), at(500));
     story.fact(at(500), Fact::Topology(reading));
     story.offsets(800, 2, 200, 8);
     story.offsets(1200, 2, 300, 8);
@@ -423,4 +416,75 @@ fn metadata_is_reported_at_once_while_a_broker_is_unreachable() {
     assert!(!story.fact(at(6), Fact::Topology(topology_reading(5))));
     refused_twice(&mut story);
     assert!(story.fact(at(65), Fact::Topology(topology_reading(60))));
+}
+
+#[test]
+fn killed_broker_lags_after_the_grace_period() {
+    let mut story = Story::caught_up();
+    story.metadata_lag(1250, [Some(12); 3]);
+    assert_eq!(story.sees(1300).metadata_lag.state, MetadataLagState::CaughtUp);
+    refused_twice_after(&mut story, 1300);
+    story.metadata_lag(1360, [Some(12); 3]);
+    assert_eq!(story.sees(1400).metadata_lag.records_since_unreachable, 0, "there is no new record yet");
+    story.metadata_lag(1500, [Some(12), Some(13), Some(13)]);
+    assert_eq!(story.sees(1510).metadata_lag.state, MetadataLagState::CaughtUp, "still within the grace period");
+    story.metadata_lag(1544, [Some(12), Some(13), Some(13)]);
+    assert_eq!(story.sees(1550).metadata_lag.records_since_unreachable, 0);
+    story.metadata_lag(1545, [Some(12), Some(13), Some(13)]);
+    let quorum = story.sees(1600).metadata_lag;
+    assert_eq!(
+        (quorum.state, quorum.records_since_unreachable, quorum.lagged_since_unreachable),
+        (MetadataLagState::Lagging(1), 1, true)
+    );
+}
+
+#[test]
+fn broker_cut_off_from_clients_catches_up() {
+    let mut story = Story::caught_up();
+    refused_twice_after(&mut story, 1300);
+    story.metadata_lag(1360, [Some(12); 3]);
+    story.metadata_lag(1400, [Some(13); 3]);
+    let quorum = story.sees(1410).metadata_lag;
+    assert_eq!(
+        (quorum.state, quorum.records_since_unreachable, quorum.lagged_since_unreachable),
+        (MetadataLagState::CaughtUp, 1, false)
+    );
+}
+
+#[test]
+fn offset_reached_before_the_failure_does_not_count() {
+    let mut story = Story::caught_up();
+    // All brokers reached offset 13 at 1100 ms, and b1 died at 1300 ms. The first reading after the failure shows 13.
+    refused_twice_after(&mut story, 1300);
+    story.metadata_lag(1360, [Some(13); 3]);
+    assert_eq!(story.sees(1370).metadata_lag.records_since_unreachable, 0);
+}
+
+#[test]
+fn broker_missing_in_the_answer_lags() {
+    let mut story = Story::caught_up();
+    story.metadata_lag(1250, [Some(12); 3]);
+    story.metadata_lag(1500, [None, Some(13), Some(13)]);
+    assert!(story.sees(1510).metadata_lag.state.is_lagging());
+}
+
+#[test]
+fn lag_is_unknown_for_two_records_after_a_controller_change() {
+    let mut story = Story::caught_up();
+    assert_eq!(story.sees(1010).metadata_lag.state, MetadataLagState::CaughtUp);
+    story.quorum_reading(8, 1250, [None, Some(12), Some(12)]);
+    assert_eq!(story.sees(1260).metadata_lag.state, MetadataLagState::Unknown);
+    story.quorum_reading(8, 1500, [None, Some(13), Some(13)]);
+    assert_eq!(story.sees(1510).metadata_lag.state, MetadataLagState::Unknown);
+    story.quorum_reading(8, 2000, [None, Some(14), Some(14)]);
+    assert_eq!(story.sees(2010).metadata_lag.state, MetadataLagState::Missing);
+}
+
+#[test]
+fn old_reading_makes_lag_and_controller_unknown() {
+    let story = Story::caught_up();
+    assert!(story.tracker.report(at(3000)).reaches_controller);
+    assert_eq!(story.sees(3005).metadata_lag.state, MetadataLagState::CaughtUp);
+    assert!(!story.tracker.report(at(3006)).reaches_controller);
+    assert_eq!(story.sees(3006).metadata_lag.state, MetadataLagState::Unknown);
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::super::{NextStep, advise, measure, next_step, plan_change};
-use crate::decide::fixture::{parse, partition, topic as topic_id};
+use crate::decide::fixture::{log_dir, log_dirs_reading, parse, partition, topic as topic_id};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
 use tanist_model::change::advice::AdviceView;
@@ -13,7 +13,7 @@ use tanist_model::change::{
     ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ReplicaChange, SettingOwner,
 };
 use tanist_model::ids::{BrokerId, IncidentId, LeaderEpoch, PartitionId, TopicId};
-use tanist_model::observation::{LogDirState, LogDirsReading, TopologyReading};
+use tanist_model::observation::TopologyReading;
 use tanist_model::operator::TopicName;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, Topic, Topology};
@@ -67,26 +67,19 @@ impl Cluster {
         cluster
     }
 
-    fn set_sizes(&mut self, size: u64, disk: Option<(u64, u64)>) {
+    /// Reads the log directories. Each replica has `size` bytes.
+    pub(super) fn set_sizes(&mut self, size: u64, disk: Option<(u64, u64)>) {
         for broker in self.topology().brokers.keys().copied().collect::<Vec<_>>() {
             let hosted =
                 self.topology().partitions.iter().filter(|(_, partition)| partition.replicas.contains(&broker));
-            let dir =
-                LogDirState { path: "/data".to_owned(), offline: false, volume_bytes: disk, cordoned: Some(false) };
             let replica_bytes = hosted.map(|(id, _)| (*id, size)).collect();
-            let sent_at = Timestamp(1);
-            self.readings.note_log_dirs(&LogDirsReading {
-                broker,
-                sent_at,
-                dirs: vec![dir],
-                replica_dirs: BTreeMap::new(),
-                replica_bytes,
-            });
+            let dirs = vec![log_dir("/data", disk)];
+            self.readings.note_log_dirs(&log_dirs_reading(broker.0, Timestamp(1), dirs, replica_bytes));
         }
     }
 
     pub(super) fn topology(&self) -> &Topology {
-        &self.readings.topology.as_ref().unwrap().topology
+        self.readings.topology().unwrap()
     }
 
     fn set_topology(&mut self, topology: Topology) {
@@ -103,11 +96,6 @@ impl Cluster {
 
     pub(super) fn measure(&self, plan: &ChangePlan) -> Measurement {
         measure(plan, &self.readings, &self.past).unwrap()
-    }
-
-    /// Reads the log directories again. Each replica has this many bytes.
-    pub(super) fn read_sizes(&mut self, size: u64) {
-        self.set_sizes(size, None);
     }
 
     /// Returns advice for topics that should have three replicas.

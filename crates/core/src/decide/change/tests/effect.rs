@@ -3,10 +3,10 @@ use std::time::Duration;
 use super::clusters::Cluster;
 use super::replicas;
 use crate::decide::change::{change_effect, may_undo_itself};
+use crate::decide::fixture::{log_dir, log_dirs_reading};
 use tanist_model::change::effect::{ChangeEffect, Measurement, Worsening};
 use tanist_model::change::{BalanceGoal, ChangePlan, ChangeRequest, DiskForecast};
 use tanist_model::ids::BrokerId;
-use tanist_model::observation::{LogDirState, LogDirsReading};
 use tanist_model::time::Timestamp;
 
 /// b1 leads everything. Each partition has 1 GB.
@@ -40,7 +40,7 @@ fn measurement_shows_copies_racks_and_shares() {
     assert_eq!(before, expected);
     cluster.carry_out(plan.clone());
     assert_eq!(effect(&cluster, &plan, &before).copied_bytes, None, "the new replicas are not read yet");
-    cluster.read_sizes(1_000_000_000);
+    cluster.set_sizes(1_000_000_000, None);
     let effect = effect(&cluster, &plan, &before);
     assert_eq!((effect.copied_bytes, effect.after.racks, effect.worse), (Some(3_000_000_000), Some(3), vec![]));
     set_traffic(&mut cluster, [1, 0, 0]);
@@ -72,20 +72,9 @@ fn worse_is_what_more_partitions_or_a_new_leader_suffer_from() {
 fn forecast_and_measurement_compare_all_disks() {
     let mut cluster = Cluster::parse(CLUSTER);
     // b1 gets no new replica.
-    let dir = LogDirState {
-        path: "/data".to_owned(),
-        offline: false,
-        volume_bytes: Some((100_000_000_000, 30_000_000_000)),
-        cordoned: Some(false),
-    };
+    let dir = log_dir("/data", Some((100_000_000_000, 30_000_000_000)));
     let replica_bytes = cluster.topology().partitions.keys().map(|id| (*id, 1_000_000_000)).collect();
-    cluster.readings.note_log_dirs(&LogDirsReading {
-        broker: BrokerId(1),
-        sent_at: Timestamp(2),
-        dirs: vec![dir],
-        replica_dirs: [].into(),
-        replica_bytes,
-    });
+    cluster.readings.note_log_dirs(&log_dirs_reading(1, Timestamp(2), vec![dir], replica_bytes));
     let plan = cluster.plan(&replicas(3)).unwrap();
     let expected = DiskForecast { broker: BrokerId(1), percent_before: 70, percent_after: 70 };
     assert_eq!(plan.preview.fullest_disk, Some(expected));

@@ -1,6 +1,6 @@
 //! What the language model is asked.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,18 +8,14 @@ use expect_test::{Expect, expect};
 use proptest::prelude::*;
 
 use super::super::{PROMPT, build_brief, user_message};
+use crate::decide::fixture::{parse, partition};
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
-use tanist_model::ids::{
-    BrokerId, ClusterId, IncidentId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, Rack, TopicId,
-};
-use tanist_model::observation::{
-    BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability, Report,
-};
+use tanist_model::ids::{BrokerId, ClusterId, IncidentId, LeaderEpoch, Listener, Rack};
+use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::plan::{Action, LeaderChoice, Move, Origin, Plan, RecordsAtRisk, Risk, Step, StepCondition};
 use tanist_model::review::{STATEMENTS_MAX, Sign};
-use tanist_model::snapshot::{BrokerLoad, ReceivedReport, Snapshot};
-use tanist_model::time::LogTime;
-use tanist_model::topology::{BrokerState, Partition, PartitionSet, Registration, Topic, Topology};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::PartitionSet;
 
 /// Texts that users of the cluster can choose.
 #[derive(Debug, Clone)]
@@ -32,52 +28,26 @@ struct Chosen {
 
 /// Returns a cluster in two racks whose broker 1 led every partition and has crashed.
 fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snapshot) {
-    let topic = TopicId([7; 16]);
-    let all: BTreeSet<BrokerId> = (1..=brokers).map(BrokerId).collect();
-    let id = |number| PartitionId { topic, number };
-    let leader_epoch = LeaderEpoch(4);
     let target = |number: i32| BrokerId(2 + number % (brokers - 1));
-    let seen_topology = |number: i32| Partition {
-        leader: Some(BrokerId(1)),
-        leader_epoch,
-        replicas: vec![BrokerId(1), target(number)],
-        isr: BTreeSet::from([BrokerId(1), target(number)]),
-        elr: BTreeSet::new(),
-        reassigning: false,
-    };
-    let rack = |broker: &BrokerId| Some(Rack(chosen.racks[usize::from(broker.0 % 2 == 0)].clone()));
-    let registration = |broker| Registration { rack: rack(broker), state: BrokerState::Active };
-    let topology = Topology {
-        cluster: ClusterId(chosen.cluster.clone()),
-        brokers: all.iter().map(|broker| (*broker, registration(broker))).collect(),
-        topics: BTreeMap::from([(topic, Topic { name: chosen.topic.clone(), internal: false, min_isr: Some(2) })]),
-        partitions: (0..partitions).map(|number| (id(number), seen_topology(number))).collect(),
-    };
-    let end = |offset| LogEnd { offset: Offset(offset), leader_epoch: Some(leader_epoch) };
-    let ends = |number| [(id(number), BrokerId(1), end(100)), (id(number), target(number), end(90))];
-    let nodes = BTreeSet::from([NodeId(11), NodeId(12), NodeId(13)]);
-    let heard = nodes.iter().map(|node| (*node, received_report(*node, chosen))).collect();
-    let snapshot = Snapshot {
-        taken_at: LogTime(0),
-        taken_by: NodeId(11),
-        controller: None,
-        reports: heard,
-        voters: nodes.clone(),
-        topology: Arc::new(topology),
-        topology_age: Duration::from_millis(120),
-        topology_sources: [].into(),
-        loads: all.iter().map(|broker| (*broker, BrokerLoad { partitions_led: 3, ..BrokerLoad::default() })).collect(),
-        log_ends: (0..partitions).flat_map(ends).collect(),
-        records_in_per_sec: Default::default(),
-        bytes_in_per_sec: Default::default(),
-        reassigning: BTreeSet::new(),
-        cordoned: BTreeSet::new(),
-        known_directories: BTreeMap::new(),
-        constraints: Default::default(),
-        missing: BTreeSet::new(),
-    };
+    let mut text: String = (1..=brokers).map(|id| format!("broker b{id}\n")).collect();
+    for (number, BrokerId(to)) in (0..partitions).map(|number| (number, target(number))) {
+        text += &format!("p{number} led b1 of 1,{to} isr 1,{to} min 2\nends p{number} 1=100 {to}=90\n");
+    }
+    text.extend((1..=3).map(|node| format!("n{node} sees b1 refused 90ms\n")));
+    let (mut snapshot, _) = parse(&text);
+    let topology = Arc::make_mut(&mut snapshot.topology);
+    topology.cluster = ClusterId(chosen.cluster.clone());
+    topology.topics.values_mut().for_each(|topic| topic.name.clone_from(&chosen.topic));
+    for (broker, registration) in &mut topology.brokers {
+        registration.rack = Some(Rack(chosen.racks[usize::from(broker.0 % 2 == 0)].clone()));
+    }
+    for observation in snapshot.reports.values_mut().flat_map(|received| received.report.brokers.values_mut()) {
+        observation.listener = Listener(chosen.listener.as_str().into());
+    }
+    // No writes wait for the broker.
+    snapshot.loads.values_mut().for_each(|load| load.shared_isrs = 0);
     let choice = |number| LeaderChoice {
-        partitions: PartitionSet::from_iter([id(number)]),
+        partitions: PartitionSet::from_iter([partition(number)]),
         chosen: Some(target(number)),
         kafka_choice: Some(target(number)),
         candidates: Vec::new(),
@@ -92,7 +62,7 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         kind: FindingKind::BrokerCrashed,
         broker: BrokerId(1),
         listener: Some(Listener(chosen.listener.as_str().into())),
-        votes: nodes.iter().map(|node| (*node, vote.clone())).collect(),
+        votes: snapshot.voters.iter().map(|node| (*node, vote.clone())).collect(),
         catch_up: CatchUpResult {
             state: MetadataLagState::Missing,
             records_since_unreachable: 1,
@@ -104,14 +74,14 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         unreachable_brokers: 1,
         unreachable_for: Duration::from_millis(90),
     };
-    (finding, plan((0..partitions).map(choice).collect(), id), snapshot)
+    (finding, plan((0..partitions).map(choice).collect()), snapshot)
 }
 
-fn plan(choices: Vec<LeaderChoice>, id: impl Fn(i32) -> PartitionId) -> Plan {
+fn plan(choices: Vec<LeaderChoice>) -> Plan {
     let moves = choices.iter().map(|choice| Move {
         partitions: choice.partitions.clone(),
         leader: Some(BrokerId(1)),
-        leader_epoch: LeaderEpoch(4),
+        leader_epoch: LeaderEpoch(7),
         old_replicas: vec![BrokerId(1), choice.chosen.unwrap()],
         new_replicas: vec![choice.chosen.unwrap(), BrokerId(1)],
         new_leader: choice.chosen.unwrap(),
@@ -129,28 +99,9 @@ fn plan(choices: Vec<LeaderChoice>, id: impl Fn(i32) -> PartitionId) -> Plan {
         risk: Risk::Costly,
         steps: vec![elect, Step { number: 2, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
         undo: Vec::new(),
-        records_at_risk: vec![RecordsAtRisk { partitions: PartitionSet::from_iter([id(0)]), records: Some(17) }],
+        records_at_risk: vec![RecordsAtRisk { partitions: PartitionSet::from_iter([partition(0)]), records: Some(17) }],
         choices,
     }
-}
-
-fn received_report(node: NodeId, chosen: &Chosen) -> ReceivedReport {
-    let observation = BrokerObservation {
-        listener: Listener(chosen.listener.as_str().into()),
-        reachability: Reachability::Refused,
-        unchanged_for: Duration::from_millis(90),
-        last_success_sent_ago: None,
-        silent_for: (node != NodeId(12)).then_some(Duration::from_millis(310)),
-        timeout: Duration::from_secs(1),
-        metadata_lag: MetadataLag::default(),
-        client_traffic: ClientTraffic::Unknown,
-        new_connection_error: None,
-        long_pauses: 0,
-        slow_answers: None,
-        is_catching_up: false,
-    };
-    let report = Report { brokers: BTreeMap::from([(BrokerId(1), observation)]), ..Report::default() };
-    ReceivedReport { node, age: Duration::from_millis(40), report }
 }
 
 fn plain() -> Chosen {

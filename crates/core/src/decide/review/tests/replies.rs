@@ -1,13 +1,40 @@
-//! Which replies count. The statements are those of [`fixture`].
+//! Which replies count, and what follows from them. The statements are those of [`fixture`].
 
 use expect_test::expect;
 use proptest::prelude::*;
 
-use super::super::{REPLY_BYTES_MAX, evaluate_reply, reply_schema};
-use super::fixture;
-use tanist_model::review::ReviewAnswer;
+use super::super::{
+    HoldReason, ProceedReason, REPLY_BYTES_MAX, ReviewOutcome, apply_review, evaluate_reply, reply_schema,
+    skipped_review,
+};
+use tanist_model::ids::BrokerId;
+use tanist_model::review::{NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, Statement};
 
 const GOOD: &str = r#"{"because":["S1","S2"],"verdict":"approve","comment":""}"#;
+
+/// Returns a question with two statements for the plan (S1, S2), a neutral one (S3) and one against it (S4).
+fn fixture() -> ReviewBrief {
+    let (failed, candidate) = (BrokerId(101), BrokerId(102));
+    ReviewBrief {
+        changes: vec![PlannedChange::ReplaceLeader { from: failed, to: vec![candidate] }],
+        statements: vec![
+            Statement::Unreachable { broker: failed, nodes: 3, voters: 3 },
+            Statement::InSync { brokers: vec![candidate], records_behind_max: 0 },
+            Statement::MovesPartitions { partitions: 206 },
+            Statement::SameRack { brokers: vec![candidate], failed },
+        ],
+        brokers: vec![failed, candidate],
+    }
+}
+
+fn review(answer: ReviewAnswer) -> Review {
+    Review { answer, ..skipped_review(&fixture(), NoReview::Off) }
+}
+
+/// Returns the review that follows from a model's text.
+fn judged(text: &str) -> Review {
+    review(evaluate_reply(&fixture(), text))
+}
 
 fn check(text: &str, expected: &str) {
     let result = match evaluate_reply(&fixture(), text) {
@@ -95,4 +122,20 @@ proptest! {
         changed.replace_range(at..=at, &with.to_string());
         let _ = evaluate_reply(&fixture(), &changed);
     }
+}
+
+#[test]
+fn only_a_founded_doubt_holds_a_plan_back() {
+    let outcome = |text: &str| apply_review(&judged(text));
+    // S1 supports the plan, and S4 is against it.
+    assert_eq!(outcome(r#"{"because":["S4"],"verdict":"veto","comment":""}"#), ReviewOutcome::Hold(HoldReason::Vetoed));
+    assert_eq!(
+        outcome(r#"{"because":["S1"],"verdict":"approve","comment":""}"#),
+        ReviewOutcome::Proceed(ProceedReason::Approved)
+    );
+    for text in [r#"{"because":["S1"],"verdict":"veto","comment":""}"#, "no", ""] {
+        assert!(matches!(outcome(text), ReviewOutcome::Proceed(ProceedReason::NoAnswer(_))), "{text}");
+    }
+    let late = review(ReviewAnswer::NoReview(NoReview::Deadline));
+    assert_eq!(apply_review(&late), ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline)));
 }
