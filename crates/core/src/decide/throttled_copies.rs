@@ -6,7 +6,6 @@ use std::time::Duration;
 use super::readings::Readings;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS, ThrottledCopies};
-use tanist_model::topology::BrokerState;
 
 /// People who limit a copy on purpose expect that it takes days, but not weeks.
 const TOO_LONG: Duration = Duration::from_hours(24 * 7);
@@ -23,7 +22,7 @@ struct LimitedCopies {
 
 /// Returns the copies that a throttle delays too much. Ignores the partitions for which `is_planned` returns `true`.
 pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -> bool) -> Option<ThrottledCopies> {
-    let topology = readings.topology.as_ref()?.topology.as_ref();
+    let topology = readings.topology()?;
     // Each broker has one limit as a leader and another one as a follower.
     let mut limits: BTreeMap<(BrokerId, &str), LimitedCopies> = BTreeMap::new();
     for (topic, settings) in readings.topic_settings.iter() {
@@ -35,11 +34,8 @@ pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -
             let Some(leader) = partition.leader else { continue };
             let size = |broker: BrokerId| readings.log_dirs.get(&broker)?.replica_bytes(&id);
             let growth = readings.log_dirs.get(&leader).and_then(|dirs| dirs.rate(&id)).unwrap_or(0);
-            let is_active = |broker: &BrokerId| {
-                topology.brokers.get(broker).is_some_and(|known| known.state == BrokerState::Active)
-            };
             let behind = partition.replicas.iter().copied().filter(|broker| !partition.isr.contains(broker));
-            for follower in behind.filter(is_active) {
+            for follower in behind.filter(|broker| topology.is_active(*broker)) {
                 let missing = size(leader).unwrap_or(0).saturating_sub(size(follower).unwrap_or(0));
                 for ((broker, rate), replicas) in [leader, follower].into_iter().zip(THROTTLE_RATES).zip(named) {
                     let own = readings.broker_settings.get(&broker).and_then(|known| known.effective.get(rate));
@@ -87,8 +83,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::decide::fixture::{parse, partition, topic};
-    use tanist_model::observation::{BrokerSettings, LogDirsReading, TopologyReading};
+    use crate::decide::fixture::{log_dirs_reading, partition, topic, topology_reading};
+    use tanist_model::observation::BrokerSettings;
     use tanist_model::time::Timestamp;
 
     const GB: u64 = 1_000_000_000;
@@ -96,14 +92,12 @@ mod tests {
     /// Copies 800 GB from b1 to b2 with this limit on b1, while producers write `written` bytes per second.
     fn copies(bytes_per_s: &str, replicas: &str, written: u64) -> Option<ThrottledCopies> {
         let mut readings = Readings::default();
-        let topology = parse("broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr 1,3\n").0.topology;
-        readings.note_topology(&TopologyReading { topology, sources: [].into(), sent_at: Timestamp(1) });
-        let reading = |broker, second: u64, bytes| LogDirsReading {
-            broker: BrokerId(broker),
-            sent_at: Timestamp(second * 1_000_000),
-            dirs: Vec::new(),
-            replica_bytes: [(partition(0), bytes)].into(),
-            replica_dirs: BTreeMap::new(),
+        readings.note_topology(&topology_reading(
+            "broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr 1,3\n",
+            Timestamp(1),
+        ));
+        let reading = |broker, second: u64, bytes| {
+            log_dirs_reading(broker, Timestamp(second * 1_000_000), Vec::new(), [(partition(0), bytes)].into())
         };
         readings.note_log_dirs(&reading(1, 10, 800 * GB - 10 * written));
         readings.note_log_dirs(&reading(1, 20, 800 * GB));

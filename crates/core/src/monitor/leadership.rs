@@ -10,7 +10,7 @@ impl Monitor {
     /// Returns why the broker leads many more or fewer partitions than the others. `None` if it does not, or if nothing is
     /// known.
     pub fn leadership(&self, broker: BrokerId) -> Option<LeadershipView> {
-        let topology = &self.readings.topology.as_ref()?.topology;
+        let topology = self.readings.topology()?;
         let (mut led, mut all, mut preferred) = (0_u32, 0_u32, 0_u32);
         let (mut leads_for, mut led_by) = (BTreeMap::new(), BTreeMap::new());
         for partition in topology.partitions.values() {
@@ -33,16 +33,12 @@ impl Monitor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::decide::fixture::parse;
-    use tanist_model::observation::{Fact, Observation, TopologyReading};
+    use crate::monitor::tests::monitor_at;
     use tanist_model::time::Timestamp;
     use tanist_text::render::leadership_text;
 
     fn explain(partitions: &str) -> Option<String> {
-        let mut monitor = Monitor::default();
-        let topology = parse(&format!("broker b1\nbroker b2\nbroker b3\n{partitions}")).0.topology;
-        let reading = TopologyReading { topology, sources: [].into(), sent_at: Timestamp(1) };
-        monitor.note(&Observation { at: Timestamp(1), fact: Fact::Topology(reading) });
+        let monitor = monitor_at(Timestamp(1), &format!("broker b1\nbroker b2\nbroker b3\n{partitions}"));
         monitor.leadership(BrokerId(1)).map(|view| leadership_text(&view))
     }
 

@@ -44,10 +44,13 @@ pub(super) struct LagReader<'a> {
 impl Monitor {
     /// Returns all brokers with their replicas. `silent` are those that do not answer: the nodes notice that earlier than
     /// Kafka. Log ends that are older than `log_end_age_max` do not count.
-    pub fn brokers(&self, silent: &BTreeSet<BrokerId>, now: Timestamp, log_end_age_max: Duration) -> OperatorResponse {
-        let Some(current) = &self.readings.topology else {
-            return OperatorResponse::Refused(RequestRefusal::NoMetadata);
-        };
+    pub fn brokers(
+        &self,
+        silent: &BTreeSet<BrokerId>,
+        now: Timestamp,
+        log_end_age_max: Duration,
+    ) -> Option<BrokersView> {
+        let current = self.readings.topology.as_ref()?;
         let lags = self.lags(now, log_end_age_max);
         let mut out_of_sync: BTreeMap<BrokerId, u32> = BTreeMap::new();
         let mut slowest: BTreeMap<BrokerId, (Lag, &PartitionId)> = BTreeMap::new();
@@ -86,7 +89,7 @@ impl Monitor {
             }
         };
         let metadata_age = now.since(current.confirmed_at);
-        OperatorResponse::Brokers(BrokersView { metadata_age, brokers: current.loads.iter().map(view).collect() })
+        Some(BrokersView { metadata_age, brokers: current.loads.iter().map(view).collect() })
     }
 
     /// Lists partitions. Log ends that are older than `log_end_age_max` do not count.
@@ -214,13 +217,8 @@ impl LagReader<'_> {
             let topic = current.topology.topics.get(&id.topic);
             let lags = partition.replicas.iter().filter_map(|replica| self.of(id, partition, *replica));
             let lag = lags.max().unwrap_or_default();
-            PartitionRow {
-                id,
-                partition,
-                topic,
-                lag,
-                problems: problems(&current.topology, (id, partition, topic), failures, lag),
-            }
+            let problems = problems(&current.topology, (id, partition, topic), failures, lag);
+            PartitionRow { id, partition, topic, lag, problems }
         })
     }
 
@@ -266,9 +264,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::decide::fixture::parse;
+    use crate::monitor::tests::monitor_at;
     use tanist_model::ids::Offset;
-    use tanist_model::observation::{Fact, LogEnd, Observation, OffsetsReading, TopologyReading};
+    use tanist_model::observation::{Fact, LogEnd, Observation, OffsetsReading};
 
     const AGE_MAX: Duration = Duration::from_secs(12);
 
@@ -276,13 +274,6 @@ mod tests {
 
     fn at(seconds: u64) -> Timestamp {
         Timestamp(1_000_000 * seconds)
-    }
-
-    fn monitor(topology: Arc<Topology>) -> Monitor {
-        let mut monitor = Monitor::default();
-        let reading = TopologyReading { topology, sources: [].into(), sent_at: at(100) };
-        monitor.note(&Observation { at: at(100), fact: Fact::Topology(reading) });
-        monitor
     }
 
     /// Reads the log ends of all replicas of a broker.
@@ -309,7 +300,7 @@ mod tests {
             "{BROKERS}p0..p1 led b1 of 1,2 isr 1,2 min 1\np2 led none of 3 isr 3\np3 led b2 of 1,2,3 isr 2\n\
              p4 led b1 of 1,2,3 isr 1,2 reassigning\np5 led b1 of 1 isr 1\n"
         );
-        let mut monitor = monitor(parse(&text).0.topology);
+        let mut monitor = monitor_at(at(100), &text);
         for seconds in (100..=130).step_by(5) {
             read_log_ends(&mut monitor, 1, seconds, |_| 10 * seconds);
             read_log_ends(&mut monitor, 2, seconds, |id| if id.number == 0 { 1000 } else { 10 * seconds });
@@ -357,9 +348,7 @@ mod tests {
     #[test]
     fn broker_shows_its_slowest_replica() {
         let monitor = lagging();
-        let OperatorResponse::Brokers(view) = monitor.brokers(&BTreeSet::new(), at(131), AGE_MAX) else {
-            panic!("no brokers")
-        };
+        let view = monitor.brokers(&BTreeSet::new(), at(131), AGE_MAX).unwrap();
         let told: Vec<_> = view
             .brokers
             .iter()
@@ -369,15 +358,13 @@ mod tests {
             .collect();
         let lag = Lag { records: 300, time: Duration::from_secs(30) };
         assert_eq!(told, [(5, 1, Some(Lag::default()), None), (4, 0, Some(lag), Some("t1-0")), (3, 2, None, None)]);
-        let OperatorResponse::Brokers(later) = monitor.brokers(&BTreeSet::new(), at(143), AGE_MAX) else {
-            panic!("no brokers")
-        };
+        let later = monitor.brokers(&BTreeSet::new(), at(143), AGE_MAX).unwrap();
         assert!(later.brokers.iter().all(|broker| broker.lag.is_none()), "the log ends are too old");
     }
 
     #[test]
     fn all_pages_together_contain_each_partition_once() {
-        let monitor = monitor(parse(&format!("{BROKERS}p0..p4999 led b1 of 1,2,3 isr 1,2\n")).0.topology);
+        let monitor = monitor_at(at(100), &format!("{BROKERS}p0..p4999 led b1 of 1,2,3 isr 1,2\n"));
         let (mut seen, mut last, mut pages) = (Vec::new(), None, 0);
         loop {
             let view = partitions(&monitor, Some(PartitionProblem::UnderReplicated), PartitionPage::After(last));

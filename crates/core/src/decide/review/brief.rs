@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::decide::count;
 use tanist_model::change::{ChangePlan, ChangeRequest, ChangeWarning};
 use tanist_model::finding::{Ballot, Finding};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -120,7 +121,7 @@ fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement>
         }
         MetadataLagState::CaughtUp | MetadataLagState::Unknown => Statement::MetadataLagUnknown { broker },
     });
-    let waiting = shared_isrs(broker, snapshot);
+    let waiting = snapshot.loads.get(&broker).map_or(0, |load| load.shared_isrs);
     if 0 < waiting {
         statements.push(Statement::WritesWait { broker, partitions: waiting });
     }
@@ -205,11 +206,6 @@ pub(super) fn prioritize(mut statements: Vec<Statement>) -> Vec<Statement> {
     statements
 }
 
-/// Returns how many partitions count the broker and another one as in sync.
-fn shared_isrs(broker: BrokerId, snapshot: &Snapshot) -> u32 {
-    snapshot.loads.get(&broker).map_or(0, |load| load.shared_isrs)
-}
-
 /// Returns how many records a replica lacked when its log end and the leader's were last read.
 fn records_behind(broker: BrokerId, id: PartitionId, snapshot: &Snapshot) -> Option<u64> {
     let partition = snapshot.topology.partitions.get(&id)?;
@@ -221,8 +217,4 @@ fn records_behind(broker: BrokerId, id: PartitionId, snapshot: &Snapshot) -> Opt
 fn share_rack(one: BrokerId, other: BrokerId, snapshot: &Snapshot) -> bool {
     let rack = |id| snapshot.topology.brokers.get(&id).and_then(|known| known.rack.as_ref());
     rack(one).is_some() && rack(one) == rack(other)
-}
-
-fn count(length: usize) -> u32 {
-    u32::try_from(length).unwrap_or(u32::MAX)
 }
