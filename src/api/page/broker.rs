@@ -68,7 +68,7 @@ fn verdict(broker: &BrokerView, status: &StatusView) -> (Sign, String) {
     if incident.is_some() {
         return (Sign::Waiting, format!("{id} has an open incident."));
     }
-    (Sign::Good, format!("{id} works, and leads {}.", render::count(broker.partitions_led, "partition")))
+    (Sign::Good, format!("{id} works, and leads {}.", render::count_text(broker.partitions_led, "partition")))
 }
 
 fn answers(broker: &BrokerView, status: &StatusView, check: Option<&RestartCheckView>) -> Markup {

@@ -85,8 +85,8 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
     let plan = html! {
         section.part id="plan" { h2 { "Plan" } (facts(&view)) }
         section.part id="effect" {
-            @if let Some(effect) = render::change_effect(&view, Style::plain(PLAN_COLUMNS)) {
-                h2 { "Result" } (parts::text(&effect))
+            @if let Some(effect) = &view.effect {
+                h2 { "Result" } (parts::text(&render::effect_table(&view.plan.preview, effect, Style::plain(PLAN_COLUMNS))))
             }
         }
     };

@@ -327,7 +327,7 @@ fn nodes(status: &StatusView) -> Markup {
                 @for node in &status.nodes {
                     tr {
                         th scope="row" { (node.id) }
-                        td { (role(node, status.leader)) }
+                        td { (render::node_role(node, status.leader)) }
                         td.wide { (heard(node, status.node)) }
                         td { (health(node)) }
                         td { @match node.reaches_controller {
@@ -339,14 +339,6 @@ fn nodes(status: &StatusView) -> Markup {
                 }
             }
         }
-    }
-}
-
-fn role(node: &NodeView, leader: Option<NodeId>) -> &'static str {
-    match leader {
-        Some(leader) if leader == node.id => "leader",
-        Some(_) if node.heard_ago.is_some() => "follower",
-        Some(_) | None => "unknown",
     }
 }
 

@@ -155,7 +155,7 @@ fn trio(status: &StatusView) -> Markup {
         p.trio {
             a href="/settings" { "mode " b { (mode) } }
             " " span { b { (heard) " of " (status.nodes.len()) } " nodes" }
-            " " time { (tanist_text::render::clock_text(status.now_wall_ms)) }
+            " " time { (tanist_text::render::time_text(status.now_wall_ms, status.now_wall_ms)) }
         }
     }
 }

@@ -16,7 +16,7 @@ pub(super) async fn page(site: &Site) -> Result<Page, Problem> {
     };
     let headline = if view.disks.is_empty() {
         let count = view.topics.len().saturating_add(usize::try_from(view.more_topics).unwrap_or_default());
-        format!("The cluster has {}.", render::count(count, "topic"))
+        format!("The cluster has {}.", render::count_text(count, "topic"))
     } else {
         render::capacity_headline(&view)
     };
@@ -50,7 +50,7 @@ fn topics(view: &CapacityView) -> Markup {
             } }
             tbody { @for topic in &view.topics { (row(topic)) } }
         }
-        @if 0 < view.more_topics { p.soft { "and " (render::count(view.more_topics, "smaller topic")) } }
+        @if 0 < view.more_topics { p.soft { "and " (render::count_text(view.more_topics, "smaller topic")) } }
     }
 }
 

@@ -21,7 +21,7 @@ use super::Style;
 use super::change_effect::worse_text;
 use super::change_status::why_stopped;
 use super::changes::request_command;
-use super::formatting::{TopicNames, bytes_text, count_text, duration_text, join_and, utc_text, wrap};
+use super::formatting::{TopicNames, bytes_text, count_text, duration_text, full_sentence, join_and, utc_text, wrap};
 use super::probe_errors::{probe_error_name, remedy};
 use super::sentences;
 
@@ -421,22 +421,6 @@ fn next_step(down: &[&FailedBroker], outage: &Outage<'_>) -> Vec<String> {
 /// Says why nodes cannot check something, and how to fix it.
 fn error_text(error: ProbeError) -> String {
     full_sentence(&format!("{}: {}", probe_error_name(error), remedy(error, None)))
-}
-
-/// Turns a part of a sentence into a sentence.
-pub(super) fn full_sentence(text: &str) -> String {
-    if text.is_empty() { String::new() } else { capitalized(text) + "." }
-}
-
-/// Begins a sentence with a capital letter. Names such as b3 and n1 stay as they are.
-pub(super) fn capitalized(text: &str) -> String {
-    let mut letters = text.chars();
-    match (letters.next(), text.chars().nth(1)) {
-        (Some(first), second) if !second.is_some_and(|second| second.is_ascii_digit()) => {
-            first.to_uppercase().chain(letters).collect()
-        }
-        _ => text.to_owned(),
-    }
 }
 
 /// Describes a problem that has just disappeared.

@@ -1,26 +1,30 @@
 //! Every answer of a node as text for people.
 
 use tanist_model::change::{ChangeId, ChangeRefusal};
+use tanist_model::operator::chat::{Meaning, ModelTurn};
 use tanist_model::operator::view::PlanDifference;
 use tanist_model::operator::{Explanation, NotFound, OperatorResponse, RequestRefusal, SampleResult};
+use tanist_model::people::{PeopleView, RoleSource};
 use tanist_model::record::Inaction;
+use tanist_model::review::NoReview;
 
 use super::Style;
 use super::advice::advice;
 use super::capacity::capacity;
 use super::change_status::{change, changes};
 use super::changes::refusal_text as change_refusal;
-use super::chat::{meaning, model_turn};
 use super::doctor::checkup;
 use super::events::{events, past_partition};
-use super::formatting::{TopicNames, count_text, escape, join_and, join_commas, join_sentences, wrap};
+use super::formatting::{
+    TopicNames, count_text, escape, join_and, join_commas, join_sentences, table, table_text, utc_minute_text, wrap,
+};
 use super::history::{plan_name, record, records, verification};
 use super::impact::impact_text;
 use super::incident::{consumer_groups, incidents};
-use super::people::people;
 use super::plans::{plan, plans};
 use super::replication::{brokers, partitions};
 use super::restart_check::restart_check;
+use super::review::no_review;
 use super::risks::{failure_forecast, risks};
 use super::sentences;
 use super::status::{maintenance_lines, status};
@@ -228,5 +232,68 @@ fn refusal_text(why: &RequestRefusal) -> String {
         RequestRefusal::AuditRebuilding => {
             "this node is checking or rebuilding its audit log: ask another node".to_owned()
         }
+    }
+}
+
+fn people(view: &PeopleView, style: Style) -> String {
+    if view.people.is_empty() {
+        let text = "No person has a role or a token yet. Root and the user who runs the node may do everything with the command \
+                    line, and everybody else may read. To let people and programs use the web page and the HTTP API: tanist \
+                    people token NAME";
+        return wrap(text, style);
+    }
+    let mut table = table(style, &["name", "role", "given by", "token"]);
+    for (name, person) in &view.people {
+        let token = if person.has_token { "yes" } else { "no" };
+        table.add_row([escape(&name.0), person.role.to_string(), role_source(&person.role_source), token.to_owned()]);
+    }
+    table_text(&table)
+}
+
+/// Says who has given a role.
+pub fn role_source(source: &RoleSource) -> String {
+    match source {
+        RoleSource::Default => "-".to_owned(),
+        RoleSource::SettingsFile => "settings file".to_owned(),
+        RoleSource::ChangedBy { admin, wall_ms } => format!("{}, {} UTC", escape(&admin.0), utc_minute_text(*wall_ms)),
+    }
+}
+
+/// What people can type, for a sentence that was not understood.
+const EXAMPLES: [&str; 5] = [
+    "what is wrong?",
+    "why is orders-3 lagging?",
+    "can I restart broker 2?",
+    "add 6 partitions to orders",
+    "keep orders for 7 days",
+];
+
+/// Says what `tanist ask` and `tanist chat` have understood.
+fn meaning(meaning: &Meaning, style: Style) -> String {
+    let line = |text: &str| wrap(&escape(text), style);
+    match meaning {
+        Meaning::Command(command) => line(&format!("> {command}")),
+        Meaning::Unclear(clarification) => {
+            let choices =
+                (1..).zip(&clarification.choices).map(|(number, choice)| line(&format!("  {number}. {choice}")));
+            clarification.text.lines().map(line).chain(choices).collect()
+        }
+        Meaning::NotUnderstood => {
+            let examples: String = EXAMPLES.iter().map(|example| line(&format!("  {example}"))).collect();
+            format!("{}{examples}", line("I do not understand this. Write one question or one request, for example:"))
+        }
+    }
+}
+
+/// Returns the model's text without characters that control a terminal, or why there is none. The text arrives in parts, so
+/// its lines are not wrapped.
+pub fn model_turn(turn: &ModelTurn) -> String {
+    match turn {
+        ModelTurn::Failed(NoReview::Refused { status: 400 } | NoReview::ServerFailed { status: 500 }) => {
+            "The language model's server refused the conversation: check that llm.model supports tools.".to_owned()
+        }
+        ModelTurn::Failed(NoReview::Truncated) => "The language model's answer was too long.".to_owned(),
+        ModelTurn::Failed(why) => no_review(*why),
+        turn => turn.text().split('\n').map(escape).collect::<Vec<_>>().join("\n"),
     }
 }

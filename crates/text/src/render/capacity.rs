@@ -12,7 +12,7 @@ const FULL_PERCENT: u16 = 85;
 const TOPICS_MAX: usize = 20;
 
 pub(super) fn capacity(view: &CapacityView, style: Style) -> String {
-    let mut text = wrap(&headline(view), style);
+    let mut text = wrap(&capacity_headline(view), style);
     if view.traffic != Traffic::PRESENT {
         text += &wrap("Tanist does not know how much the networks and CPUs can take.", style);
     }
@@ -43,7 +43,7 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> String {
 }
 
 /// Says in one sentence whether a disk fills up.
-pub fn headline(view: &CapacityView) -> String {
+pub fn capacity_headline(view: &CapacityView) -> String {
     let mut traffic = match view.traffic.times {
         1 => "At the present traffic".to_owned(),
         times => format!("At {times} times the present traffic"),

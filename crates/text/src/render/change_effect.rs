@@ -9,7 +9,7 @@ use tanist_model::change::effect::{ChangeEffect, Measurement, Worsening};
 use tanist_model::time::truncate_to_ms;
 
 /// Returns the measured numbers beside the forecast. Rows without a measurement are left out.
-pub(super) fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Style) -> String {
+pub fn effect_table(forecast: &ChangePreview, effect: &ChangeEffect, style: Style) -> String {
     let (before, after) = (&effect.before, &effect.after);
     let percent = |value: Option<u32>| value.map(|value| format!("{value} %"));
     let of_mean = |value: Option<u32>| value.map(|value| format!("{value} % of the mean"));

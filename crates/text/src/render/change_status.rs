@@ -31,7 +31,7 @@ pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> String {
             utc_minute_text(summary.requested_wall_ms),
             requester(summary),
             request_text(&summary.request),
-            status(summary),
+            change_status(summary),
         ]);
     }
     let older = match summaries.len().saturating_sub(LISTED_MAX) {
@@ -51,10 +51,12 @@ pub fn requester(summary: &ChangeSummary) -> String {
 pub(super) fn change(view: &ChangeView, style: Style) -> String {
     let mut lines = Vec::new();
     if view.plan.is_about_person() && view.summary.id.is_some() {
-        return wrap(&format!("{}: {}", line(&view.summary), request_text(&view.summary.request)), style);
+        return wrap(&format!("{}: {}", change_line(&view.summary), request_text(&view.summary.request)), style);
     }
     match view.summary.id {
-        Some(id) => lines.push(format!("{id}, requested by {}, {}", requester(&view.summary), status(&view.summary))),
+        Some(id) => {
+            lines.push(format!("{id}, requested by {}, {}", requester(&view.summary), change_status(&view.summary)))
+        }
         None => lines.push("This is only a preview. Nothing was recorded.".to_owned()),
     }
     if view.summary.id.is_none() && view.summary.waits == Some(ChangeWait::ObserveOnly) {
@@ -90,20 +92,15 @@ pub(super) fn change(view: &ChangeView, style: Style) -> String {
     text
 }
 
-/// Compares what a change has done with the forecast, once that is known.
-pub fn change_effect(view: &ChangeView, style: Style) -> Option<String> {
-    view.effect.as_ref().map(|effect| effect_table(&view.plan.preview, effect, style))
-}
-
 /// Says how far a change is, and how to see more.
 pub(super) fn open_change(summary: &ChangeSummary) -> String {
     let name = name(summary.id);
-    format!("{}: {} Details: tanist change show {name}", line(summary), request_text(&summary.request))
+    format!("{}: {} Details: tanist change show {name}", change_line(summary), request_text(&summary.request))
 }
 
 /// Returns how far a change is, in one line.
-pub fn line(summary: &ChangeSummary) -> String {
-    format!("{} {}", name(summary.id), status(summary))
+pub fn change_line(summary: &ChangeSummary) -> String {
+    format!("{} {}", name(summary.id), change_status(summary))
 }
 
 fn name(id: Option<ChangeId>) -> String {
@@ -111,7 +108,7 @@ fn name(id: Option<ChangeId>) -> String {
 }
 
 /// Says how far a change is: "is running; 3 of 12 partitions are copied".
-pub fn status(change: &ChangeSummary) -> String {
+pub fn change_status(change: &ChangeSummary) -> String {
     let copied =
         change.copying.map(|(left, total)| format!("{} of {total} partitions are copied", total - left.min(total)));
     let slower = change.throttle_bytes_per_s.map_or_else(String::new, |rate| {
@@ -197,7 +194,7 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<String> {
 }
 
 /// Says what a record tells about a change.
-pub fn record_text(record: &ChangeRecord) -> String {
+pub fn change_record(record: &ChangeRecord) -> String {
     match record {
         ChangeRecord::Requested { plan, by, .. } => {
             format!("{} requested a change: {}", escape(&by.0), request_text(&plan.request))

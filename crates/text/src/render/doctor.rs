@@ -14,7 +14,7 @@ pub fn checkup(checkup: &Checkup, style: Style) -> String {
         ModeSource::RunningNode => "on the running node",
     };
     let mode = format!("act.mode is \"{}\" {mode_source}", checkup.settings.mode);
-    let mut text = wrap(&format!("{} ({mode}).", verdict(checkup)), style);
+    let mut text = wrap(&format!("{} ({mode}).", checkup_verdict(checkup)), style);
     text.push_str(&wrap(
         &format!(
             "Kafka cluster {}: {}, {} that this user may see. Tanist asked {} and changed nothing.",
@@ -46,7 +46,7 @@ pub fn checkup(checkup: &Checkup, style: Style) -> String {
 }
 
 /// Answers the question that people have: is Tanist ready for a failure?
-pub fn verdict(checkup: &Checkup) -> &'static str {
+pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
     match (checkup.settings.mode, checkup.access.get(&Ability::MoveLeadership)) {
         _ if !checkup.may(Ability::ReadMetadata) => "Tanist cannot watch this cluster",
         (_, Some(Access::NotOffered)) => {

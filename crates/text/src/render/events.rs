@@ -9,7 +9,7 @@ use tanist_model::operator::event::{
 use tanist_model::topology::{BrokerState, PartitionRange};
 
 use super::Style;
-use super::formatting::{count_text, escape, join_and, join_commas, table, table_text, time_text, utc_text, wrap};
+use super::formatting::{count_text, escape, join_and, join_commas, table, table_text, time_text, utc_seconds, wrap};
 
 /// A line names at most this many ranges of partitions and counts the rest.
 const RANGES_MAX: usize = 6;
@@ -44,12 +44,6 @@ pub fn event_rows(view: &EventsView) -> Vec<(String, String)> {
         lines(moment).into_iter().map(move |line| (time.clone(), line))
     });
     rows.collect()
-}
-
-/// Returns a wall-clock time in UTC without milliseconds.
-pub(super) fn utc_seconds(wall_ms: u64) -> String {
-    let text = utc_text(wall_ms);
-    text.split('.').next().unwrap_or_default().to_owned()
 }
 
 /// Describes the changes of one moment. Leaders that one broker lost to several others share a line.

@@ -45,6 +45,22 @@ pub(super) fn shell_word(text: &str) -> String {
     if is_plain { text.to_owned() } else { format!("'{}'", escape(text).replace('\'', "'\\''")) }
 }
 
+/// Turns a part of a sentence into a sentence.
+pub(super) fn full_sentence(text: &str) -> String {
+    if text.is_empty() { String::new() } else { capitalized(text) + "." }
+}
+
+/// Begins a sentence with a capital letter. Names such as b3 and n1 stay as they are.
+pub(super) fn capitalized(text: &str) -> String {
+    let mut letters = text.chars();
+    match (letters.next(), text.chars().nth(1)) {
+        (Some(first), second) if !second.is_some_and(|second| second.is_ascii_digit()) => {
+            first.to_uppercase().chain(letters).collect()
+        }
+        _ => text.to_owned(),
+    }
+}
+
 /// Returns a duration in one or two units, without a second unit that is zero.
 pub fn duration_text(span: Duration) -> String {
     let two_units = |whole: u64, unit: &str, rest: u64, smaller: &str| {
@@ -63,7 +79,7 @@ pub fn duration_text(span: Duration) -> String {
 }
 
 /// Returns a time in UTC, with the date unless it is today.
-pub(super) fn time_text(wall_ms: u64, now_wall_ms: u64) -> String {
+pub fn time_text(wall_ms: u64, now_wall_ms: u64) -> String {
     const DAY_MS: u64 = 86_400_000;
     let text = utc_text(wall_ms);
     match text.split_once([' ', '.']) {
@@ -93,6 +109,12 @@ pub fn bytes_text(bytes: u64) -> String {
 pub(super) fn utc_text(ms: u64) -> String {
     let at = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     at.map_or_else(|| format!("{ms} ms after 1970"), |at| at.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string())
+}
+
+/// Returns a wall-clock time in UTC without milliseconds.
+pub(super) fn utc_seconds(wall_ms: u64) -> String {
+    let text = utc_text(wall_ms);
+    text.split('.').next().unwrap_or_default().to_owned()
 }
 
 /// Returns a wall-clock time in UTC without seconds.

@@ -11,7 +11,7 @@ use tanist_model::record::{Body, Decision, DecisionVerdict, Outcome, Record, Ste
 
 use super::Style;
 use super::alerts::{alert_text, level_name};
-use super::change_status;
+use super::change_status::change_record;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, table, table_text, utc_text, wrap,
 };
@@ -126,7 +126,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> String {
         Body::AlertEnded { key } => format!("alert {key} has ended"),
         Body::AuditLogRebuilt { node } => format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
         Body::IncidentClosed { resolution } => format!("incident closed: {}", sentences::resolution(*resolution)),
-        Body::Change(change) => change_status::record_text(change),
+        Body::Change(change) => change_record(change),
     }
 }
 

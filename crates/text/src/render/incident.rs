@@ -16,11 +16,9 @@ use tanist_model::plan::{CandidateResult, LeaderChoice, PlanDigest};
 use tanist_model::record::{Body, Decision, FailoverStage, Inaction, Outcome, Record, TimelineEntry};
 
 use super::Style;
-use super::alerts::{capitalized, full_sentence};
-use super::events::utc_seconds;
 use super::formatting::{
-    TopicNames, count_text, duration_text, escape, join_and, join_commas, micros_text, table, table_text, time_text,
-    utc_minute_text, utc_text, wrap,
+    TopicNames, capitalized, count_text, duration_text, escape, full_sentence, join_and, join_commas, micros_text,
+    table, table_text, time_text, utc_minute_text, utc_seconds, utc_text, wrap,
 };
 use super::history::{names_in, record as record_text, subjects, summary};
 use super::review::{outcome as review_outcome, review_lines};

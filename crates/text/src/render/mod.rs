@@ -10,7 +10,6 @@ mod capacity;
 mod change_effect;
 mod change_status;
 mod changes;
-mod chat;
 mod doctor;
 mod events;
 pub mod formatting;
@@ -19,11 +18,10 @@ mod impact;
 mod incident;
 pub mod json;
 mod overview;
-mod people;
 mod plans;
 mod probe_errors;
 mod replication;
-pub mod requests;
+mod requests;
 mod restart_check;
 mod review;
 mod risks;
@@ -35,40 +33,27 @@ mod why;
 pub use acls::acls;
 pub use advice::advice_text;
 pub use alerts::open_alerts;
-pub use answer::answer;
-pub use capacity::{headline as capacity_headline, kept_for};
-pub use change_status::{change_effect, requester, status as change_status};
-pub use change_status::{line as change_line, record_text as change_record};
+pub use answer::{answer, model_turn, role_source};
+pub use capacity::{capacity_headline, kept_for};
+pub use change_effect::effect_table;
+pub use change_status::{change_line, change_record, change_status, requester};
 pub use changes::{change_facts, refusal_text, request_command};
-pub use chat::model_turn;
-pub use doctor::{checkup, verdict as checkup_verdict};
+pub use doctor::{checkup, checkup_verdict};
 pub use events::{event_rows, past_partition};
-pub use formatting::{bytes_text as bytes, duration_text as duration};
-pub use formatting::{count_text as count, escape};
+pub use formatting::{bytes_text as bytes, count_text, duration_text as duration, escape, time_text};
 pub use impact::{add_leadership, impact_text, leadership_text};
 pub use incident::{
     IncidentStory, RecordText, Stage, WaitedFor, consumer_groups, incident_markdown, incident_story, kafka_alone_text,
     outage_text, record_texts, response_text, totals,
 };
 pub use overview::{IncidentAnswers, Overview, Urgency, overview};
-pub use people::role_source;
 pub use probe_errors::probe_error_line;
 pub use requests::request_text;
-pub use restart_check::objections as restart_objections;
-pub use review::no_review;
-pub use review::review_lines;
+pub use restart_check::restart_objections;
+pub use review::{no_review, review_lines};
 pub use risks::risk_text;
+pub use status::node_role;
 pub use why::{MINUTE_MS, ReadFrom, moment_ms, why};
-
-/// Returns a time of today, such as "02:46:44 UTC".
-pub fn clock_text(wall_ms: u64) -> String {
-    formatting::time_text(wall_ms, wall_ms)
-}
-
-/// Returns a time in UTC, with the date unless it is today.
-pub fn time_text(wall_ms: u64, now_wall_ms: u64) -> String {
-    formatting::time_text(wall_ms, now_wall_ms)
-}
 
 /// How text is laid out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,9 +12,8 @@ use tanist_model::record::Inaction;
 use tanist_model::snapshot::MissingData;
 
 use super::alerts::LOST_RECORDS;
-use super::alerts::capitalized;
 use super::change_status::open_change;
-use super::formatting::{TopicNames, count_text, duration_text, join_and, time_text};
+use super::formatting::{TopicNames, capitalized, count_text, duration_text, join_and, time_text};
 use super::impact::{impact_advice, impact_headline, impact_reason, impact_text};
 use super::risks::{have, partitions, refuse, total};
 use super::sentences;

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::alerts::full_sentence;
-use super::formatting::{count_text, escape, quoted};
+use super::formatting::{count_text, escape, full_sentence, quoted};
 use tanist_model::change::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
 use tanist_model::people::PersonSetting;
 

@@ -6,8 +6,9 @@ use tanist_model::ids::BrokerId;
 use tanist_model::operator::restart_check::{NamedPartitions, RestartCheckView, RestartObjection};
 
 use super::Style;
-use super::alerts::full_sentence;
-use super::formatting::{count_text, duration_text, escape, join_and, join_commas, named_partitions, wrap};
+use super::formatting::{
+    count_text, duration_text, escape, full_sentence, join_and, join_commas, named_partitions, wrap,
+};
 use super::impact::impact_without_time;
 use super::replication::lag_text;
 use super::risks::{partitions, refuse};
@@ -36,7 +37,7 @@ pub(super) fn restart_check(view: &RestartCheckView, style: Style) -> String {
 }
 
 /// Says as sentences why the broker must not be restarted now.
-pub fn objections(view: &RestartCheckView) -> String {
+pub fn restart_objections(view: &RestartCheckView) -> String {
     let sentences = view.reasons.iter().map(|reason| full_sentence(&reason_text(reason, view.broker)));
     sentences.collect::<Vec<_>>().join(" ")
 }

@@ -8,9 +8,8 @@ use comfy_table::Cell;
 use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
 
 use super::Style;
-use super::events::utc_seconds;
 use super::formatting::{
-    bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
+    bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, utc_seconds, wrap,
 };
 use super::impact::impact_line;
 use super::probe_errors::probe_error_lines;

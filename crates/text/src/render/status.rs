@@ -342,14 +342,9 @@ fn nodes(view: &StatusView, style: Style) -> String {
     let mut table = table(style, &["node", "role", "last report", "health score", "kafka controller"]);
     let unknown = || "unknown".to_owned();
     for node in &view.nodes {
-        let role = match view.leader {
-            Some(leader) if leader == node.id => "leader",
-            Some(_) if node.heard_ago.is_some() => "follower",
-            Some(_) | None => "unknown",
-        };
         table.add_row([
             node.id.to_string(),
-            role.to_owned(),
+            node_role(node, view.leader).to_owned(),
             last_report(node, view.node),
             node.local_health.map_or_else(unknown, |score| format!("{score} (0 best, 8 worst)")),
             match node.reaches_controller {
@@ -360,6 +355,14 @@ fn nodes(view: &StatusView, style: Style) -> String {
         ]);
     }
     table_text(&table)
+}
+
+pub fn node_role(node: &NodeView, leader: Option<NodeId>) -> &'static str {
+    match leader {
+        Some(leader) if leader == node.id => "leader",
+        Some(_) if node.heard_ago.is_some() => "follower",
+        Some(_) | None => "unknown",
+    }
 }
 
 fn last_report(node: &NodeView, me: NodeId) -> String {

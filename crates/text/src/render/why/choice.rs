@@ -5,8 +5,7 @@ use tanist_model::operator::question::{NamedPartition, Negated, WhyQuestion};
 use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, Origin, PlanDigest, Score};
 use tanist_model::record::{Body, Decision, DecisionVerdict, OutcomeStatus, Record, StepStatus};
 
-use super::super::events::utc_seconds;
-use super::super::formatting::{TopicNames, escape, utc_text};
+use super::super::formatting::{TopicNames, escape, utc_seconds, utc_text};
 use super::super::history::decision_text;
 use super::super::plans::{choice_lines, ruling_lines};
 use super::super::sentences;

@@ -10,8 +10,7 @@ use tanist_model::operator::incident::{IncidentReport, IncidentResponse, failure
 use tanist_model::record::{Body, Decision, DecisionVerdict, Record};
 
 use super::super::change_status::why_stopped;
-use super::super::events::utc_seconds;
-use super::super::formatting::{TopicNames, count_text, duration_text, escape, join_and, quoted};
+use super::super::formatting::{TopicNames, count_text, duration_text, escape, join_and, quoted, utc_seconds};
 use super::super::history::names_in;
 use super::super::incident::{kafka_alone_with_source, response_text};
 use super::super::requests::request_text;
