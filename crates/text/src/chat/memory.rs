@@ -107,15 +107,10 @@ impl Memory {
         };
         memory.vocabulary =
             memory.fillers.iter().chain(memory.synonyms.keys()).chain(file.synonyms.keys()).cloned().collect();
-        for (entry, sentence) in file
-            .known
-            .iter()
-            .enumerate()
-            .flat_map(|(entry, known)| known.sentences.lines().map(move |line| (entry, line)))
-        {
+        let sentences = file.known.iter().map(|known| known.sentences.lines()).enumerate();
+        for (entry, sentence) in sentences.flat_map(|(entry, lines)| lines.map(move |line| (entry, line))) {
             let (slots, items): (Vec<String>, Vec<Item>) = template_items(sentence).into_iter().unzip();
-            let kinds =
-                items.iter().filter_map(|item| if let Item::Thing(thing) = item { Some(thing.kind) } else { None });
+            let kinds = things(&items).map(|thing| thing.kind);
             memory.vocabulary.extend(
                 items.iter().filter_map(|item| if let Item::Word(word) = item { Some(word.clone()) } else { None }),
             );
@@ -127,13 +122,12 @@ impl Memory {
             let slots = slots.into_iter().filter(|name| !name.is_empty()).collect();
             memory.known.push(Known { entry, slots, kinds: kinds.collect(), weight: 0 });
         }
-        let weights: Vec<(u32, Vec<usize>)> =
-            memory.by_feature.iter().map(|(feature, known)| (memory.weight(feature), known.clone())).collect();
-        for (weight, number) in
-            weights.iter().flat_map(|(weight, known)| known.iter().map(move |number| (weight, *number)))
-        {
-            if let Some(known) = memory.known.get_mut(number) {
-                known.weight += weight;
+        for (feature, numbers) in &memory.by_feature {
+            let weight = memory.weight(feature);
+            for number in numbers {
+                if let Some(known) = memory.known.get_mut(*number) {
+                    known.weight += weight;
+                }
             }
         }
         memory.entries = file.known;
@@ -278,7 +272,8 @@ fn accepts(wanted: Kind, found: Kind) -> bool {
 
 /// Finds a thing for each slot of a command. If there are several numbers, the last ones are the new values.
 fn assign<'a>(command: &'a str, items: &'a [Item]) -> Vec<(&'a str, &'a Thing)> {
-    let slots: Vec<&str> = slots(command).collect();
+    let slots = command.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+    let slots: Vec<&str> = slots.collect();
     let mut assigned = Vec::new();
     let mut free: Vec<&Thing> = things(items).collect();
     for slot in slots.into_iter().rev() {
@@ -290,10 +285,6 @@ fn assign<'a>(command: &'a str, items: &'a [Item]) -> Vec<(&'a str, &'a Thing)> 
     assigned
 }
 
-fn slots(command: &str) -> impl Iterator<Item = &str> {
-    command.split('{').skip(1).filter_map(|rest| rest.split_once('}')).map(|(name, _)| name)
-}
-
 /// Puts things into the slots of a command. `None` if one is missing.
 pub(super) fn fill(command: &str, things: &[(&str, &Thing)]) -> Option<String> {
     let mut things = things.to_vec();
@@ -301,13 +292,11 @@ pub(super) fn fill(command: &str, things: &[(&str, &Thing)]) -> Option<String> {
     let mut rest = command;
     while let Some((before, after)) = rest.split_once('{') {
         let (slot, after) = after.split_once('}')?;
-        let place = things.iter().position(|(name, _)| *name == slot).or_else(|| {
-            things
-                .iter()
-                .position(|(name, thing)| slot == "topic" && *name == "partition" && thing.kind == Kind::Partition)
-        })?;
+        let names_topic = |thing: &Thing| slot == "topic" && thing.kind == Kind::Partition;
+        let partition = || things.iter().position(|(name, thing)| *name == "partition" && names_topic(thing));
+        let place = things.iter().position(|(name, _)| *name == slot).or_else(partition)?;
         let (_, thing) = things.remove(place);
-        let text = if slot == "topic" && thing.kind == Kind::Partition {
+        let text = if names_topic(thing) {
             thing.text.rsplit_once('-').map_or(thing.text.as_str(), |(topic, _)| topic)
         } else {
             &thing.text

@@ -52,7 +52,8 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     readings.extend([Kind::Topic, Kind::Broker, Kind::Change].map(Reading::It));
     let read = |reading| items(&tokens, reading, memory, context);
     let mut readings: Vec<Vec<Item>> = readings.into_iter().map(read).collect();
-    let is_wish = is_order(sentence, &tokens);
+    let words: Vec<String> = tokens.iter().map(|word| word.to_lowercase()).collect();
+    let is_wish = is_order(sentence, &words);
     let known = readings.iter().find_map(|items| Some((exact_meaning(memory, items, is_wish)?, items)));
     if let Some((meaning, items)) = known {
         return Interpretation { meaning, focus: focus(items, context.focus) };
@@ -73,7 +74,6 @@ pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
         let weaker = |guess: Guess| Guess { similarity: guess.similarity * 3 / 4, is_clear: false, ..guess };
         guesses.extend(memory.similar(&clause).into_iter().map(weaker));
     }
-    let words: Vec<String> = tokens.iter().map(|word| word.to_lowercase()).collect();
     for guess in guesses.iter_mut().filter(|guess| is_change(guess)) {
         if words.first().is_some_and(|first| QUESTION_WORDS.contains(&first.as_str())) {
             guess.similarity /= 2;
@@ -102,8 +102,7 @@ fn command(command: &str) -> String {
 }
 
 /// Returns whether a sentence gives an order. "Can you ...?" does, but "can I ...?" and other questions do not.
-fn is_order(sentence: &Sentence, tokens: &[String]) -> bool {
-    let words: Vec<String> = tokens.iter().map(|word| word.to_lowercase()).collect();
+fn is_order(sentence: &Sentence, words: &[String]) -> bool {
     let asks = |people: &[&str]| {
         let verbs = ["can", "could", "may", "should", "shall", "would"];
         words.array_windows().any(|[verb, who]| verbs.contains(&verb.as_str()) && people.contains(&who.as_str()))

@@ -3,7 +3,7 @@
 use super::Style;
 use super::changes::{copy_costs, labelled, refusal_text, request_command};
 use super::formatting::{count_text, duration_text, escape, join_and, join_commas, wrap};
-use super::impact::impact_line;
+use super::impact::impact_lines;
 use super::risks::risk_text;
 use tanist_model::change::ChangeRequest;
 use tanist_model::change::advice::{
@@ -13,8 +13,7 @@ use tanist_model::plan::Risk;
 use tanist_model::topic_setting::MIN_ISR;
 
 pub(super) fn advice(view: &AdviceView, style: Style) -> String {
-    let mut text: String =
-        view.impacts.iter().map(|impact| wrap(&impact_line(impact, view.now_wall_ms), style)).collect();
+    let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
     text.extend(view.urgent.iter().map(|risk| wrap(&format!("SOON: {}", risk_text(risk)), style)));
     let is_first = view.impacts.is_empty() && view.urgent.is_empty();
     text += match (view.advice.is_empty(), &view.unchecked) {

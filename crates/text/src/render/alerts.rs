@@ -13,7 +13,7 @@ use tanist_model::lost_records::LostRecords;
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::ProbeError;
 use tanist_model::plan::PlanDigest;
-use tanist_model::record::Inaction;
+use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
 use tanist_model::topology::{PartitionSet, Topology};
 
@@ -145,15 +145,10 @@ pub fn harmful_change(change: ChangeId, plan: &ChangePlan, effect: &ChangeEffect
 
 /// Describes an approved change that has ended too early.
 pub fn stopped_change(change: ChangeId, status: &ChangeStatus, request: &ChangeRequest) -> AlertText {
-    let details = vec![
-        match status {
-            ChangeStatus::Failed { refusal: Some(_), .. } => {
-                format!("Correct this, then request it again: {}", request_command(request))
-            }
-            _ => format!("Request it again: {}", request_command(request)),
-        },
-        format!("Details: tanist change show {change}"),
-    ];
+    let is_refused = matches!(status, ChangeStatus::Failed { refusal: Some(_), .. });
+    let next = if is_refused { "Correct this, then request it again" } else { "Request it again" };
+    let details =
+        vec![format!("{next}: {}", request_command(request)), format!("Details: tanist change show {change}")];
     AlertText::new(format!("{change} has stopped: {}", why_stopped(status)), details)
 }
 
@@ -190,7 +185,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     let effect = effect(&outage.partitions, outage.topology);
     let mut details = partition_details(&outage.partitions);
     if !has_failed_over || effect.is_none() && !down.is_empty() {
-        details.extend(response(&outage.response, outage));
+        details.extend(response(outage));
     }
     let pausing: Vec<&FailedBroker> =
         outage.brokers.iter().filter(|broker| broker.recovery == Recovery::Pausing).collect();
@@ -328,8 +323,8 @@ fn partition_details(partitions: &AffectedPartitions) -> Vec<String> {
     details
 }
 
-fn response(response: &Response<'_>, outage: &Outage<'_>) -> Option<String> {
-    Some(match response {
+fn response(outage: &Outage<'_>) -> Option<String> {
+    Some(match &outage.response {
         Response::None => return None,
         Response::FailedOver { partitions: 0, after } => {
             format!("Tanist removed it from the ISRs after {}, so that writes continue.", duration_text(*after))
@@ -342,9 +337,7 @@ fn response(response: &Response<'_>, outage: &Outage<'_>) -> Option<String> {
         }
         Response::DoesNotAct(why) => {
             let names = match why {
-                Inaction::NoPlan(tanist_model::record::NoPlan::NoEligibleReplica(set)) => {
-                    names_of(set, outage.topology)
-                }
+                Inaction::NoPlan(NoPlan::NoEligibleReplica(set)) => names_of(set, outage.topology),
                 _ => TopicNames::default(),
             };
             let why_text = sentences::inaction(why, &names);
@@ -524,7 +517,7 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
     let title = format!(
         "{} {verb} lost at least {} that Kafka had acknowledged",
         few_or_count(&partitions, topology),
-        count_text(usize::try_from(records).unwrap_or(usize::MAX), "record")
+        count_text(records, "record")
     );
     let mut details = Vec::new();
     let returned_empty: BTreeSet<BrokerId> =

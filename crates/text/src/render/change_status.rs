@@ -110,7 +110,8 @@ fn name(id: Option<ChangeId>) -> String {
 /// Says how far a change is: "is running; 3 of 12 partitions are copied".
 pub fn change_status(change: &ChangeSummary) -> String {
     let copied =
-        change.copying.map(|(left, total)| format!("{} of {total} partitions are copied", total - left.min(total)));
+        change.copying.map(|(left, total)| format!("; {} of {total} partitions are copied", total - left.min(total)));
+    let copied = copied.unwrap_or_default();
     let slower = change.throttle_bytes_per_s.map_or_else(String::new, |rate| {
         format!(", at most {}/s per broker because other replicas have fallen behind", bytes_text(rate))
     });
@@ -129,7 +130,6 @@ pub fn change_status(change: &ChangeSummary) -> String {
             format!("waits for the approval of {}{approved}", sentences::people(change.approvals_needed))
         }
         ChangeStatus::Running => {
-            let copied = copied.map(|copied| format!("; {copied}")).unwrap_or_default();
             let left = change.seconds_left.map(|seconds| duration_text(Duration::from_secs(seconds)));
             let left = left.map(|left| format!(", about {left} left")).unwrap_or_default();
             match &change.waits {
@@ -143,7 +143,6 @@ pub fn change_status(change: &ChangeSummary) -> String {
             }
         }
         ChangeStatus::Paused { by, reason } => {
-            let copied = copied.map(|copied| format!("; {copied}")).unwrap_or_default();
             format!("is paused by {} ({}){copies_on}{copied}", escape(&by.0), quoted(reason))
         }
         ChangeStatus::Done => "is done".to_owned(),

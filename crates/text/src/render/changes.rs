@@ -15,7 +15,6 @@ use tanist_model::change::{
     SettingChange, SettingOwner, TopicOwner,
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::people::PersonSetting;
 use tanist_model::plan::Risk;
 use tanist_model::tanist_setting::tanist_setting;
@@ -302,9 +301,7 @@ pub(super) fn copy_costs(preview: &ChangePreview) -> Vec<String> {
     if let Some((broker, bytes)) = preview.busiest_broker.filter(|(_, bytes)| 1_000_000 <= *bytes) {
         lines.push(format!("{broker} copies the most: {}", bytes_text(bytes)));
     }
-    if let Some(disk) = &preview.fullest_disk {
-        lines.push(disk_text(disk));
-    }
+    lines.extend(preview.fullest_disk.as_ref().map(disk_text));
     lines
 }
 
@@ -480,8 +477,8 @@ fn changed_since(since: &ChangedSince) -> String {
 /// Returns why there is no plan, and the nearest request that is possible.
 pub fn refusal_text(refusal: &ChangeRefusal) -> String {
     let nearest = match refusal {
-        ChangeRefusal::TooManyPartitions { nearest, .. } => Some(nearest),
-        ChangeRefusal::InternalTopic { nearest, .. }
+        ChangeRefusal::TooManyPartitions { nearest, .. }
+        | ChangeRefusal::InternalTopic { nearest, .. }
         | ChangeRefusal::OnlyForAllBrokers { nearest, .. }
         | ChangeRefusal::ReplicaDown { nearest, .. } => Some(nearest),
         ChangeRefusal::TooFewBrokers { nearest, .. } | ChangeRefusal::FactorTooLow { nearest, .. } => nearest.as_ref(),
@@ -509,54 +506,7 @@ fn excluded_text(excluded: &ExcludedBrokers) -> String {
     texts.map(|(text, brokers)| format!("{text}: {}.", join_commas(brokers))).collect()
 }
 
-fn owned_by_tool(topic: &str, tool: TopicOwner, patch: &str) -> String {
-    let tool = match tool {
-        TopicOwner::Strimzi => "Strimzi",
-        TopicOwner::Terraform => "Terraform",
-    };
-    format!("{tool} manages {topic} (setting change.owners) and would undo the change. Change it there:\n\n{patch}")
-}
-
-fn change_is_running(change: ChangeId) -> String {
-    format!(
-        "{change} is not complete, and Tanist could not end it in mode observe. Pause or reject it first: tanist change \
-         pause {change} --reason TEXT"
-    )
-}
-
-fn too_few_brokers(topic: &str, needed: u16, available: u16) -> String {
-    format!(
-        "{} needs {} for {}, but only {available} can take replicas. Add brokers, or lower the replication factor.",
-        escape(topic),
-        count_text(needed, "broker"),
-        count_text(needed, "replica")
-    )
-}
-
-fn replica_down(broker: BrokerId, partitions: &NamedPartitions) -> String {
-    format!(
-        "{broker} is down and has a replica of {}. Kafka could not finish this change until {broker} returns. Start \
-         {broker} again, or replace its replicas first.",
-        named_partitions(partitions)
-    )
-}
-
-const ONLY_FOR_ADMINS: &str =
-    "Only an admin can do this: tanist change setting NAME=VALUE, or tanist people role NAME ROLE";
-
-fn unknown_broker(broker: BrokerId, known: &[BrokerId]) -> String {
-    let more = known.len().saturating_sub(NAMES_MAX);
-    let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-    format!("There is no broker {}. Brokers: {}{more}.", broker.0, join_commas(known.iter().take(NAMES_MAX)))
-}
-
-fn colliding_name(topic: &str, existing: &str) -> String {
-    let existing = escape(existing);
-    format!(
-        "Kafka refuses the name {topic} beside {existing}, because its metrics write \".\" as \"_\": choose another name."
-    )
-}
-
+#[expect(clippy::too_many_lines, reason = "one sentence for each refusal")]
 fn reason(refusal: &ChangeRefusal) -> String {
     let similar_text = |names: &[String]| match names {
         [] => String::new(),
@@ -567,7 +517,11 @@ fn reason(refusal: &ChangeRefusal) -> String {
             format!("There is no topic {}.{}", topic.text(), similar_text(similar))
         }
         ChangeRefusal::UnknownPartition { topic, number } => format!("{} has no partition {number}.", topic.text()),
-        ChangeRefusal::UnknownBroker { broker, known } => unknown_broker(*broker, known),
+        ChangeRefusal::UnknownBroker { broker, known } => {
+            let more = known.len().saturating_sub(NAMES_MAX);
+            let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+            format!("There is no broker {}. Brokers: {}{more}.", broker.0, join_commas(known.iter().take(NAMES_MAX)))
+        }
         ChangeRefusal::UnknownSetting { name, similar } => {
             format!("Tanist cannot change the setting {}.{}", escape(name), similar_text(similar))
         }
@@ -578,7 +532,11 @@ fn reason(refusal: &ChangeRefusal) -> String {
         ChangeRefusal::UnknownChange { change } => {
             format!("There is no change {change} that was carried out: see `tanist change list`.")
         }
-        ChangeRefusal::TopicNameCollides { topic, existing } => colliding_name(topic.text(), existing),
+        ChangeRefusal::TopicNameCollides { topic, existing } => format!(
+            "Kafka refuses the name {} beside {}, because its metrics write \".\" as \"_\": choose another name.",
+            topic.text(),
+            escape(existing)
+        ),
         ChangeRefusal::TopicExists { topic } => format!("The topic {} exists already.", topic.text()),
         ChangeRefusal::NothingToChange => "Nothing would change: everything is already as requested.".to_owned(),
         ChangeRefusal::FewerPartitions { current } => format!(
@@ -597,7 +555,12 @@ fn reason(refusal: &ChangeRefusal) -> String {
              such as the offsets of consumer groups.",
             topic.text()
         ),
-        ChangeRefusal::TooFewBrokers { topic, needed, available, .. } => too_few_brokers(topic, *needed, *available),
+        ChangeRefusal::TooFewBrokers { topic, needed, available, .. } => format!(
+            "{} needs {} for {}, but only {available} can take replicas. Add brokers, or lower the replication factor.",
+            escape(topic),
+            count_text(*needed, "broker"),
+            count_text(*needed, "replica")
+        ),
         ChangeRefusal::FactorTooLow { lowest, .. } => format!(
             "Each partition must keep at least {}, because min.insync.replicas is {lowest}. To have fewer, lower \
              min.insync.replicas first.",
@@ -625,7 +588,16 @@ fn reason(refusal: &ChangeRefusal) -> String {
         ChangeRefusal::InternalTopic { topic, .. } => {
             format!("{} belongs to Kafka itself. Consumer groups and transactions depend on it.", topic.text())
         }
-        ChangeRefusal::OwnedByTool { topic, tool, patch } => owned_by_tool(topic.text(), *tool, patch),
+        ChangeRefusal::OwnedByTool { topic, tool, patch } => {
+            let tool = match tool {
+                TopicOwner::Strimzi => "Strimzi",
+                TopicOwner::Terraform => "Terraform",
+            };
+            let topic = topic.text();
+            format!(
+                "{tool} manages {topic} (setting change.owners) and would undo the change. Change it there:\n\n{patch}"
+            )
+        }
         ChangeRefusal::NotDrained { broker } => format!(
             "Tanist has not drained {broker}, so it does not know which replicas to move back. To use the broker again: \
              tanist change balance --replicas"
@@ -634,20 +606,29 @@ fn reason(refusal: &ChangeRefusal) -> String {
             "{change} cannot be undone: it has created partitions. Kafka cannot remove partitions, and Tanist deletes no \
              topics."
         ),
-        ChangeRefusal::OnlyForAdmins => ONLY_FOR_ADMINS.to_owned(),
+        ChangeRefusal::OnlyForAdmins => {
+            "Only an admin can do this: tanist change setting NAME=VALUE, or tanist people role NAME ROLE".to_owned()
+        }
         ChangeRefusal::Unhealthy { partitions } => format!(
             "{} cannot change now, because replicas are missing or Kafka is moving them. Try again when they are healthy: \
              see `tanist risks`.",
             named_partitions(partitions)
         ),
-        ChangeRefusal::ReplicaDown { broker, partitions, .. } => replica_down(*broker, partitions),
+        ChangeRefusal::ReplicaDown { broker, partitions, .. } => format!(
+            "{broker} is down and has a replica of {}. Kafka could not finish this change until {broker} returns. Start \
+             {broker} again, or replace its replicas first.",
+            named_partitions(partitions)
+        ),
         ChangeRefusal::ChangedSince(since) => {
             format!("There is nothing to undo, because somebody has changed this since: {}.", changed_since(since))
         }
         ChangeRefusal::NotEnded { change } => {
             format!("{change} has not ended yet. End it first: tanist reject {change} --reason TEXT")
         }
-        ChangeRefusal::ChangeIsRunning { change } => change_is_running(*change),
+        ChangeRefusal::ChangeIsRunning { change } => format!(
+            "{change} is not complete, and Tanist could not end it in mode observe. Pause or reject it first: tanist change \
+             pause {change} --reason TEXT"
+        ),
         ChangeRefusal::ClusterChanged => "The cluster has changed meanwhile. Request the change again.".to_owned(),
         ChangeRefusal::BrokerDown { broker } => {
             format!("{broker} has been down for too long to get replicas. Request the change again.")

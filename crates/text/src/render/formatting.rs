@@ -10,7 +10,7 @@ use jiff::Timestamp;
 
 use tanist_model::ids::{PartitionId, TopicId};
 use tanist_model::operator::restart_check::NamedPartitions;
-use tanist_model::snapshot::Snapshot;
+use tanist_model::record::{Body, Record};
 use tanist_model::topology::{PartitionSet, Topology};
 
 use super::Style;
@@ -88,9 +88,10 @@ pub fn time_text(wall_ms: u64, now_wall_ms: u64) -> String {
     }
 }
 
-/// Returns microseconds as milliseconds, with one decimal below 10 ms.
-pub(super) fn micros_text(us: u64) -> String {
-    if us < 10_000 { format!("{}.{} ms", us / 1000, us % 1000 / 100) } else { duration_text(Duration::from_micros(us)) }
+/// Like [`duration_text`], but with one decimal below 10 ms.
+pub(super) fn precise_duration_text(span: Duration) -> String {
+    let us = span.as_micros();
+    if us < 10_000 { format!("{}.{} ms", us / 1000, us % 1000 / 100) } else { duration_text(span) }
 }
 
 /// Returns a number of bytes in decimal units, as disk vendors and `df -H` do.
@@ -154,28 +155,13 @@ pub(super) fn join_sentences(items: impl IntoIterator<Item = String>) -> String 
 #[derive(Debug, Default, Clone)]
 pub struct TopicNames {
     names: BTreeMap<TopicId, String>,
-    partitions: PartitionStyle,
-}
-
-/// How a partition is written.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-enum PartitionStyle {
-    /// `orders-7`
-    #[default]
-    WithTopic,
-    /// `p7`
-    NumberOnly,
+    is_number_only: bool,
 }
 
 impl TopicNames {
     /// Leaves out the topic, as in `p7`. Scenarios name partitions like this, because they have only one topic.
     pub fn number_only() -> Self {
-        Self { names: BTreeMap::new(), partitions: PartitionStyle::NumberOnly }
-    }
-
-    /// Returns the topic names of a snapshot.
-    pub(super) fn from_snapshot(snapshot: &Snapshot) -> Self {
-        Self::from_topology(&snapshot.topology)
+        Self { names: BTreeMap::new(), is_number_only: true }
     }
 
     /// Returns the topic names of the cluster metadata.
@@ -189,18 +175,24 @@ impl TopicNames {
         Self { names: names.clone(), ..Self::default() }
     }
 
-    /// Adds the names of another source.
-    pub(super) fn extend(&mut self, other: &Self) {
-        self.names.extend(other.names.iter().map(|(id, name)| (*id, name.clone())));
+    /// Returns the topic names that decisions contain. Later records count.
+    pub(super) fn from_records<'a>(records: impl IntoIterator<Item = &'a Record>) -> Self {
+        let mut all = Self::default();
+        for record in records {
+            if let Body::Decided(decision) = &record.body {
+                all.names.extend(Self::from_topology(&decision.snapshot.topology).names);
+            }
+        }
+        all
     }
 
     /// Returns what stands before the number of a partition.
     fn prefix(&self, id: &TopicId) -> String {
-        match (self.partitions, self.names.get(id)) {
-            (PartitionStyle::NumberOnly, _) => "p".to_owned(),
-            (PartitionStyle::WithTopic, Some(name)) => format!("{}-", escape(name)),
+        match self.names.get(id) {
+            _ if self.is_number_only => "p".to_owned(),
+            Some(name) => format!("{}-", escape(name)),
             // Eight digits are enough to tell topics apart. The JSON output has the complete ID.
-            (PartitionStyle::WithTopic, None) => format!("{}-", id.to_string().chars().take(8).collect::<String>()),
+            None => format!("{}-", id.to_string().chars().take(8).collect::<String>()),
         }
     }
 
@@ -216,33 +208,25 @@ impl TopicNames {
 
     /// Returns partitions as ranges: `orders-0..4, payments-2`.
     pub(super) fn partitions(&self, partitions: &PartitionSet) -> String {
-        let mut runs: Vec<(TopicId, i32, i32)> = Vec::new();
-        for partition in partitions.iter() {
-            match runs.last_mut() {
-                Some((topic, _, last)) if *topic == partition.topic && *last + 1 == partition.number => *last += 1,
-                _ => runs.push((partition.topic, partition.number, partition.number)),
-            }
-        }
-        ranges_text(&runs, |topic| self.prefix(topic))
+        ranges_text(partitions.iter().map(|partition| (partition.topic, partition.number)), |topic| self.prefix(topic))
     }
 }
 
 /// Returns partitions of topics with known names as ranges: `orders-0..4, payments-2`.
 pub(super) fn named_partitions(partitions: &NamedPartitions) -> String {
-    let mut runs: Vec<(&str, i32, i32)> = Vec::new();
-    for (topic, number) in
-        partitions.iter().flat_map(|(topic, numbers)| numbers.iter().map(move |number| (topic, *number)))
-    {
+    let all = partitions.iter().flat_map(|(topic, numbers)| numbers.iter().map(move |number| (topic, *number)));
+    ranges_text(all, |topic| format!("{}-", escape(topic)))
+}
+
+/// Joins partitions that follow each other. Names the first ranges and counts the partitions of the others.
+fn ranges_text<T: PartialEq>(partitions: impl Iterator<Item = (T, i32)>, prefix: impl Fn(&T) -> String) -> String {
+    let mut runs: Vec<(T, i32, i32)> = Vec::new();
+    for (topic, number) in partitions {
         match runs.last_mut() {
-            Some((same, _, last)) if same == topic && *last + 1 == number => *last += 1,
+            Some((same, _, last)) if *same == topic && *last + 1 == number => *last += 1,
             _ => runs.push((topic, number, number)),
         }
     }
-    ranges_text(&runs, |topic| format!("{}-", escape(topic)))
-}
-
-/// Names the first ranges and counts the partitions of the others.
-fn ranges_text<T>(runs: &[(T, i32, i32)], prefix: impl Fn(&T) -> String) -> String {
     let others = runs.iter().skip(PARTITION_RANGES_MAX);
     let left_out: usize = others.map(|(_, from, to)| usize::try_from(to - from + 1).unwrap_or(1)).sum();
     let mut text = join_commas(runs.iter().take(PARTITION_RANGES_MAX).map(|(topic, from, to)| {
@@ -340,7 +324,7 @@ mod tests {
         for (ms, text) in cases {
             assert_eq!(duration_text(Duration::from_millis(ms)), text);
         }
-        assert_eq!(micros_text(9_990), "9.9 ms");
+        assert_eq!(precise_duration_text(Duration::from_micros(9_990)), "9.9 ms");
         let sizes =
             [(999_999_999, "999 MB"), (1_250_000_000, "1.2 GB"), (45_900_000_000, "45 GB"), (1 << 50, "1125 TB")];
         for (bytes, text) in sizes {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use tanist_model::change::ChangeId;
 use tanist_model::ids::{IncidentId, RecordIndex};
-use tanist_model::operator::AuditEntry;
-use tanist_model::operator::{AuditVerification, ChainFault, HeadSource};
+use tanist_model::operator::incident::finding_of;
+use tanist_model::operator::{AuditEntry, AuditVerification, ChainFault, HeadSource};
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{Body, Decision, DecisionVerdict, Outcome, Record, StepOutcome};
 
@@ -24,10 +24,7 @@ pub(super) fn records(entries: &[AuditEntry], style: Style) -> String {
     if entries.is_empty() {
         return "no matching records\n".to_owned();
     }
-    let mut names = TopicNames::default();
-    for entry in entries {
-        names.extend(&names_in(&entry.record));
-    }
+    let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
     let mut table = table(style, &["record", "time (UTC)", "about", "what happened"]);
     let subjects = subjects(entries);
     for AuditEntry { index, record, .. } in entries {
@@ -60,14 +57,6 @@ pub(super) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
         }
     }
     names
-}
-
-/// Returns the topic names that a record contains.
-pub(super) fn names_in(record: &Record) -> TopicNames {
-    match &record.body {
-        Body::Decided(decision) => TopicNames::from_snapshot(&decision.snapshot),
-        _ => TopicNames::default(),
-    }
 }
 
 /// Says in one sentence what happened.
@@ -148,12 +137,10 @@ pub(super) fn decision_text(decision: &Decision, names: &TopicNames) -> String {
 /// Returns a complete record. Its JSON has the remaining numbers.
 pub(super) fn record(entry: &AuditEntry, style: Style) -> String {
     let AuditEntry { index, hash, record } = entry;
-    let names = names_in(record);
+    let names = TopicNames::from_records([record]);
     let mut lines = vec![summary(record, &names)];
+    lines.extend(finding_of(&record.body).map(|finding| format!("  {}", sentences::evidence(finding))));
     match &record.body {
-        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
-            lines.push(format!("  {}", sentences::evidence(finding)));
-        }
         Body::Decided(decision) => lines.extend(decision_lines(decision, &names)),
         Body::Outcome(outcome) => lines.extend(outcome_lines(outcome, &names)),
         Body::Review(review) => lines.extend(question_lines(review)),
@@ -183,25 +170,20 @@ fn decision_lines(decision: &Decision, names: &TopicNames) -> Vec<String> {
         lines.push(format!("Finding: {}", sentences::finding(finding)));
         lines.push(format!("  {}", sentences::evidence(finding)));
     }
-    if let Some(ruling) = &decision.ruling {
-        lines.extend(ruling_lines(ruling, names));
-    }
+    lines.extend(decision.ruling.iter().flat_map(|ruling| ruling_lines(ruling, names)));
     lines.extend(decision.review.map(outcome));
-    if let Some(plan) = &decision.plan {
-        lines.extend(plan_lines(plan, names));
-    }
+    lines.extend(decision.plan.iter().flat_map(|plan| plan_lines(plan, names)));
     lines
 }
 
 /// Says what each step of a plan did.
 pub(super) fn outcome_lines(outcome: &Outcome, names: &TopicNames) -> Vec<String> {
-    let steps = outcome.steps.iter();
     let text = |step: &StepOutcome| {
         let status = sentences::step_status(&step.status, names);
         let message = step.kafka_message.as_ref().map(|message| format!(" ({})", escape(message))).unwrap_or_default();
         format!("  step {}: {status}{message}", step.step)
     };
-    steps.map(text).collect()
+    outcome.steps.iter().map(text).collect()
 }
 
 /// Says whether the audit log of a node is complete and unchanged.

@@ -4,7 +4,8 @@ use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
 use tanist_model::operator::leadership::LeadershipView;
 use tanist_model::operator::{AnswerFound, Explanation};
 
-use super::formatting::{count_text, join_and, time_text};
+use super::Style;
+use super::formatting::{count_text, full_sentence, join_and, time_text, wrap};
 use super::risks::{have, partitions, refuse};
 
 /// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is down. Start b2."
@@ -26,11 +27,7 @@ pub(super) fn impact_headline(impact: &Impact) -> String {
 /// Returns the rest: "Since 02:46:44 UTC, because b2 is down. Start b2."
 pub(super) fn impact_reason(impact: &Impact, now_wall_ms: u64) -> String {
     let (reason, next) = reason_and_next(impact, now_wall_ms);
-    let reason = reason.trim_start_matches([',', ' ']);
-    let mut letters = reason.chars();
-    let first = letters.next().map(|letter| letter.to_ascii_uppercase());
-    let end = if reason.is_empty() { "" } else { "." };
-    format!("{}{}{end}{next}", first.map(String::from).unwrap_or_default(), letters.as_str()).trim_start().to_owned()
+    (full_sentence(reason.trim_start_matches([',', ' '])) + &next).trim_start().to_owned()
 }
 
 /// Returns only "Start b2."
@@ -129,7 +126,7 @@ pub fn add_leadership(explanation: &mut Explanation, view: &LeadershipView) {
     explanation.found = AnswerFound::Yes;
 }
 
-/// Returns the sentence with a word in front that readers find at once.
-pub(super) fn impact_line(impact: &Impact, now_wall_ms: u64) -> String {
-    format!("NOW: {}", impact_text(impact, now_wall_ms))
+/// Returns the sentences, each with a word in front that readers find at once.
+pub(super) fn impact_lines(impacts: &[Impact], now_wall_ms: u64, style: Style) -> String {
+    impacts.iter().map(|impact| wrap(&format!("NOW: {}", impact_text(impact, now_wall_ms)), style)).collect()
 }

@@ -17,10 +17,10 @@ use tanist_model::record::{Body, Decision, FailoverStage, Inaction, Outcome, Rec
 
 use super::Style;
 use super::formatting::{
-    TopicNames, capitalized, count_text, duration_text, escape, full_sentence, join_and, join_commas, micros_text,
-    table, table_text, time_text, utc_minute_text, utc_seconds, utc_text, wrap,
+    TopicNames, capitalized, count_text, duration_text, escape, full_sentence, join_and, join_commas,
+    precise_duration_text, table, table_text, time_text, utc_minute_text, utc_seconds, utc_text, wrap,
 };
-use super::history::{names_in, record as record_text, subjects, summary};
+use super::history::{record as record_text, subjects, summary};
 use super::review::{outcome as review_outcome, review_lines};
 use super::sentences;
 use super::why::{passed_over_text, winner_text};
@@ -114,8 +114,7 @@ pub fn incident_story(entries: &[AuditEntry], now_wall_ms: u64, session_timeout:
     let records: Vec<&Record> = entries.iter().map(|entry| &entry.record).collect();
     let last_failure = failures_in(&records).next_back()?;
     let report = IncidentReport::from_records(last_failure, session_timeout)?;
-    let mut names = TopicNames::default();
-    entries.iter().for_each(|entry| names.extend(&names_in(&entry.record)));
+    let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
     // The plan that worked, or else the last one.
     let plans = failover_plans(last_failure.iter().copied());
     let worked = plans.iter().find(|(_, outcome)| outcome.is_some_and(Outcome::has_worked));
@@ -238,7 +237,7 @@ fn stages(outcome: &Outcome, finding: Option<&Finding>, broker: BrokerId, silenc
         name: "Silent",
         text: format!("{broker} answers for the last time."),
     };
-    let before = Some(last_answer).filter(|_| !silence.is_zero());
+    let before = (!silence.is_zero()).then_some(last_answer);
     before.into_iter().chain(entries.iter().take(count).map(stage)).collect()
 }
 
@@ -318,8 +317,7 @@ fn choice_text(choice: &LeaderChoice, names: &TopicNames) -> ChoiceText {
 /// Returns each record as a line, with the complete record behind it.
 pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText> {
     let subjects = subjects(entries);
-    let mut names = TopicNames::default();
-    entries.iter().for_each(|entry| names.extend(&names_in(&entry.record)));
+    let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
     let text = |entry: &AuditEntry| RecordText {
         index: entry.index,
         at: exact_time(entry.record.wall_ms, now_wall_ms),
@@ -499,7 +497,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
             text.push_str(&format!("| {} |\n", cells.join(" | ")));
         }
     };
-    let stage = |stage: &Stage| vec![micros_text(micros(stage.after)), stage.name.to_owned(), stage.text.clone()];
+    let stage = |stage: &Stage| vec![precise_duration_text(stage.after), stage.name.to_owned(), stage.text.clone()];
     section("Failover", &["Time", "Stage", "What happened"], story.stages.iter().map(stage).collect());
     let vote = |vote: &VoteText| vec![vote.node.to_string(), vote.seen.clone(), vote.vote.to_owned()];
     section("How the nodes voted", &["Node", "Answer of the broker", "Vote"], story.votes.iter().map(vote).collect());
@@ -513,8 +511,4 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
     let record = |record: &RecordText| vec![record.index.to_string(), record.at.clone(), record.summary.clone()];
     section("Records", &["Record", "Time (UTC)", "What happened"], story.records.iter().map(record).collect());
     text
-}
-
-fn micros(span: Duration) -> u64 {
-    u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }

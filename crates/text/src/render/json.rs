@@ -1,6 +1,6 @@
 //! Answers as one line of versioned JSON for programs: `{"kind":...,"version":1,...}`.
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse};
 
@@ -8,18 +8,11 @@ use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse};
 ///
 /// Errors: those of the serializer.
 pub fn answer(answer: &OperatorResponse) -> Result<String, serde_json::Error> {
-    let mut line = Map::new();
-    line.insert("version".to_owned(), OPERATOR_VERSION.into());
-    let value = serde_json::to_value(answer)?;
-    if let Value::Object(tagged) = value {
-        for (kind, content) in tagged {
-            line.insert("kind".to_owned(), Value::String(kind.clone()));
-            line.insert(kind, content);
-        }
-    } else {
-        line.insert("kind".to_owned(), value);
-    }
-    Ok(serde_json::to_string(&line)? + "\n")
+    Ok(match serde_json::to_value(answer)? {
+        // The only key is the name of the variant.
+        Value::Object(tagged) => tagged.into_iter().map(|(kind, content)| line(&kind, content)).collect(),
+        kind => format!("{}\n", json!({ "version": OPERATOR_VERSION, "kind": kind })),
+    })
 }
 
 /// Returns the result of a local command, or an error, as one line of JSON.

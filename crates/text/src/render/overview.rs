@@ -141,20 +141,11 @@ fn next_failure(forecast: &FailureForecast) -> String {
         FailureTarget::Rack(rack) => format!("rack {}", rack.0),
     }));
     let FailureForecast { offline, under_min_isr, .. } = forecast;
-    if 0 < total(offline) && 0 < total(under_min_isr) {
-        let refusing = format!("{} {}", partitions(under_min_isr), refuse(under_min_isr));
-        format!(
-            "If {failed} fails now, {} {} no leader, and {refusing} writes with acks=all.",
-            partitions(offline),
-            have(offline)
-        )
-    } else if 0 < total(offline) {
-        format!("If {failed} fails now, {} {} no leader.", partitions(offline), have(offline))
-    } else if 0 < total(under_min_isr) {
-        format!("If {failed} fails now, {} {} writes with acks=all.", partitions(under_min_isr), refuse(under_min_isr))
-    } else {
-        String::new()
-    }
+    let leaderless = (0 < total(offline)).then(|| format!("{} {} no leader", partitions(offline), have(offline)));
+    let refusing = (0 < total(under_min_isr))
+        .then(|| format!("{} {} writes with acks=all", partitions(under_min_isr), refuse(under_min_isr)));
+    let effects: Vec<String> = leaderless.into_iter().chain(refusing).collect();
+    if effects.is_empty() { String::new() } else { format!("If {failed} fails now, {}.", effects.join(", and ")) }
 }
 
 fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {

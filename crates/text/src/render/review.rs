@@ -1,12 +1,14 @@
 //! What the language model said about a plan, in plain sentences.
 
+use std::time::Duration;
+
 use tanist_model::ids::BrokerId;
 use tanist_model::review::{
     HoldReason, ModelReply, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome, ReviewVerdict, Sign,
     StatementId,
 };
 
-use super::formatting::{escape, join_and, micros_text};
+use super::formatting::{escape, join_and, precise_duration_text};
 
 /// Returns the model's verdict with its reasons, or one sentence that says why there is none.
 pub fn review_lines(review: &Review) -> Vec<String> {
@@ -33,10 +35,9 @@ pub fn review_lines(review: &Review) -> Vec<String> {
 pub(super) fn question_lines(review: &Review) -> Vec<String> {
     let name = &|broker: BrokerId| broker.to_string();
     let changes = join_and(review.brief.changes.iter().map(|change| change.text(name)));
+    let took = precise_duration_text(Duration::from_millis(review.latency_ms.into()));
     let asked = match &review.model {
-        Some(model) => {
-            format!("  {} took {} for", escape(model), micros_text(u64::from(review.latency_ms) * 1000))
-        }
+        Some(model) => format!("  {} took {took} for", escape(model)),
         None => "  not asked about".to_owned(),
     };
     let mut lines = vec![format!("{asked} this plan: {changes}")];

@@ -11,7 +11,7 @@ use super::Style;
 use super::formatting::{
     bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, utc_seconds, wrap,
 };
-use super::impact::impact_line;
+use super::impact::impact_lines;
 use super::probe_errors::probe_error_lines;
 use super::status::sections;
 
@@ -23,8 +23,7 @@ const ROWS_MAX: usize = 20;
 const OLD_METADATA: Duration = Duration::from_secs(60);
 
 pub(super) fn risks(view: &RisksView, style: Style) -> String {
-    let mut text: String =
-        view.impacts.iter().map(|impact| wrap(&impact_line(impact, view.now_wall_ms), style)).collect();
+    let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
     text += &match view.risks.len() {
         // What has stopped is worse than every risk.
         0 if !view.impacts.is_empty() => String::new(),
@@ -227,8 +226,7 @@ fn names(topics: &BTreeSet<String>) -> String {
 fn failures(view: &RisksView, style: Style) -> String {
     let mut table = table(style, &["fails", "without leader", "refuse acks=all", "topics"]);
     for failure in &view.failures {
-        let mut affected: BTreeSet<String> = failure.offline.keys().cloned().collect();
-        affected.extend(failure.under_min_isr.keys().cloned());
+        let affected = failure.offline.keys().chain(failure.under_min_isr.keys()).cloned().collect();
         table.add_row([
             join_and(failure.failed.iter().map(target_text)),
             total(&failure.offline).to_string(),
@@ -252,8 +250,7 @@ fn target_text(target: &FailureTarget) -> String {
 
 pub(super) fn failure_forecast(forecast: &FailureForecast, style: Style) -> String {
     let FailureForecast { failed, offline, under_min_isr, at_min_isr, relieved, down, .. } = forecast;
-    let now = forecast.impacts.iter().map(|impact| wrap(&impact_line(impact, forecast.now_wall_ms), style));
-    let mut text: String = now.collect();
+    let mut text = impact_lines(&forecast.impacts, forecast.now_wall_ms, style);
     if !down.is_empty() && forecast.remaining == 0 {
         let (is, it) = if down.len() == 1 { ("is", "it") } else { ("are", "them") };
         text += &wrap(&format!("{} {is} already down, so nothing else stops because of {it}.", join_and(down)), style);

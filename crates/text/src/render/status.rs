@@ -26,15 +26,14 @@ use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences, quoted, table, table_text,
     time_text, utc_minute_text, utc_text, wrap,
 };
-use super::impact::impact_line;
+use super::impact::impact_lines;
 use super::plans::plan_state;
 use super::probe_errors::{probe_error_lines, probe_error_name, probe_subject};
 use super::sentences;
 use super::{Colour, Style};
 
 pub(super) fn status(view: &StatusView, style: Style) -> String {
-    let mut text: String =
-        view.impacts.iter().map(|impact| wrap(&impact_line(impact, view.now_wall_ms), style)).collect();
+    let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
     text += &wrap(&summary(view), style);
     text.extend(at_risk(view.at_risk).map(|line| wrap(&line, style)));
     text.extend(cannot_act(view).iter().map(|line| wrap(line, style)));
@@ -170,7 +169,7 @@ pub(super) fn cannot_act(view: &StatusView) -> Vec<String> {
 
 /// Says what is wrong, and what happens next or what the reader should do.
 fn incident_text(incident: &IncidentView, view: &StatusView) -> String {
-    let IncidentView { id, kind, broker, open_for, state, failed_over, failback } = incident;
+    let IncidentView { id, kind, broker, open_for, state, failback, .. } = incident;
     let answers = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
     let text = match (state, failback) {
         (Some(IncidentState::NoAction(Inaction::NothingToDo(_))), None) if kind.has_stopped() && answers => {
@@ -179,10 +178,9 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> String {
         (Some(IncidentState::InFlight(_)), Some(_)) => format!("{broker} is back; Tanist is returning its leadership"),
         // A plan that waits for people, or that the guard stops, says more than the time that is left.
         (Some(IncidentState::PendingApproval(_) | IncidentState::NoAction(Inaction::Held(_))), _) | (_, None) => {
-            let next = state.as_ref().map_or_else(
-                || "Tanist has not decided yet".to_owned(),
-                |state| next_text(incident, state, *failed_over),
-            );
+            let next = state
+                .as_ref()
+                .map_or_else(|| "Tanist has not decided yet".to_owned(), |state| next_text(incident, state));
             format!("{}; {next}", sentences::problem(*kind, *broker))
         }
         (_, Some(failback)) => format!("{broker} is back; Tanist returns its leadership {}", failback_time(failback)),
@@ -203,7 +201,7 @@ pub(super) fn failback_time(failback: &FailbackView) -> String {
     }
 }
 
-fn next_text(incident: &IncidentView, state: &IncidentState, failed_over: bool) -> String {
+fn next_text(incident: &IncidentView, state: &IncidentState) -> String {
     match state {
         IncidentState::InFlight(_) => "Tanist is moving the leadership of its partitions".to_owned(),
         IncidentState::PendingApproval(plan) => {
@@ -214,7 +212,7 @@ fn next_text(incident: &IncidentView, state: &IncidentState, failed_over: bool) 
         }
         IncidentState::NoAction(Inaction::NoPlan(_) | Inaction::NothingToDo(_))
         | IncidentState::Executed { status: OutcomeStatus::Done, .. }
-            if failed_over =>
+            if incident.failed_over =>
         {
             let IncidentView { broker, kind, .. } = incident;
             let next = if *kind == FindingKind::BrokerCrashed {
@@ -284,16 +282,14 @@ fn brokers(view: &StatusView, style: Style) -> String {
     let mut table = table(style, &["broker", "rack", "state", "leads", "replicas", "reached by"]);
     for broker in &view.brokers {
         let rack = broker.rack.as_ref().map_or_else(|| "-".to_owned(), |rack| escape(&rack.0));
-        let own = [
-            broker.id.to_string(),
-            rack,
-            broker.state.to_string(),
-            broker.partitions_led.to_string(),
-            broker.replicas.to_string(),
-        ];
-        let mut row: Vec<Cell> = own.into_iter().map(Cell::new).collect();
-        row.push(reached_by(broker, &view.nodes, style));
-        table.add_row(row);
+        table.add_row([
+            Cell::new(broker.id),
+            Cell::new(rack),
+            Cell::new(broker.state),
+            Cell::new(broker.partitions_led),
+            Cell::new(broker.replicas),
+            reached_by(broker, &view.nodes, style),
+        ]);
     }
     table_text(&table)
 }

@@ -1,11 +1,14 @@
 //! The life of an incident: first the result, then each record with its time, then why these leaders were chosen.
 
+use std::time::Duration;
+
 use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::incident::finding_of;
 use tanist_model::plan::Origin;
 use tanist_model::record::{Body, Decision, DecisionVerdict, FailoverStage, Outcome, OutcomeStatus, Record};
 
-use super::formatting::{TopicNames, count_text, join_sentences, micros_text, utc_text};
-use super::history::{names_in, outcome_lines, summary};
+use super::formatting::{TopicNames, count_text, join_sentences, precise_duration_text, utc_text};
+use super::history::{outcome_lines, summary};
 use super::plans::choice_lines;
 use super::sentences;
 
@@ -19,21 +22,14 @@ pub(super) fn incident_timeline(incident: IncidentId, records: &[(RecordIndex, R
     if own.is_empty() {
         return Vec::new();
     }
-    let mut names = TopicNames::default();
-    for (_, record) in &own {
-        names.extend(&names_in(record));
-    }
+    let names = TopicNames::from_records(own.iter().map(|(_, record)| record));
     let mut lines = vec![format!("{incident}: {}", result(&own, &names))];
     let mut decision: Option<&Decision> = None;
     let mut choices = Vec::new();
     for (index, record) in &own {
         lines.push(format!("  {} {} (record {index})", utc_text(record.wall_ms), summary(record, &names)));
+        lines.extend(finding_of(&record.body).map(|finding| format!("    {}", sentences::evidence(finding))));
         match &record.body {
-            Body::IncidentOpened(finding)
-            | Body::FailedAgain(finding)
-            | Body::IncidentReclassified { to: finding, .. } => {
-                lines.push(format!("    {}", sentences::evidence(finding)));
-            }
             Body::Decided(decided) => decision = Some(decided),
             Body::Outcome(outcome) => {
                 lines.extend(stage_lines(outcome, decision));
@@ -58,12 +54,7 @@ pub(super) fn incident_timeline(incident: IncidentId, records: &[(RecordIndex, R
 /// Says what was wrong, what Tanist did and how it ended.
 fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
     let bodies = || own.iter().rev().map(|(_, record)| &record.body);
-    let problem = bodies().find_map(|body| match body {
-        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
-            Some(sentences::problem(finding.kind, finding.broker))
-        }
-        _ => None,
-    });
+    let problem = bodies().find_map(finding_of).map(|finding| sentences::problem(finding.kind, finding.broker));
     // The first plan that worked is the failover. Later plans complete it or return the leadership.
     let outcomes =
         own.iter().filter_map(|(_, record)| if let Body::Outcome(one) = &record.body { Some(one) } else { None });
@@ -111,7 +102,7 @@ fn outcome_text(outcome: &Outcome, is_planned: bool) -> String {
         (OutcomeStatus::Done, _) if is_planned => "Tanist's plan was carried out".to_owned(),
         (OutcomeStatus::Done, Some(after_us)) => format!(
             "the new leaders were confirmed {} after Tanist first failed to reach the broker",
-            micros_text(after_us)
+            precise_duration_text(Duration::from_micros(after_us))
         ),
         (status, _) => format!("Tanist's plan: {}", sentences::outcome(status)),
     }
@@ -122,7 +113,8 @@ fn stage_lines(outcome: &Outcome, decision: Option<&Decision>) -> Vec<String> {
     let mut entries = outcome.timeline.clone();
     entries.sort_by_key(|entry| (entry.after_us, entry.stage));
     let line = |entry: &tanist_model::record::TimelineEntry| {
-        format!("    {:>9}  {}", format!("+{}", micros_text(entry.after_us)), stage_text(entry.stage, decision))
+        let after = format!("+{}", precise_duration_text(Duration::from_micros(entry.after_us)));
+        format!("    {after:>9}  {}", stage_text(entry.stage, decision))
     };
     entries.iter().map(line).collect()
 }

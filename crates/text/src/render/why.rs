@@ -12,12 +12,11 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
 use tanist_model::ids::{BrokerId, IncidentId, RecordIndex};
+use tanist_model::operator::incident::finding_of;
 use tanist_model::operator::question::{Detail, Moment, Negated, WhyQuestion};
 use tanist_model::operator::{AnswerFound, Explanation};
 use tanist_model::record::{Body, Record};
 
-use super::formatting::{TopicNames, utc_text};
-use super::history::summary;
 use super::timeline::incident_timeline;
 pub(super) use choice::{passed_over_text, winner_text};
 use story::story;
@@ -70,6 +69,12 @@ impl ExplanationDraft {
             Detail::Full => self.lines.push(line.into()),
             Detail::Short => self.has_details = true,
         }
+    }
+
+    /// Adds a line that ends with the number of its record, and makes this record a source.
+    fn add_cited(&mut self, index: RecordIndex, line: String) {
+        self.add_line(line + &format!(" (record {index})"));
+        self.cite(index);
     }
 
     fn cite(&mut self, index: RecordIndex) {
@@ -172,21 +177,12 @@ fn explain_broker(broker: BrokerId, records: &[(RecordIndex, Record)], reply: &m
 /// Returns whether a record opens, changes or decides something about a broker.
 fn mentions_broker(record: &Record, broker: BrokerId) -> bool {
     match &record.body {
-        Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
-            finding.broker == broker
-        }
         Body::Decided(decision) => {
             decision.finding.as_ref().is_some_and(|finding| finding.broker == broker)
                 || decision.plan.iter().flat_map(|plan| &plan.choices).any(|choice| choice.chosen == Some(broker))
         }
-        _ => false,
+        body => finding_of(body).is_some_and(|finding| finding.broker == broker),
     }
-}
-
-/// Adds a record as one line and as a source.
-fn cite_record(index: RecordIndex, record: &Record, names: &TopicNames, reply: &mut ExplanationDraft) {
-    reply.add_line(format!("  {} {} (record {index})", utc_text(record.wall_ms), summary(record, names)));
-    reply.cite(index);
 }
 
 /// Returns the wall-clock time in milliseconds that a person means, or `None` if all records are newer.

@@ -10,10 +10,11 @@ use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::record::{Body, DecisionVerdict, Inaction, PauseFile, Record};
 use tanist_model::ruling::Objection;
 
+use super::super::alerts::level_name;
 use super::super::formatting::{TopicNames, duration_text, escape, join_commas, quoted, utc_text};
-use super::super::history::names_in;
+use super::super::history::summary;
 use super::super::sentences;
-use super::{ExplanationDraft, MINUTE_MS, ReadFrom, cite_record};
+use super::{ExplanationDraft, MINUTE_MS, ReadFrom};
 
 /// The state of Tanist at a time, according to the records.
 #[derive(Default)]
@@ -25,9 +26,9 @@ struct StateAtTime<'a> {
     pause_files: BTreeMap<NodeId, (RecordIndex, PauseFile)>,
     /// The incidents that were open at any time in the minute.
     incidents: BTreeMap<IncidentId, OpenIncident<'a>>,
-    last_record: Option<(RecordIndex, &'a Record)>,
+    last_record: Option<&'a (RecordIndex, Record)>,
     /// The first record after the minute.
-    next_record: Option<(RecordIndex, &'a Record)>,
+    next_record: Option<&'a (RecordIndex, Record)>,
 }
 
 /// An open incident and the decision that explains what Tanist did about it.
@@ -50,7 +51,7 @@ pub(super) fn explain(at: u64, records: &[(RecordIndex, Record)], read: ReadFrom
         reply.add_line(format!("{minute}, {why}"));
     }
     for (incident, open) in &then.incidents {
-        explain_open_incident(*incident, open, (&minute, &then.names), reply);
+        explain_open_incident(*incident, open, &minute, &then.names, reply);
     }
     explain_pause_and_mode(&then, reply);
     if let Some(first) = partial {
@@ -100,28 +101,21 @@ fn explain_alerts(at: u64, records: &[(RecordIndex, Record)], reply: &mut Explan
             _ => None,
         });
         let sent_at = versions.map_while(|same_level| same_level).last().unwrap_or(sent_at);
-        let level = if alert.level == AlertLevel::Page { "page" } else { "ticket" };
-        reply.add_line(format!(
-            "{level} at {} UTC, {end}: {} (record {index})",
-            utc_text(sent_at),
-            escape(&alert.title)
-        ));
-        reply.cite(index);
+        let (level, sent_at) = (level_name(alert.level), utc_text(sent_at));
+        reply.add_cited(index, format!("{level} at {sent_at} UTC, {end}: {}", escape(&alert.title)));
     }
 }
 
 /// Returns the state at the end of the minute that begins at `at`, with the incidents that were open in this minute.
 fn state_at(at: u64, records: &[(RecordIndex, Record)]) -> StateAtTime<'_> {
-    let mut then = StateAtTime::default();
-    for (index, record) in records {
-        if at.saturating_add(MINUTE_MS) <= record.wall_ms {
-            then.next_record = Some((*index, record));
-            break;
-        }
-        then.names.extend(&names_in(record));
-        then.last_record = Some((*index, record));
-        apply_record(&mut then, at, (*index, record));
-    }
+    let until = || records.iter().take_while(|(_, record)| record.wall_ms < at.saturating_add(MINUTE_MS));
+    let mut then = StateAtTime {
+        names: TopicNames::from_records(until().map(|(_, record)| record)),
+        last_record: until().last(),
+        next_record: records.get(until().count()),
+        ..StateAtTime::default()
+    };
+    until().for_each(|(index, record)| apply_record(&mut then, at, (*index, record)));
     then
 }
 
@@ -176,28 +170,18 @@ fn explain_pause_and_mode(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) 
         && let Body::Paused { by, reason, .. } = &record.body
     {
         let since = utc_text(record.wall_ms);
-        reply.add_line(format!(
-            "  {} had paused Tanist since {since}: {} (record {index})",
-            escape(&by.0),
-            quoted(reason),
-        ));
-        reply.cite(index);
+        reply.add_cited(index, format!("  {} had paused Tanist since {since}: {}", escape(&by.0), quoted(reason)));
     }
     for (node, (index, file)) in &then.pause_files {
-        reply.add_line(format!("  {} (record {index})", sentences::pause_file(*node, *file)));
-        reply.cite(*index);
+        reply.add_cited(*index, format!("  {}", sentences::pause_file(*node, *file)));
     }
     if let Some((index, mode)) = &then.mode {
-        match mode.as_str() {
-            "observe" => {
-                reply.add_line(format!("  the mode was observe, in which Tanist changes nothing (record {index})"))
-            }
-            "approve" => {
-                reply.add_line(format!("  the mode was approve, in which every plan needs approval (record {index})"))
-            }
-            other => reply.add_line(format!("  the mode was {} (record {index})", escape(other))),
-        }
-        reply.cite(*index);
+        let effect = match mode.as_str() {
+            "observe" => ", in which Tanist changes nothing",
+            "approve" => ", in which every plan needs approval",
+            _ => "",
+        };
+        reply.add_cited(*index, format!("  the mode was {}{effect}", escape(mode)));
     }
 }
 
@@ -205,7 +189,8 @@ fn explain_pause_and_mode(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) 
 fn explain_open_incident(
     incident: IncidentId,
     open: &OpenIncident<'_>,
-    (minute, names): (&str, &TopicNames),
+    minute: &str,
+    names: &TopicNames,
     reply: &mut ExplanationDraft,
 ) {
     let decision = open.decided.and_then(|(index, record)| match &record.body {
@@ -236,8 +221,7 @@ fn explain_open_incident(
 
 fn explain_finding((index, record): (RecordIndex, &Record), reply: &mut ExplanationDraft) {
     if let Body::IncidentOpened(finding) | Body::IncidentReclassified { to: finding, .. } = &record.body {
-        reply.add_line(format!("  {} (record {index})", sentences::finding(finding)));
-        reply.cite(index);
+        reply.add_cited(index, format!("  {}", sentences::finding(finding)));
     }
 }
 
@@ -251,7 +235,7 @@ fn explain_other_records(at: u64, records: &[(RecordIndex, Record)], names: &Top
     }
     for (index, record) in own {
         if !reply.cites.contains(index) {
-            cite_record(*index, record, names, reply);
+            reply.add_cited(*index, format!("  {} {}", utc_text(record.wall_ms), summary(record, names)));
         }
     }
 }
@@ -269,8 +253,7 @@ fn explain_still_held(at: u64, records: &[(RecordIndex, Record)], names: &TopicN
                 sentences::inaction(why, names)
             };
             let (from, to) = (utc_text(from), utc_text(record.wall_ms));
-            reply.add_line(format!("  Tanist did not act{incident} from {from} to {to}: {why} (record {index})"));
-            reply.cite(*index);
+            reply.add_cited(*index, format!("  Tanist did not act{incident} from {from} to {to}: {why}"));
         }
     }
 }
@@ -278,7 +261,7 @@ fn explain_still_held(at: u64, records: &[(RecordIndex, Record)], names: &TopicN
 /// Names the records before and after the time.
 fn explain_gap(then: &StateAtTime<'_>, reply: &mut ExplanationDraft) {
     let Some((last, before)) = then.last_record else { return };
-    reply.cite(last);
+    reply.cite(*last);
     match then.next_record {
         None => reply.add_line(format!("  record {last} from {} is the last one", utc_text(before.wall_ms))),
         Some((_, after)) => {

@@ -2,8 +2,8 @@
 
 use tanist_model::ids::{BrokerId, PartitionId, RecordIndex};
 use tanist_model::operator::question::{NamedPartition, Negated, WhyQuestion};
-use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, Origin, PlanDigest, Score};
-use tanist_model::record::{Body, Decision, DecisionVerdict, OutcomeStatus, Record, StepStatus};
+use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, Origin, Score};
+use tanist_model::record::{Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, Record, StepStatus};
 
 use super::super::formatting::{TopicNames, escape, utc_seconds, utc_text};
 use super::super::history::decision_text;
@@ -50,7 +50,7 @@ pub(super) fn explain(
         (Some(broker), Negated::Yes) => reply.add_line(passed_over_text(newest.choice, broker)),
         _ => reply.add_line(restored_order_text(newest).unwrap_or_else(|| winner_text(newest.choice))),
     }
-    let names = TopicNames::from_snapshot(&newest.decision.snapshot);
+    let names = TopicNames::from_topology(&newest.decision.snapshot.topology);
     choice_lines(newest.choice, &names).into_iter().for_each(|line| reply.add_detail(line));
     let older = all.iter().filter(matching).count().saturating_sub(1);
     if 0 < older {
@@ -75,14 +75,9 @@ pub(super) fn explain_passed_over(broker: BrokerId, records: &[(RecordIndex, Rec
     let Some((index, record, decision, passed)) = newest else {
         return reply.add_line(format!("no record shows that {broker} was a candidate and was not chosen"));
     };
-    let names = TopicNames::from_snapshot(&decision.snapshot);
+    let names = TopicNames::from_topology(&decision.snapshot.topology);
     let incident = record.incident.map(|incident_id| format!(" in {incident_id}")).unwrap_or_default();
-    reply.add_line(format!(
-        "{} UTC{incident}: {} (record {index})",
-        utc_text(record.wall_ms),
-        decision_text(decision, &names)
-    ));
-    reply.cite(*index);
+    reply.add_cited(*index, format!("{} UTC{incident}: {}", utc_text(record.wall_ms), decision_text(decision, &names)));
     for choice in passed {
         reply.add_line(format!("  {}: {}", names.partitions(&choice.partitions), passed_over_text(choice, broker)));
     }
@@ -91,7 +86,7 @@ pub(super) fn explain_passed_over(broker: BrokerId, records: &[(RecordIndex, Rec
 /// Finds the choice for a partition in a record. The topic name is resolved with the metadata of the same record.
 fn find_choice<'a>(index: RecordIndex, record: &'a Record, asked: &NamedPartition) -> Option<RecordedChoice<'a>> {
     let Body::Decided(decision) = &record.body else { return None };
-    let ids = TopicNames::from_snapshot(&decision.snapshot).topic_ids(&asked.topic);
+    let ids = TopicNames::from_topology(&decision.snapshot.topology).topic_ids(&asked.topic);
     decision.plan.as_ref()?.choices.iter().find_map(|choice| {
         let wanted = ids.iter().map(|topic| PartitionId { topic: *topic, number: asked.number });
         let partition = wanted.into_iter().find(|partition| choice.partitions.contains(partition))?;
@@ -111,11 +106,8 @@ fn explain_no_match(
     };
     let leads = newest.choice.chosen.map_or_else(|| "no broker".to_owned(), |broker| broker.to_string());
     let asked = question.broker.map(|broker| broker.to_string()).unwrap_or_default();
-    let said = match question.negated {
-        Negated::No => format!("no record chose {asked} for {name}; record {} chose {leads}", newest.index),
-        Negated::Yes => format!("no record rejected {asked} for {name}; record {} chose {leads}", newest.index),
-    };
-    reply.add_line(said);
+    let did = if question.negated == Negated::Yes { "rejected" } else { "chose" };
+    reply.add_line(format!("no record {did} {asked} for {name}; record {} chose {leads}", newest.index));
     reply.cite(newest.index);
 }
 
@@ -130,70 +122,51 @@ fn explain_decision(
     let leads = one.choice.chosen.map_or_else(|| "no broker".to_owned(), |broker| broker.to_string());
     let incident = one.record.incident.map(|incident_id| format!(" in {incident_id}")).unwrap_or_default();
     let outcome = outcome_of(one, records);
-    let (verb, but) = match (&one.decision.verdict, outcome.as_ref().map(|found| found.leadership)) {
-        (DecisionVerdict::Act { .. }, Some(LeadershipResult::Moved)) => ("became", ""),
-        (DecisionVerdict::Act { .. }, Some(LeadershipResult::Stayed)) => {
-            ("was chosen as", ", but did not become leader")
-        }
-        (DecisionVerdict::Act { .. }, Some(LeadershipResult::Unknown)) => {
-            ("was chosen as", ", but the result is unknown")
-        }
-        (DecisionVerdict::Act { .. }, None) => ("was chosen as", ""),
-        (DecisionVerdict::WouldAct, _) => ("would have become", ", but the mode was observe"),
-        (DecisionVerdict::AwaitApproval { .. }, _) => ("was chosen as", ", but the plan needed approval"),
-        (DecisionVerdict::DoNothing(_), _) => ("was chosen as", ", but the plan was stopped"),
+    let chosen = "was chosen as";
+    let (verb, but) = match &one.decision.verdict {
+        DecisionVerdict::Act { .. } => match outcome.map(|(_, outcome)| (outcome.status, is_refused(one, outcome))) {
+            None => (chosen, ""),
+            Some((OutcomeStatus::Done | OutcomeStatus::Partial, false)) => ("became", ""),
+            Some((OutcomeStatus::Unknown, _)) => (chosen, ", but the result is unknown"),
+            Some(_) => (chosen, ", but did not become leader"),
+        },
+        DecisionVerdict::WouldAct => ("would have become", ", but the mode was observe"),
+        DecisionVerdict::AwaitApproval { .. } => (chosen, ", but the plan needed approval"),
+        DecisionVerdict::DoNothing(_) => (chosen, ", but the plan was stopped"),
     };
-    reply.add_line(format!(
-        "{leads} {verb} leader of {name}{incident} at {} UTC{but} (record {})",
-        utc_seconds(one.record.wall_ms),
-        one.index
-    ));
-    reply.cite(one.index);
+    let at = utc_seconds(one.record.wall_ms);
+    reply.add_cited(one.index, format!("{leads} {verb} leader of {name}{incident} at {at} UTC{but}"));
     if let Some(finding) = &one.decision.finding {
         reply.add_line(format!("  {}", sentences::finding(finding)));
         reply.add_detail(format!("    {}", sentences::evidence(finding)));
     }
-    let names = TopicNames::from_snapshot(&one.decision.snapshot);
+    let names = TopicNames::from_topology(&one.decision.snapshot.topology);
     if let Some(ruling) = &one.decision.ruling {
         ruling_lines(ruling, &names).into_iter().for_each(|line| reply.add_detail(format!("  {line}")));
     }
-    if let Some(found) = outcome {
-        reply.add_detail(format!("  Result: {} (record {})", sentences::outcome(found.end), found.index));
-        reply.cite(found.index);
+    if let Some((index, outcome)) = outcome {
+        reply.add_detail(format!("  Result: {} (record {index})", sentences::outcome(outcome.status)));
+        reply.cite(index);
     }
 }
 
-/// The result of a decision for one partition.
-struct ChoiceOutcome {
-    index: RecordIndex,
-    end: OutcomeStatus,
-    leadership: LeadershipResult,
+fn outcome_of<'a>(
+    one: &RecordedChoice<'_>,
+    records: &'a [(RecordIndex, Record)],
+) -> Option<(RecordIndex, &'a Outcome)> {
+    let mut later =
+        records.iter().filter(|(index, record)| one.index < *index && record.incident == one.record.incident);
+    later.find_map(|(index, record)| match &record.body {
+        Body::Outcome(outcome) if Some(outcome.plan) == one.decision.plan_digest => Some((*index, outcome)),
+        _ => None,
+    })
 }
 
-#[derive(Debug, Clone, Copy)]
-enum LeadershipResult {
-    Moved,
-    Stayed,
-    Unknown,
-}
-
-fn outcome_of(one: &RecordedChoice<'_>, records: &[(RecordIndex, Record)]) -> Option<ChoiceOutcome> {
-    let digest: PlanDigest = one.decision.plan_digest?;
-    records.iter().filter(|(index, _)| one.index < *index).find_map(|(index, record)| {
-        let Body::Outcome(outcome) = &record.body else { return None };
-        if outcome.plan != digest || record.incident != one.record.incident {
-            return None;
-        }
-        let without = |status: &StepStatus| {
-            matches!(status, StepStatus::Done { refused, .. } if refused.iter().any(|(_, set)| set.contains(&one.partition)))
-        };
-        let left_out = outcome.steps.iter().any(|step| without(&step.status));
-        let fate = match outcome.status {
-            OutcomeStatus::Done | OutcomeStatus::Partial if !left_out => LeadershipResult::Moved,
-            OutcomeStatus::Unknown => LeadershipResult::Unknown,
-            OutcomeStatus::Done | OutcomeStatus::Partial | OutcomeStatus::NotDone => LeadershipResult::Stayed,
-        };
-        Some(ChoiceOutcome { index: *index, end: outcome.status, leadership: fate })
+/// Returns whether Kafka has refused a step for this partition.
+fn is_refused(one: &RecordedChoice<'_>, outcome: &Outcome) -> bool {
+    outcome.steps.iter().any(|step| match &step.status {
+        StepStatus::Done { refused, .. } => refused.iter().any(|(_, set)| set.contains(&one.partition)),
+        _ => false,
     })
 }
 

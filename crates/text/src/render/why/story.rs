@@ -11,7 +11,6 @@ use tanist_model::record::{Body, Decision, DecisionVerdict, Record};
 
 use super::super::change_status::why_stopped;
 use super::super::formatting::{TopicNames, count_text, duration_text, escape, join_and, quoted, utc_seconds};
-use super::super::history::names_in;
 use super::super::incident::{kafka_alone_with_source, response_text};
 use super::super::requests::request_text;
 use super::super::sentences;
@@ -58,12 +57,11 @@ fn change_story(id: IncidentId, (at, plan, by): (u64, &ChangePlan, String), own:
         lines.push(format!("  approved by {}", join_and(approved)));
     }
     lines.push(match end {
-        None => "  not ended yet".to_owned(),
         Some((at, ChangeStatus::Done)) => format!("  done at {}", time(at)),
         Some((at, ChangeStatus::Rejected { by, reason })) => {
             format!("  rejected by {} at {}: {}", escape(&by.0), time(at), quoted(reason))
         }
-        Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => "  not ended yet".to_owned(),
+        None | Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => "  not ended yet".to_owned(),
         Some((_, ChangeStatus::Paused { by, reason })) => format!("  paused by {}: {}", escape(&by.0), quoted(reason)),
         Some((at, ChangeStatus::Expired)) => format!("  expired at {}, because too few people approved it", time(at)),
         Some((at, status)) => format!("  stopped at {}: {}", time(at), why_stopped(status)),
@@ -73,8 +71,7 @@ fn change_story(id: IncidentId, (at, plan, by): (u64, &ChangePlan, String), own:
 }
 
 fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) -> Vec<String> {
-    let mut names = TopicNames::default();
-    own.iter().for_each(|record| names.extend(&names_in(record)));
+    let names = TopicNames::from_records(own.iter().copied());
     let failures = failures_in(own).count();
     let Some(own) = failures_in(own).next_back() else { return Vec::new() };
     let opened = own.iter().find_map(|record| match &record.body {
