@@ -129,7 +129,7 @@ fn risks(view: Option<&RisksView>, advice: Option<&AdviceView>, visitor: &Visito
     let risks = view.map_or(&[][..], |view| &view.risks);
     let remedies = advice.map_or(&[][..], |view| &view.advice);
     html! {
-        header { div { h2 { "What would hurt next" } " " p { "The worst first, each with what prevents it." } } }
+        (parts::heading("What would hurt next", "The worst first, each with what prevents it."))
         @match view {
             None => p.soft { "This node has no current metadata, so it cannot tell." },
             Some(_) if risks.is_empty() => p.soft { "Nothing: any one broker can fail, and all topics still accept writes." },
@@ -141,7 +141,7 @@ fn risks(view: Option<&RisksView>, advice: Option<&AdviceView>, visitor: &Visito
             } },
         }
         @if !remedies.is_empty() {
-            header { div { h2 { "What would help most" } " " p { "Tanist first shows what a change does and costs." } } }
+            (parts::heading("What would help most", "Tanist first shows what a change does and costs."))
             ol { @for (rank, one) in (1..).zip(remedies) {
                 li.change.brief.ranked id={ "advice-" (rank) } {
                     b.soft { (rank) }

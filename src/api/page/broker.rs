@@ -11,8 +11,8 @@ use super::topics;
 use crate::api::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeRequest};
 use tanist_model::ids::BrokerId;
-use tanist_model::operator::capacity::{CapacityView, Traffic};
-use tanist_model::operator::event::{EventFilter, EventsView};
+use tanist_model::operator::capacity::Traffic;
+use tanist_model::operator::event::EventFilter;
 use tanist_model::operator::replication::{BrokerReplicasView, BrokersView};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartCheckView};
 use tanist_model::operator::view::{BrokerView, StatusView};
@@ -20,7 +20,7 @@ use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
 use tanist_text::render;
 
 /// How far back the history goes.
-const HISTORY: Duration = Duration::from_secs(7 * 86_400);
+pub(super) const HISTORY: Duration = Duration::from_secs(7 * 86_400);
 const HISTORY_ROWS_MAX: usize = 15;
 
 /// The hours that one can choose for planned work.
@@ -39,6 +39,8 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Resu
     let (sign, headline) = verdict(broker, status);
     let rack = broker.rack.as_ref().map(|rack| format!("It is in rack {rack}. ")).unwrap_or_default();
     let more = format!("{rack}For Kafka, it is {}.", broker.state);
+    let mut disks = if let OperatorResponse::Capacity(view) = capacity { view.disks } else { Vec::new() };
+    disks.retain(|disk| disk.broker == id);
     let parts = vec![
         parts::verdict(sign, &headline, &more),
         answers(broker, status, if let OperatorResponse::RestartCheck(view) = &check { Some(view) } else { None }),
@@ -46,9 +48,9 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Resu
             (seen(broker, status))
             (load(id, if let OperatorResponse::Brokers(view) = &brokers { Some(view) } else { None }))
         } },
-        disks(id, if let OperatorResponse::Capacity(view) = &capacity { Some(view) } else { None }),
+        topics::disks(&disks),
         service(id, status, &site.visitor),
-        history(if let OperatorResponse::Events(view) = &events { Some(view) } else { None }),
+        history("What this node has seen in the last 7 days.", &events),
     ];
     Ok(Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Cluster, parts })
 }
@@ -98,7 +100,7 @@ fn answers(broker: &BrokerView, status: &StatusView, check: Option<&RestartCheck
 fn seen(broker: &BrokerView, status: &StatusView) -> Markup {
     html! {
         section.part {
-            header { div { h2 { "As Tanist sees it" } " " p { "Two of three nodes decide." } } }
+            (parts::heading("As Tanist sees it", "Two of three nodes decide."))
             table.table {
                 thead { tr { th scope="col" { "Node" } th scope="col" { "Sees" } th.num scope="col" { "For" } } }
                 tbody { @for node in &status.nodes {
@@ -142,7 +144,7 @@ fn load(id: BrokerId, view: Option<&BrokersView>) -> Markup {
     };
     html! {
         section.part {
-            header { div { h2 { "Load" } " " p { "Beside the mean of all brokers." } } }
+            (parts::heading("Load", "Beside the mean of all brokers."))
             table.table {
                 thead { tr { th scope="col" { "What" } th.num scope="col" { (id) } th.num scope="col" { "Mean" } } }
                 tbody {
@@ -163,16 +165,6 @@ fn load(id: BrokerId, view: Option<&BrokersView>) -> Markup {
     }
 }
 
-fn disks(id: BrokerId, view: Option<&CapacityView>) -> Markup {
-    let disks: Vec<_> = view.iter().flat_map(|view| &view.disks).filter(|disk| disk.broker == id).collect();
-    html! {
-        section.part id="disks" { @if !disks.is_empty() {
-            header { div { h2 { "Disks" } " " p { "Kafka stops using a disk that is full." } } }
-            (topics::disks(&disks))
-        } }
-    }
-}
-
 fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
     let begin = RequestBody::BeginMaintenance {
         brokers: [id].into(),
@@ -184,7 +176,7 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
         select name="/begin_maintenance/lasts_ms" aria-label="How long" {
             @for hours in MAINTENANCE_HOURS { option value=(hours * 3_600_000) { (hours) " h" } }
         }
-        input name="/begin_maintenance/reason" aria-label="Reason, for the audit log" placeholder="Reason" required size="14";
+        (parts::reason("/begin_maintenance/reason", 14))
     };
     html! {
         section.part id="service" {
@@ -209,25 +201,19 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
     }
 }
 
-fn history(view: Option<&EventsView>) -> Markup {
+/// Lists the answer to a request for events, the newest first.
+pub(super) fn history(note: &str, events: &OperatorResponse) -> Markup {
+    let rows = if let OperatorResponse::Events(view) = events { render::event_rows(view) } else { Vec::new() };
     html! {
         section.part id="history" {
-            header { div { h2 { "History" } " " p { "What this node has seen in the last 7 days." } } }
-            (events(view))
-        }
-    }
-}
-
-/// The newest changes first.
-pub(super) fn events(view: Option<&EventsView>) -> Markup {
-    let rows = view.map(render::event_rows).unwrap_or_default();
-    html! {
-        @if rows.is_empty() { p.soft { "Nothing has changed." } } @else {
-            table.table {
-                thead { tr { th scope="col" { "Time (UTC)" } th scope="col" { "What changed" } } }
-                tbody { @for (time, what) in rows.iter().rev().take(HISTORY_ROWS_MAX) {
-                    tr { td.nowrap { (time) } td { (what) } }
-                } }
+            (parts::heading("History", note))
+            @if rows.is_empty() { p.soft { "Nothing has changed." } } @else {
+                table.table {
+                    thead { tr { th scope="col" { "Time (UTC)" } th scope="col" { "What changed" } } }
+                    tbody { @for (time, what) in rows.iter().rev().take(HISTORY_ROWS_MAX) {
+                        tr { td.nowrap { (time) } td { (what) } }
+                    } }
+                }
             }
         }
     }

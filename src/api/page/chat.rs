@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Body;
@@ -23,7 +22,6 @@ use crate::api::cli::OutputFormat;
 use crate::api::client::AskError;
 use crate::api::query::OutputStyle;
 use crate::api::routes::CONVERSATION_BYTES_MAX;
-use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render::Style;
 
@@ -77,7 +75,7 @@ pub(super) async fn say(
     let mut talk = Talk::open(&body, &server.seal).unwrap_or_default();
     let said: String = forms::field(&body, "say").unwrap_or_default().chars().take(SAID_CHARS_MAX).collect();
     let status = match site.ask(RequestBody::Status).await {
-        OperatorResponse::Status(status) => Arc::<StatusView>::from(status),
+        OperatorResponse::Status(status) => status,
         other => return Problem::Unanswered(Box::new(other)).into_response(),
     };
     // Browsers show a page while it arrives. So the answer follows the part before it word by word, also without JavaScript.
@@ -85,11 +83,9 @@ pub(super) async fn say(
     let answer = async move {
         let halves = |talk: &Talk| {
             let parts = vec![intro(), turns(talk, &said), composer(talk, Some(&server.seal))];
-            let html =
-                site.frame(Page { title: "Chat".to_owned(), tab: Tab::Chat, parts }, Arc::clone(&status)).html(None);
-            html.split_once(ANSWER_PLACE)
-                .map(|(before, after)| (before.to_owned(), after.to_owned()))
-                .unwrap_or_default()
+            let html = site.frame(Page { parts, ..page() }, status.clone()).html(None);
+            let (before, after) = html.split_once(ANSWER_PLACE).unwrap_or_default();
+            (before.to_owned(), after.to_owned())
         };
         let mut out = GrowingAnswer { page: sender, text: String::new(), sent_bytes: 0 };
         out.send(halves(&talk).0);

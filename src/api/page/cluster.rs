@@ -17,6 +17,7 @@ use tanist_model::operator::replication::{
 use tanist_model::operator::risk::{FailureTarget, RisksView};
 use tanist_model::operator::view::{BrokerView, NodeView, Quorum, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::formatting::join_commas;
 use tanist_text::render::{self, IncidentAnswers, Overview, Urgency};
 
 /// From so many brokers on, the cards are smaller.
@@ -31,9 +32,12 @@ struct ClusterData<'a> {
 }
 
 pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
-    let (partitions, brokers, risks) = tokio::join!(partition_counts(site), brokers(site), risks(site));
+    let (partitions, brokers, risks) =
+        tokio::join!(partition_counts(site), site.ask(RequestBody::Brokers), risks(site));
+    let brokers = if let OperatorResponse::Brokers(view) = brokers { Some(view) } else { None };
     let data = ClusterData { status, partitions, brokers, risks };
-    let overview = overview(&data);
+    let failures = data.risks.as_ref().map_or(&[][..], |risks| &risks.failures);
+    let overview = render::overview(status, partitions.map(|counts| counts.partitions), failures);
     let parts = vec![
         verdict(&overview),
         answers(&overview, &data, &site.visitor),
@@ -61,17 +65,8 @@ async fn partition_counts(site: &Site) -> Option<PartitionCounts> {
     }
 }
 
-async fn brokers(site: &Site) -> Option<BrokersView> {
-    if let OperatorResponse::Brokers(view) = site.ask(RequestBody::Brokers).await { Some(view) } else { None }
-}
-
 pub(super) async fn risks(site: &Site) -> Option<Box<RisksView>> {
     if let OperatorResponse::Risks(view) = site.ask(RequestBody::Risks).await { Some(view) } else { None }
-}
-
-fn overview(data: &ClusterData) -> Overview {
-    let failures = data.risks.as_ref().map_or(&[][..], |risks| &risks.failures);
-    render::overview(data.status, data.partitions.map(|counts| counts.partitions), failures)
 }
 
 fn verdict(overview: &Overview) -> Markup {
@@ -93,14 +88,14 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             }
         }
     };
-    let silent: Vec<String> = data.status.silent_brokers().iter().map(ToString::to_string).collect();
+    let silent = data.status.silent_brokers();
     let (happened, did) = match overview.urgency {
         _ if data.status.brokers.is_empty() => {
             ("Not known: this node has no current metadata from Kafka.".to_owned(), "Nothing yet.")
         }
         // Without a leader, Tanist opens no incidents.
         _ if data.status.quorum == Quorum::Lost && !silent.is_empty() => (
-            format!("{} cannot reach {}.", data.status.node, silent.join(", ")),
+            format!("{} cannot reach {}.", data.status.node, join_commas(&silent)),
             "Nothing on this node. Kafka itself replaces leaders that it cannot reach.",
         ),
         _ if data.status.quorum == Quorum::Lost => {
@@ -166,7 +161,7 @@ fn racks(data: &ClusterData) -> Markup {
 /// Says what the loss of a rack would stop. Returns nothing if that is not known.
 fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -> Markup {
     if brokers.iter().all(|broker| broker.is_unreachable()) {
-        return html! { svg.sign.bad aria-hidden="true" { use href="#sign-bad" {} } " No broker answers" };
+        return html! { (parts::sign(Sign::Bad)) " No broker answers" };
     }
     // If all brokers are in one rack, nothing is left without it.
     let is_the_only_one = brokers.len() == data.status.brokers.len();
@@ -182,7 +177,7 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
         0 if risks.more_failures == 0 => html! { "Safe to lose" },
         0 => html! {},
         count => html! {
-            svg.sign.warn aria-hidden="true" { use href="#sign-warn" {} }
+            (parts::sign(Sign::Warning))
             " " (count) @if count == 1 { " topic depends on it" } @else { " topics depend on it" }
         },
     }
@@ -197,7 +192,7 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
     } else {
         broker.state.to_string()
     };
-    let led = percent(broker.partitions_led, broker.replicas);
+    let led = (u64::from(broker.partitions_led) * 100).checked_div(broker.replicas.into()).unwrap_or(0);
     html! {
         details.broker.down[broker.is_unreachable()] id=(broker.id) {
             summary {
@@ -264,17 +259,12 @@ fn broker_facts(broker: &BrokerView, replicas: Option<&BrokerReplicasView>) -> M
     }
 }
 
-fn percent(part: u32, all: u32) -> u64 {
-    u64::from(part).saturating_mul(100).checked_div(u64::from(all)).unwrap_or(0)
-}
-
 /// Shows how each node sees a broker, always in the order of the nodes.
 fn views(broker: &BrokerView, nodes: &[NodeView]) -> Markup {
     // What a lost node saw last may be wrong by now.
     let seen =
         |node: &NodeView| broker.observations.get(&node.id).filter(|_| node.is_heard()).map(|seen| seen.reachability);
-    let texts: Vec<String> = nodes.iter().map(|node| format!("{}: {}", node.id, view(seen(node)).1)).collect();
-    let label = texts.join(", ");
+    let label = join_commas(nodes.iter().map(|node| format!("{}: {}", node.id, view(seen(node)).1)));
     html! {
         span.views role="img" aria-label=(label) title=(label) {
             @for node in nodes { (dot(seen(node))) }
@@ -283,12 +273,11 @@ fn views(broker: &BrokerView, nodes: &[NodeView]) -> Markup {
 }
 
 fn legend(nodes: &[NodeView]) -> Markup {
-    let names: Vec<String> = nodes.iter().map(|node| node.id.to_string()).collect();
     html! {
         ul.legend aria-label="Legend" {
             li { svg.bar.thick aria-hidden="true" { rect.used width="100%" height="100%" {} } " leads" }
             li { svg.bar.thick aria-hidden="true" { rect.all width="100%" height="100%" {} } " follows" }
-            li { "As " (names.join(", ")) " see it:" }
+            li { "As " (join_commas(nodes.iter().map(|node| node.id))) " see it:" }
             @for seen in [Reachability::Reachable, Reachability::Late, Reachability::Refused, Reachability::TimedOut] {
                 li { (dot(Some(seen))) " " (view(Some(seen)).1) }
             }

@@ -356,9 +356,7 @@ fn faults(view: &DemoView) -> Markup {
     let [with, _] = &view.clusters;
     html! {
         section.part id="faults" {
-            header { div { h2 { "Break it yourself" } " "
-                p { "Both clusters are simulated. They get the same fault at the same time." }
-            } }
+            (parts::heading("Break it yourself", "Both clusters are simulated. They get the same fault at the same time."))
             form.desk method="post" action="/do" data-stay {
                 @for one in &with.brokers { fieldset id={ "break-" (one.id) } {
                     legend { (one.id) }
@@ -377,7 +375,7 @@ fn faults(view: &DemoView) -> Markup {
 fn nodes(view: &DemoView) -> Markup {
     html! {
         section.part {
-            header { div { h2 { "Tanist can fail, too" } " " p { "Two of its three nodes are enough. Kill one, then a broker." } } }
+            (parts::heading("Tanist can fail, too", "Two of its three nodes are enough. Kill one, then a broker."))
             form method="post" action="/do" data-stay { table.table {
                 thead { tr {
                     th scope="col" { "Node" }
@@ -424,7 +422,8 @@ fn results(view: &DemoView) -> Markup {
     };
     html! {
         section.part id="results" {
-            header { div { h2 { "How long writes stop" } " " p { "Measured while you watch. A write counts if all in-sync replicas have it." } } }
+            (parts::heading("How long writes stop",
+                "Measured while you watch. A write counts if all in-sync replicas have it."))
             table.table {
                 thead { tr {
                     th scope="col" { "Fault" }

@@ -4,11 +4,21 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::header::{HOST, ORIGIN, REFERER};
 use axum::http::{HeaderMap, StatusCode, Uri};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use maud::html;
 use serde_json::Value;
 
-use super::{Sender, Server, answer, frame};
+use super::frame::{self, Tab};
+use super::parts::{self, Sign};
+use super::site::{Page, Site};
+use super::{Sender, Server};
+use crate::api::exit::ExitStatus;
+use tanist_model::change::{ChangeCommand, ChangeWait};
 use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::{self, Style};
+
+/// The width of text from the command line.
+const TEXT_COLUMNS: u16 = 100;
 
 /// Sends the request of a form. Then the browser returns to the page with the form, unless the answer says more.
 pub(super) async fn send(
@@ -33,7 +43,7 @@ pub(super) async fn send(
             let id = view.summary.id.map(|id| id.to_string()).unwrap_or_default();
             Redirect::to(&format!("/changes#{id}")).into_response()
         }
-        other => answer::show(&site, &other).await,
+        other => show_answer(&site, &other).await,
     }
 }
 
@@ -77,6 +87,46 @@ fn read_request(body: &str) -> Result<RequestBody, String> {
         };
     }
     serde_json::from_value(request).map_err(|error| format!("The form contains an invalid value: {error}."))
+}
+
+/// Shows the answer to a form, if it says more than that the request was carried out.
+pub(super) async fn show_answer(site: &Site, answer: &OperatorResponse) -> Response {
+    // Only plans are tables. The browser itself wraps everything else.
+    let columns = if matches!(answer, OperatorResponse::Change(_)) { TEXT_COLUMNS } else { u16::MAX };
+    let text = render::answer(answer, Style::plain(columns));
+    let OperatorResponse::Status(status) = site.ask(RequestBody::Status).await else {
+        return frame::problem(StatusCode::OK, &text);
+    };
+    Html(site.frame(answer_page(site, answer, &text), status).html(None)).into_response()
+}
+
+fn answer_page(site: &Site, answer: &OperatorResponse, text: &str) -> Page {
+    let (headline, more) = match answer {
+        // The plan itself is more important than the words above it.
+        OperatorResponse::Change(_) => ("Nothing has been sent yet. This is what the change does.", text),
+        _ => text.split_once('\n').unwrap_or((text, "")),
+    };
+    let sign = match answer {
+        OperatorResponse::Refused(_) | OperatorResponse::NotFound(_) => Sign::Warning,
+        OperatorResponse::Change(_) | OperatorResponse::PendingApproval { .. } => Sign::Waiting,
+        OperatorResponse::OutcomeUnknown | OperatorResponse::NoQuorum { .. } => Sign::Unknown,
+        _ if ExitStatus::of_answer(answer) == ExitStatus::Yes => Sign::Good,
+        _ => Sign::Warning,
+    };
+    let request = match answer {
+        // In mode `observe`, the text says what to do first.
+        OperatorResponse::Change(view) if view.summary.waits != Some(ChangeWait::ObserveOnly) => {
+            Some(RequestBody::Change(ChangeCommand::Propose { request: view.summary.request.clone() }))
+        }
+        _ => None,
+    };
+    let send = html! { @if let Some(request) = &request {
+        @if site.visitor.role < request.rule().role { a.button.main href="/sign-in" { "Sign in to request this change" } }
+        (parts::button(&site.visitor, request, "Request this change", true))
+    } };
+    let verdict = parts::verdict_with(sign, headline, &html! {}, &send);
+    let more = html! { section.part id="answer" { @if !more.trim().is_empty() { (parts::text(more)) } } };
+    Page { title: "Answer".to_owned(), tab: Tab::Changes, parts: vec![verdict, more] }
 }
 
 #[cfg(test)]

@@ -147,10 +147,7 @@ fn other_clusters(clusters: &BTreeMap<String, String>) -> Markup {
 /// Says what Tanist may do, how many of its nodes work, and when the page was rendered.
 fn trio(status: &StatusView) -> Markup {
     let heard = status.nodes.iter().filter(|node| node.is_heard()).count();
-    let mode = match &status.paused {
-        Some(PauseView::ByPerson { .. } | PauseView::ByFile { .. } | PauseView::FileUnreadable { .. }) => "paused",
-        None => status.mode.name(),
-    };
+    let mode = if status.paused.is_some() { "paused" } else { status.mode.name() };
     html! {
         p.trio {
             a href="/settings" { "mode " b { (mode) } }

@@ -75,13 +75,11 @@ async fn story(
     incident_story(&entries, now_wall_ms, session_timeout).ok_or_else(missing)
 }
 
-impl Site {
-    /// Returns a report about an incident as Markdown.
-    pub(super) async fn incident_markdown(&self, id: &str) -> Result<String, Problem> {
-        let id: IncidentId = id.parse().map_err(|_| Problem::NotFound)?;
-        let IncidentsView { now_wall_ms, session_timeout, .. } = *list(self).await?;
-        Ok(incident_markdown(&story(self, id, now_wall_ms, session_timeout).await?, now_wall_ms))
-    }
+/// Returns a report about an incident as Markdown.
+pub(super) async fn markdown(site: &Site, id: &str) -> Result<String, Problem> {
+    let id: IncidentId = id.parse().map_err(|_| Problem::NotFound)?;
+    let IncidentsView { now_wall_ms, session_timeout, .. } = *list(site).await?;
+    Ok(incident_markdown(&story(site, id, now_wall_ms, session_timeout).await?, now_wall_ms))
 }
 
 fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Markup {
@@ -153,17 +151,14 @@ fn kafka_alone(alone: Outage, session_timeout: Duration, scale: &Scale) -> Marku
 }
 
 fn with_tanist(name: &str, stages: &[Stage], total: Duration, alone: Outage, scale: &Scale) -> Markup {
-    let mut waited = [Duration::ZERO; 2];
-    let mut last = Duration::ZERO;
+    // A forecast has no stages.
+    let mut tanist = if stages.is_empty() { total } else { Duration::ZERO };
+    let (mut kafka, mut last) = (Duration::ZERO, Duration::ZERO);
     for stage in stages {
-        let place = usize::from(stage.waited_for == WaitedFor::Kafka);
-        if let Some(sum) = waited.get_mut(place) {
-            *sum += stage.after.saturating_sub(last);
-        }
+        let waited = if stage.waited_for == WaitedFor::Kafka { &mut kafka } else { &mut tanist };
+        *waited += stage.after.saturating_sub(last);
         last = stage.after;
     }
-    // A forecast has no stages.
-    let [tanist, kafka] = if stages.is_empty() { [total, Duration::ZERO] } else { waited };
     let legend = |class: &str, name: &str, time: Duration| {
         html! { @if !time.is_zero() { span {
             svg.bar.thick aria-hidden="true" { rect class=(class) width="100%" height="100%" {} }
@@ -263,7 +258,7 @@ fn details(story: &IncidentStory) -> Markup {
     html! {
         div.halves id="details" {
             section.part {
-                header { div { h2 { "How the nodes voted" } " " p { "Two of three votes are needed." } } }
+                (parts::heading("How the nodes voted", "Two of three votes are needed."))
                 table.table {
                     thead { tr {
                         th scope="col" { "Node" }

@@ -4,7 +4,6 @@
 //! requests as the command line, and renders the same answers.
 
 mod alerts;
-mod answer;
 mod audit;
 mod broker;
 mod changes;
@@ -36,10 +35,10 @@ use axum::response::sse::{Event, Sse};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use futures::stream::{Stream, unfold};
+use futures::stream::unfold;
 use ring::hmac::{HMAC_SHA256, Key};
 use ring::rand::{SecureRandom, SystemRandom};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::access::Access;
@@ -129,7 +128,7 @@ fn wants_updates(headers: &HeaderMap) -> bool {
 
 /// Returns a report about an incident as Markdown.
 async fn report(State(server): State<Server>, Extension(visitor): Sender, Path(id): Path<String>) -> Response {
-    match server.site.seen_by(visitor).incident_markdown(&id).await {
+    match incident::markdown(&server.site.seen_by(visitor), &id).await {
         Ok(text) => ([(CONTENT_TYPE, "text/markdown; charset=utf-8")], text).into_response(),
         Err(problem) => problem.into_response(),
     }
@@ -139,35 +138,21 @@ async fn export(State(server): State<Server>, Extension(visitor): Sender) -> Res
     audit::export(server.site.seen_by(visitor)).await
 }
 
-/// Keeps an open page up to date. `read` returns all of its parts, or `None` if the node does not answer.
+/// Keeps an open page up to date: after each pause, sends the parts that have changed. `read` returns all parts, or
+/// `None` if the node does not answer.
 fn updates<R, A>(free: Arc<Semaphore>, pause: Duration, read: R) -> Response
 where
     R: Fn() -> A + Send + 'static,
     A: Future<Output = Option<Vec<String>>> + Send + 'static,
 {
-    match free.try_acquire_owned() {
-        Ok(place) => Sse::new(changes(place, pause, read)).into_response(),
-        Err(_) => {
-            let why = "Too many pages are open. Reload this one to see news.\n";
-            (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
-        }
-    }
-}
-
-/// Sends the parts that have changed, after each pause.
-fn changes<R, A>(
-    place: OwnedSemaphorePermit,
-    pause: Duration,
-    read: R,
-) -> impl Stream<Item = Result<Event, Infallible>> + Send
-where
-    R: Fn() -> A + Send + 'static,
-    A: Future<Output = Option<Vec<String>>> + Send + 'static,
-{
+    let Ok(place) = free.try_acquire_owned() else {
+        let why = "Too many pages are open. Reload this one to see news.\n";
+        return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
+    };
     // The first tick is due at once.
     let mut ticks = interval(pause);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    unfold(
+    let changes = unfold(
         (read, ticks, Vec::new(), place),
         |(read, mut ticks, sent, place): (R, Interval, Vec<String>, _)| async move {
             let now = loop {
@@ -182,7 +167,9 @@ where
                 // The script would consider a silent server dead. The title is short.
                 message.extend(now.first().map(String::as_str));
             }
-            Some((Ok(Event::default().retry(RECONNECT_AFTER).data(message)), (read, ticks, now, place)))
+            let event = Event::default().retry(RECONNECT_AFTER).data(message);
+            Some((Ok::<_, Infallible>(event), (read, ticks, now, place)))
         },
-    )
+    );
+    Sse::new(changes).into_response()
 }

@@ -19,21 +19,14 @@ pub(super) enum Sign {
     Unknown,
 }
 
-impl Sign {
-    /// Returns its class and its symbol.
-    fn shape(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Good => ("sign good", "#sign-good"),
-            Self::Warning => ("sign warn", "#sign-warn"),
-            Self::Bad => ("sign bad", "#sign-bad"),
-            Self::Waiting => ("sign wait", "#sign-wait"),
-            Self::Unknown => ("sign warn", "#sign-unknown"),
-        }
-    }
-}
-
 pub(super) fn sign(sign: Sign) -> Markup {
-    let (class, symbol) = sign.shape();
+    let (class, symbol) = match sign {
+        Sign::Good => ("sign good", "#sign-good"),
+        Sign::Warning => ("sign warn", "#sign-warn"),
+        Sign::Bad => ("sign bad", "#sign-bad"),
+        Sign::Waiting => ("sign wait", "#sign-wait"),
+        Sign::Unknown => ("sign warn", "#sign-unknown"),
+    };
     html! { svg class=(class) aria-hidden="true" { use href=(symbol) {} } }
 }
 
@@ -52,6 +45,11 @@ pub(super) fn verdict_with(sign: Sign, headline: &str, more: &Markup, actions: &
             @if !actions.0.is_empty() { div.actions { (actions) } }
         }
     }
+}
+
+/// The heading of a section, with a sentence beside it.
+pub(super) fn heading(title: &str, note: &str) -> Markup {
+    html! { header { div { h2 { (title) } " " p { (note) } } } }
 }
 
 /// A form that sends a request. The fields can fill in parts of it.
@@ -80,9 +78,12 @@ pub(super) fn with_reason(visitor: &Visitor, request: &RequestBody, field: &str,
     if visitor.role < request.rule().role {
         return html! {};
     }
-    let reason =
-        html! { input name=(field) aria-label="Reason, for the audit log" placeholder="Reason" required size="12"; };
-    form(request, &reason, &html! { button.button { (label) } })
+    form(request, &reason(field, 12), &html! { button.button { (label) } })
+}
+
+/// The field for a reason, with room for this many characters.
+pub(super) fn reason(field: &str, size: u8) -> Markup {
+    html! { input name=(field) aria-label="Reason, for the audit log" placeholder="Reason" required size=(size); }
 }
 
 /// The buttons for a failover that waits for a person.

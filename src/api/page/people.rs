@@ -1,7 +1,5 @@
 //! The part `People` of the page `Settings`: who may do what, and new tokens.
 
-use std::sync::Arc;
-
 use axum::Extension;
 use axum::extract::State;
 use axum::http::header::CACHE_CONTROL;
@@ -13,11 +11,10 @@ use strum::VariantNames as _;
 use super::frame::{self, Tab};
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
-use super::{Sender, Server, answer, forms};
+use super::{Sender, Server, forms};
 use crate::api::people::{PersonName, create_token, role_request, token_request};
 use tanist_model::change::ChangeStatus;
 use tanist_model::ids::Person;
-use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorResponse, RequestBody, UserRole};
 use tanist_model::people::{PeopleView, PersonView};
 use tanist_text::render;
@@ -33,9 +30,8 @@ pub(super) async fn part(site: &Site) -> Markup {
     let may_change = site.visitor.role == UserRole::Admin;
     html! {
         section.part id="people" {
-            header { div { h2 { "People and programs" } " "
-                p { "Everybody else may read, but only on the machines of the nodes or with a certificate." }
-            } }
+            (parts::heading("People and programs",
+                "Everybody else may read, but only on the machines of the nodes or with a certificate."))
             @if !people.is_empty() {
                 table.table {
                     thead { tr {
@@ -124,7 +120,7 @@ pub(super) async fn send(
             Some(token) => show_token(&site, &person, &token).await,
             None => Redirect::to("/settings#people").into_response(),
         },
-        (other, _) => answer::show(&site, &other).await,
+        (other, _) => forms::show_answer(&site, &other).await,
     }
 }
 
@@ -143,6 +139,6 @@ async fn show_token(site: &Site, person: &Person, token: &str) -> Response {
         html! { section.part id="token" { (more) } },
     ];
     let page = Page { title: "New token".to_owned(), tab: Tab::Settings, parts };
-    let page = site.frame(page, Arc::<StatusView>::from(status)).html(None);
+    let page = site.frame(page, status).html(None);
     ([(CACHE_CONTROL, "no-store")], Html(page)).into_response()
 }

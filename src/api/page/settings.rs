@@ -20,6 +20,7 @@ const HISTORY_MAX: usize = 10;
 /// The width of the text of `tanist doctor`.
 const DOCTOR_COLUMNS: u16 = 110;
 
+const REASON_FIELD: &str = "/change/propose/request/tanist_setting/reason";
 const MODES: [(Mode, &str, &str); 3] = [
     (Mode::Observe, "Observe", "It changes nothing, and records what it would do."),
     (Mode::Approve, "Approve", "Each plan waits for a person."),
@@ -50,13 +51,6 @@ fn change(name: &str, value: &str) -> RequestBody {
     RequestBody::Change(ChangeCommand::Propose { request: ChangeRequest::TanistSetting { name, value, reason } })
 }
 
-fn reason() -> Markup {
-    html! {
-        input name="/change/propose/request/tanist_setting/reason" aria-label="Reason, for the audit log" placeholder="Reason"
-            required size="14";
-    }
-}
-
 fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
     let request = change("act.mode", status.mode.name());
     html! {
@@ -73,7 +67,7 @@ fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
                     } }
                 }
                 @if request.rule().role <= visitor.role {
-                    p.actions { (reason()) " " button.button { "Change the mode" } " "
+                    p.actions { (parts::reason(REASON_FIELD, 14)) " " button.button { "Change the mode" } " "
                         span.soft { "Limiting Tanist takes effect at once. Allowing it more needs an approval." }
                     }
                 }
@@ -85,9 +79,8 @@ fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
 fn others(status: &StatusView, site: &Site) -> Markup {
     html! {
         section.part id="others" {
-            header { div { h2 { "Settings that can change without a restart" } " "
-                p { "They apply on all nodes. All other settings stand in the files of the nodes." }
-            } }
+            (parts::heading("Settings that can change without a restart",
+                "They apply on all nodes. All other settings stand in the files of the nodes."))
             @for setting in TANIST_SETTINGS.iter().filter(|setting| setting.name != "act.mode") {
                 @let changed = status.settings.get(setting.name);
                 @let in_file = site.options.settings.get(setting.name).map_or("", |value| value.trim_matches('"'));
@@ -104,7 +97,7 @@ fn others(status: &StatusView, site: &Site) -> Markup {
                     @if request.rule().role <= site.visitor.role {
                         (parts::form(&request, &html! {
                             input name="/change/propose/request/tanist_setting/value" aria-label="New value" value=(value) required size="5";
-                            (reason())
+                            (parts::reason(REASON_FIELD, 14))
                         }, &html! { button.button { "Change" } }))
                     }
                 }

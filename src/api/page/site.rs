@@ -11,7 +11,7 @@ use maud::Markup;
 use super::frame::{self, Tab};
 use super::{alerts, audit, broker, changes, chat, cluster, forms, incident, settings, topic, topics};
 use crate::api::access::Visitor;
-use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
+use tanist_model::change::{ChangeCommand, ChangeId};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, RequestId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::operator::view::StatusView;
@@ -72,7 +72,7 @@ pub(super) struct Page {
 /// A page together with what all pages show.
 pub(super) struct FramedPage {
     page: Page,
-    status: Arc<StatusView>,
+    status: Box<StatusView>,
     site: Site,
 }
 
@@ -113,18 +113,16 @@ impl Site {
             _ => None,
         };
         match (self.ask(body).await, request) {
-            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(request)) => self.preview(request).await,
+            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(request)) => {
+                self.ask(RequestBody::Change(ChangeCommand::Preview { request })).await
+            }
             (answer, _) => answer,
         }
     }
 
-    async fn preview(&self, request: ChangeRequest) -> OperatorResponse {
-        self.ask(RequestBody::Change(ChangeCommand::Preview { request })).await
-    }
-
     pub(super) async fn show(&self, screen: &Screen) -> Result<FramedPage, Problem> {
         let status = match self.ask(RequestBody::Status).await {
-            OperatorResponse::Status(status) => Arc::<StatusView>::from(status),
+            OperatorResponse::Status(status) => status,
             other => return Err(Problem::Unanswered(Box::new(other))),
         };
         let page = match screen {
@@ -146,7 +144,7 @@ impl Site {
         Ok(self.frame(page, status))
     }
 
-    pub(super) fn frame(&self, page: Page, status: Arc<StatusView>) -> FramedPage {
+    pub(super) fn frame(&self, page: Page, status: Box<StatusView>) -> FramedPage {
         FramedPage { page, status, site: self.clone() }
     }
 }
@@ -208,6 +206,6 @@ impl IntoResponse for Problem {
                 (status, tanist_text::render::answer(&answer, tanist_text::render::Style::plain(100)))
             }
         };
-        frame::problem(status, &why).into_response()
+        frame::problem(status, &why)
     }
 }

@@ -1,11 +1,10 @@
 //! The page of one topic: its partitions, how to change it, and who led it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::broker::events;
+use super::broker::{HISTORY, history};
 use super::frame::Tab;
 use super::parts::{self, Sign, broker_link};
 use super::site::{Page, Problem, Site};
@@ -13,17 +12,14 @@ use crate::api::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
 use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::operator::capacity::{TopicSize, Traffic};
-use tanist_model::operator::event::{EventFilter, EventsView};
-use tanist_model::operator::replication::{PartitionPage, PartitionQuery, PartitionView, PartitionsView, ReplicaView};
+use tanist_model::operator::event::EventFilter;
+use tanist_model::operator::replication::{PartitionPage, PartitionQuery, PartitionsView, ReplicaView};
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorResponse, RequestBody, TopicName};
 use tanist_text::render;
 
 /// The worst partitions come first, so the others are healthy.
 const PARTITIONS_MAX: u32 = 200;
-
-/// How far back the list of leaders goes.
-const HISTORY: Duration = Duration::from_secs(7 * 86_400);
 
 const RETENTION_DAYS: [u64; 5] = [1, 3, 7, 14, 30];
 
@@ -44,13 +40,12 @@ pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> 
         other => return Err(Problem::Unanswered(Box::new(other))),
     };
     let (sign, headline, more) = verdict(name, &view, status);
-    let changes = if let OperatorResponse::Events(view) = &changes { Some(view.as_ref()) } else { None };
     let parts = vec![
         parts::verdict(sign, &headline, more),
         html! { section.part id="partitions" { (partitions(&view, status)) } },
         html! { section.part id="size" { @if let Some(size) = size { (facts(size)) } } },
         change(name, &view, &site.visitor),
-        history(changes),
+        history("Leaders, replicas and settings in the last 7 days.", &changes),
     ];
     Ok(Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Cluster, parts })
 }
@@ -120,7 +115,7 @@ fn partitions(view: &PartitionsView, status: &StatusView) -> Markup {
                         (replica(other, one.leader))
                     }
                 } }
-                td.num.wide { (in_sync(one)) " of " (one.replicas.len()) }
+                td.num.wide { (one.replicas.iter().filter(|replica| replica.in_sync).count()) " of " (one.replicas.len()) }
                 td.num.wide { @match one.worst_lag().records { 0 => "–", 1 => "1 record", records => { (records) " records" } } }
             } } }
         }
@@ -128,10 +123,6 @@ fn partitions(view: &PartitionsView, status: &StatusView) -> Markup {
             p.soft { "These are the " (shown) " partitions that are most in trouble, of " (view.counts.partitions) "." }
         }
     }
-}
-
-fn in_sync(partition: &PartitionView) -> usize {
-    partition.replicas.iter().filter(|replica| replica.in_sync).count()
 }
 
 fn facts(topic: &TopicSize) -> Markup {
@@ -192,15 +183,6 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
                     }
                 }
             }))
-        }
-    }
-}
-
-fn history(view: Option<&EventsView>) -> Markup {
-    html! {
-        section.part id="history" {
-            header { div { h2 { "History" } " " p { "Leaders, replicas and settings in the last 7 days." } } }
-            (events(view))
         }
     }
 }

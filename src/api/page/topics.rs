@@ -25,10 +25,7 @@ pub(super) async fn page(site: &Site) -> Result<Page, Problem> {
     let parts = vec![
         parts::verdict(sign, &headline, ""),
         html! { section.part id="topics" { (topics(&view)) } },
-        html! { section.part id="disks" { @if !view.disks.is_empty() {
-            header { div { h2 { "Disks" } " " p { "Kafka stops using a disk that is full." } } }
-            (disks(&view.disks.iter().collect::<Vec<_>>()))
-        } } },
+        disks(&view.disks),
     ];
     Ok(Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Topics, parts })
 }
@@ -66,8 +63,9 @@ fn row(topic: &TopicSize) -> Markup {
     }
 }
 
-pub(super) fn disks(disks: &[&DiskView]) -> Markup {
-    html! {
+pub(super) fn disks(disks: &[DiskView]) -> Markup {
+    html! { section.part id="disks" { @if !disks.is_empty() {
+        (parts::heading("Disks", "Kafka stops using a disk that is full."))
         table.table {
             thead { tr {
                 th scope="col" { "Broker" } th scope="col" { "Used" }
@@ -85,5 +83,5 @@ pub(super) fn disks(disks: &[&DiskView]) -> Markup {
                 }
             } }
         }
-    }
+    } } }
 }
