@@ -645,23 +645,19 @@ fn reason(refusal: &ChangeRefusal) -> String {
 mod tests {
     use expect_test::expect;
 
-    use super::super::Colour;
     use super::*;
-    use tanist_model::change::DiskForecast;
+    use tanist_model::fixture::ORDERS;
     use tanist_model::ids::IncidentId;
     use tanist_model::operator::TopicName;
     use tanist_model::topology::Topic;
-
-    const ORDERS: TopicId = TopicId([1; 16]);
-    const STYLE: Style = Style { width: 100, colour: Colour::Plain };
 
     fn topic() -> TopicName {
         "orders".parse().unwrap()
     }
 
-    fn names() -> Topology {
+    fn text(plan: &ChangePlan, id: Option<ChangeId>) -> String {
         let topic = Topic { name: "orders".to_owned(), internal: false, min_isr: Some(2) };
-        Topology { topics: [(ORDERS, topic)].into(), ..Topology::default() }
+        plan_text(plan, id, &Topology { topics: [(ORDERS, topic)].into(), ..Topology::default() }, Style::plain(100))
     }
 
     fn ids(brokers: &[i32]) -> Vec<BrokerId> {
@@ -708,7 +704,7 @@ mod tests {
               undo    tanist change undo chg-31
               warning 1 partition will have several replicas in the same rack, although other racks exist.
         "#]]
-        .assert_eq(&plan_text(&plan, Some(ChangeId(IncidentId(31))), &names(), STYLE));
+        .assert_eq(&text(&plan, Some(ChangeId(IncidentId(31)))));
     }
 
     #[test]
@@ -736,7 +732,7 @@ mod tests {
               undo    `tanist change undo CHANGE` restores the setting, but not the records.
               warning Kafka deletes records that the new value no longer keeps. They cannot be restored.
         "#]]
-        .assert_eq(&plan_text(&plan, None, &names(), STYLE));
+        .assert_eq(&text(&plan, None));
     }
 
     #[test]
@@ -763,7 +759,7 @@ mod tests {
                       Somebody has changed this since, so it stays as it is: the replicas of orders-0..1,
                         orders-5.
         "#]]
-        .assert_eq(&plan_text(&plan, None, &names(), STYLE));
+        .assert_eq(&text(&plan, None));
     }
 
     #[test]
@@ -797,7 +793,7 @@ mod tests {
                         mean, now 200 %
               undo    tanist change undo CHANGE
         "#]]
-        .assert_eq(&[more, leaders].map(|plan| plan_text(&plan, None, &names(), STYLE)).join("\n"));
+        .assert_eq(&[more, leaders].map(|plan| text(&plan, None)).join("\n"));
     }
 
     #[test]

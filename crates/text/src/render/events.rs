@@ -196,17 +196,14 @@ pub fn past_partition(view: &PastPartitionView) -> String {
 
 #[cfg(test)]
 mod tests {
-    use expect_test::{Expect, expect};
+    use expect_test::expect;
 
     use super::*;
+    use tanist_model::fixture::b;
     use tanist_model::ids::ControllerId;
 
     /// 2026-11-22 03:10:00 UTC.
     const START_MS: u64 = 1_795_317_000_000;
-
-    fn b(id: i32) -> BrokerId {
-        BrokerId(id)
-    }
 
     fn partitions(topics: &[(&str, &[(i32, i32)])]) -> NamedPartitions {
         let ranges = |ranges: &[(i32, i32)]| ranges.iter().map(|(from, to)| PartitionRange(*from, *to)).collect();
@@ -246,46 +243,40 @@ mod tests {
                 setting("604800000", ""),
             ],
         ];
-        let events = (0..).zip(moments).flat_map(|(minute, changes)| {
+        let timed = (0..).zip(moments).flat_map(|(minute, changes)| {
             changes.into_iter().map(move |change| ClusterEvent { wall_ms: START_MS + 60_000 * minute, change })
         });
         let now_wall_ms = START_MS + 60_000;
         let view =
-            EventsView { now_wall_ms, events: events.collect(), left_out: 7, recorded_since_wall_ms: Some(START_MS) };
-        check(
-            &events_text(&view),
-            &expect![[r#"
-                7 earlier changes are not shown: add --topic, --partition or --broker, or a shorter --since
-                TIME (UTC)           WHAT CHANGED
-                2026-11-22 03:10:00  this node started; changes with this time happened after 2026-11-22 03:09:00
-                2026-11-22 03:11:00  b2 is down, and Kafka has fenced it
-                2026-11-22 03:11:00  NO LEADER for clicks-3 (before: b2)
-                2026-11-22 03:11:00  b1 (210) and b3 (190) lead 400 partitions: orders-0..399 (before: b2)
-                2026-11-22 03:11:00  b2 is out of sync for 408 partitions: orders-0..399, payments-0, payments-2,
-                                     payments-4, payments-6, payments-8 and 3 more
-                2026-11-22 03:12:00  k103 is the active controller (before: k101)
-                2026-11-22 03:12:00  b2 has restarted
-                2026-11-22 03:12:00  b2 is back
-                2026-11-22 03:12:00  b2 leads clicks-3 (before: no leader)
-                2026-11-22 03:13:00  topic new\u{1b}[2J was created with 1 partition
-                2026-11-22 03:13:00  topic orders: retention.ms is empty (before: 604800000)
+            EventsView { now_wall_ms, events: timed.collect(), left_out: 7, recorded_since_wall_ms: Some(START_MS) };
+        expect![[r#"
+            7 earlier changes are not shown: add --topic, --partition or --broker, or a shorter --since
+            TIME (UTC)           WHAT CHANGED
+            2026-11-22 03:10:00  this node started; changes with this time happened after 2026-11-22 03:09:00
+            2026-11-22 03:11:00  b2 is down, and Kafka has fenced it
+            2026-11-22 03:11:00  NO LEADER for clicks-3 (before: b2)
+            2026-11-22 03:11:00  b1 (210) and b3 (190) lead 400 partitions: orders-0..399 (before: b2)
+            2026-11-22 03:11:00  b2 is out of sync for 408 partitions: orders-0..399, payments-0, payments-2,
+                                 payments-4, payments-6, payments-8 and 3 more
+            2026-11-22 03:12:00  k103 is the active controller (before: k101)
+            2026-11-22 03:12:00  b2 has restarted
+            2026-11-22 03:12:00  b2 is back
+            2026-11-22 03:12:00  b2 leads clicks-3 (before: no leader)
+            2026-11-22 03:13:00  topic new\u{1b}[2J was created with 1 partition
+            2026-11-22 03:13:00  topic orders: retention.ms is empty (before: 604800000)
 
-                Now it is 03:11:00 UTC.
-            "#]],
-        );
+            Now it is 03:11:00 UTC.
+        "#]]
+        .assert_eq(&events(&view, Style::plain(110)));
         let none = EventsView { events: Vec::new(), left_out: 0, ..view };
-        check(
-            &events_text(&none),
-            &expect![[r#"
+        expect![[r#"
             No such change. This node has recorded changes since 2026-11-22 03:10:00 UTC.
-        "#]],
-        );
-        check(
-            &events_text(&EventsView { recorded_since_wall_ms: None, ..none }),
-            &expect![[r#"
+        "#]]
+        .assert_eq(&events(&none, Style::plain(110)));
+        expect![[r#"
             This node has not recorded any change yet: see `tanist status`.
-        "#]],
-        );
+        "#]]
+        .assert_eq(&events(&EventsView { recorded_since_wall_ms: None, ..none }, Style::plain(110)));
     }
 
     #[test]
@@ -304,24 +295,14 @@ mod tests {
             let partition = "orders-7".parse().unwrap();
             past_partition(&PastPartitionView { partition, at_wall_ms: START_MS, state }) + "\n"
         };
-        check(
-            &states.map(text).concat(),
-            &expect![[r#"
+        expect![[r#"
             At 2026-11-22 03:10:00 UTC, orders-7 was led by b2 (since 2026-11-22 01:46:40, until 2026-11-22 03:11:30). In sync: b1 and b2.
             At 2026-11-22 03:10:00 UTC, orders-7 was led by b2 (until 2026-11-22 03:11:30).
             At 2026-11-22 03:10:00 UTC, orders-7 had no leader. No replica was in sync.
             At 2026-11-22 03:10:00 UTC, orders-7 did not exist. It was created at 2026-11-22 03:11:30.
             This node knows no partition orders-7.
             This node has recorded changes only since 2026-11-22 03:11:30 UTC. Ask another node: --server ADDRESS
-        "#]],
-        );
-    }
-
-    fn events_text(view: &EventsView) -> String {
-        events(view, Style::plain(110))
-    }
-
-    fn check(text: &str, expected: &Expect) {
-        expected.assert_eq(text);
+        "#]]
+        .assert_eq(&states.map(text).concat());
     }
 }

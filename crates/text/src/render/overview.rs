@@ -205,8 +205,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use tanist_model::ids::BrokerId;
-    use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
+    use tanist_model::operator::impact::{Availability, BrokerTrouble};
 
     fn lines(overview: &Overview) -> String {
         [&overview.headline, &overview.more].into_iter().chain(&overview.to_do).cloned().collect::<Vec<_>>().join("|")

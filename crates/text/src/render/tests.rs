@@ -15,7 +15,6 @@ use tanist_model::finding::Finding;
 use tanist_model::fixture::{b, history, orders};
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentResponse};
-use tanist_model::operator::question::WhyQuestion;
 use tanist_model::operator::{AnswerFound, Explanation, OperatorResponse};
 use tanist_model::plan::{LeaderChoice, Origin};
 use tanist_model::record::{Body, DecisionVerdict, Inaction, NoPlan, Record};
@@ -253,10 +252,7 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
 
 #[test]
 fn short_answers_have_at_most_ten_lines() {
-    let short = |question: &str| {
-        let explanation = why(&question.parse().unwrap(), &history(), ReadFrom::START);
-        answer(&OperatorResponse::Explained(explanation), Style::plain(200))
-    };
+    let short = |question: &str| answer(&OperatorResponse::Explained(why(question, &history())), Style::plain(200));
     let all = ["inc-4", "b3", "orders-7", "03:31", "not b3 orders-7"].map(short).join("\n");
     expect![[r#"
         inc-4, since 2026-11-22 03:12:07 UTC: b1 has crashed
@@ -345,7 +341,7 @@ fn each_failure_of_an_incident_has_its_own_report() {
 #[test]
 fn page_of_a_minute_comes_first_with_its_end() {
     let mut records = history();
-    let first = |records: &[_]| why(&"03:32".parse().unwrap(), records, ReadFrom::START).lines.remove(0);
+    let first = |records: &[_]| why("03:32", records).lines.remove(0);
     let page = first(&records);
     assert!(page.starts_with("page at 2026-11-22 03:32:00") && page.contains(", not over yet: "), "{page}");
     let (mut index, mut end) = records.last().unwrap().clone();
@@ -361,15 +357,12 @@ fn page_of_a_minute_comes_first_with_its_end() {
 #[test]
 fn why_about_an_unknown_subject_finds_no_record() {
     for question in ["payments-3", "b9", "inc-99", "why not b9", "why b3 orders-7"] {
-        let answer = why(&question.parse().unwrap(), &history(), ReadFrom::START);
+        let answer = why(question, &history());
         assert!(answer.lines.iter().all(|line| line.starts_with("no record")), "{question}: {:?}", answer.lines);
     }
-    assert_eq!(why(&"b9".parse().unwrap(), &history(), ReadFrom::START).found, AnswerFound::No);
-    assert_eq!(why(&"b1".parse().unwrap(), &[], ReadFrom::START).found, AnswerFound::No);
-    assert_eq!(
-        why(&"03:12".parse().unwrap(), &[], ReadFrom::START).lines,
-        ["no record is from 03:12:00 UTC or earlier"]
-    );
+    assert_eq!(why("b9", &history()).found, AnswerFound::No);
+    assert_eq!(why("b1", &[]).found, AnswerFound::No);
+    assert_eq!(why("03:12", &[]).lines, ["no record is from 03:12:00 UTC or earlier"]);
 }
 
 /// Returns the audit log with a failback after the first incident.
@@ -393,7 +386,7 @@ fn with_failback() -> Vec<(RecordIndex, Record)> {
 
 #[test]
 fn why_after_a_failback_names_the_restored_replica_order() {
-    let explanation = why(&"orders-7 details".parse().unwrap(), &with_failback(), ReadFrom::START);
+    let explanation = why("orders-7 details", &with_failback());
     shows(
         &OperatorResponse::Explained(explanation),
         expect![[r#"
@@ -410,21 +403,21 @@ fn why_after_a_failback_names_the_restored_replica_order() {
 #[test]
 fn why_claims_nothing_about_records_that_were_not_read() {
     let records: Vec<_> = history().into_iter().skip(13).collect();
-    let told = |read| why(&"03:40".parse().unwrap(), &records, read).lines.join("\n");
+    let told = |read| super::why(&"03:40".parse().unwrap(), &records, read, DEFAULT_SESSION_TIMEOUT).lines.join("\n");
     assert!(told(ReadFrom::START).contains("no incident was open, because no majority of the nodes saw a failure"));
     let cut = told(ReadFrom::from(Some(RecordIndex(14))));
     assert!(!cut.contains("no incident was open"), "{cut}");
     assert!(cut.contains("records before 14 were not read"), "{cut}");
 }
 
-/// Answers a question about a cluster with Kafka's default settings.
-fn why(question: &WhyQuestion, records: &[(RecordIndex, Record)], read: ReadFrom) -> Explanation {
-    super::why(question, records, read, DEFAULT_SESSION_TIMEOUT)
+/// Answers a question from a whole audit log, for a cluster with Kafka's default settings.
+fn why(question: &str, records: &[(RecordIndex, Record)]) -> Explanation {
+    super::why(&question.parse().unwrap(), records, ReadFrom::START, DEFAULT_SESSION_TIMEOUT)
 }
 
 /// Compares the answer from the fixture's records with `expected`.
 fn asks(question: &str, expected: Expect) {
-    let explanation = why(&format!("{question} details").parse().unwrap(), &history(), ReadFrom::START);
+    let explanation = why(&format!("{question} details"), &history());
     shows(&OperatorResponse::Explained(explanation), expected);
 }
 

@@ -10,10 +10,8 @@ use crate::render::{Colour, Style, answer};
 use tanist_model::finding::FindingKind;
 use tanist_model::fixture::{PLAN, alert, b};
 use tanist_model::ids::{ClusterId, ControllerId, Digest, IncidentId, NodeId, Rack, RecordIndex, Term};
-use tanist_model::maintenance::Maintenances;
 use tanist_model::observation::{MetadataLagState, ProbeError, ProbeKind, Reachability};
 use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::impact::PartitionsAtRisk;
 use tanist_model::operator::view::{
     AuditHead, BrokerView, FailbackView, IncidentState, IncidentView, Mode, NodeView, ObservationView, PauseView,
     PlanState, PlanSummary, Quorum, StatusView, UnavailableProbe,
@@ -21,7 +19,6 @@ use tanist_model::operator::view::{
 use tanist_model::record::{Inaction, NoPlan, OutcomeStatus};
 use tanist_model::ruling::Objection;
 use tanist_model::snapshot::MissingData;
-use tanist_model::tanist_setting::ChangedSettings;
 use tanist_model::time::LogTime;
 use tanist_model::topology::BrokerState;
 
@@ -115,7 +112,6 @@ fn status_begins_with_a_lost_majority_and_a_pause() {
         brokers: vec![],
         incidents: vec![],
         plans: vec![],
-        changes: vec![],
         alerts: vec![],
         missing: BTreeSet::new(),
         problems: vec!["Kafka answers with another cluster's id: set node.cluster".to_owned()],
@@ -151,7 +147,6 @@ fn status_says_how_to_get_missing_data() {
         missing: BTreeSet::from([MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer)]),
         incidents: vec![],
         plans: vec![],
-        changes: vec![],
         alerts: vec![],
         ..status()
     };
@@ -225,18 +220,11 @@ fn status() -> StatusView {
     let dead = seen(Reachability::Refused, MetadataLagState::Missing);
     StatusView {
         now_wall_ms: 1_795_318_320_000,
-        impacts: Vec::new(),
-        at_risk: PartitionsAtRisk::default(),
-        works_again_for: None,
         node: NodeId(1),
         cluster: Some(ClusterId("MkU3OEVBNTcwNTJENDM2Qg".to_owned())),
         leader: Some(NodeId(1)),
         term: Term(7),
-        quorum: Quorum::Present,
         mode: Mode::Auto,
-        settings: ChangedSettings::new(),
-        paused: None,
-        maintenance: Maintenances::new(),
         policy: Digest([0x0c; 32]),
         nodes: vec![
             node(1, Some(Duration::ZERO), Some(0)),
@@ -259,11 +247,9 @@ fn status() -> StatusView {
             failback: None,
         }],
         plans: vec![PlanSummary { digest: PLAN, incident: IncidentId(4), state: PlanState::InFlight }],
-        changes: vec![],
         alerts: vec![alert()],
         audit: AuditHead { index: RecordIndex(12), hash: None, at: LogTime(127_041) },
-        unavailable_probes: BTreeSet::new(),
         missing: BTreeSet::from([MissingData::Report(NodeId(3)), MissingData::LogEnds(b(1))]),
-        problems: vec![],
+        ..StatusView::empty()
     }
 }
