@@ -16,7 +16,7 @@ pub(super) async fn page(site: &Site) -> Result<Page, Problem> {
     };
     let headline = if view.disks.is_empty() {
         let count = view.topics.len().saturating_add(usize::try_from(view.more_topics).unwrap_or_default());
-        format!("The cluster has {}.", render::count(count, "topic"))
+        format!("The cluster has {}.", render::count_text(count, "topic"))
     } else {
         render::capacity_headline(&view)
     };
@@ -25,10 +25,7 @@ pub(super) async fn page(site: &Site) -> Result<Page, Problem> {
     let parts = vec![
         parts::verdict(sign, &headline, ""),
         html! { section.part id="topics" { (topics(&view)) } },
-        html! { section.part id="disks" { @if !view.disks.is_empty() {
-            header { div { h2 { "Disks" } " " p { "Kafka stops using a disk that is full." } } }
-            (disks(&view.disks.iter().collect::<Vec<_>>()))
-        } } },
+        disks(&view.disks),
     ];
     Ok(Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Topics, parts })
 }
@@ -50,7 +47,7 @@ fn topics(view: &CapacityView) -> Markup {
             } }
             tbody { @for topic in &view.topics { (row(topic)) } }
         }
-        @if 0 < view.more_topics { p.soft { "and " (render::count(view.more_topics, "smaller topic")) } }
+        @if 0 < view.more_topics { p.soft { "and " (render::count_text(view.more_topics, "smaller topic")) } }
     }
 }
 
@@ -66,8 +63,9 @@ fn row(topic: &TopicSize) -> Markup {
     }
 }
 
-pub(super) fn disks(disks: &[&DiskView]) -> Markup {
-    html! {
+pub(super) fn disks(disks: &[DiskView]) -> Markup {
+    html! { section.part id="disks" { @if !disks.is_empty() {
+        (parts::heading("Disks", "Kafka stops using a disk that is full."))
         table.table {
             thead { tr {
                 th scope="col" { "Broker" } th scope="col" { "Used" }
@@ -85,5 +83,5 @@ pub(super) fn disks(disks: &[&DiskView]) -> Markup {
                 }
             } }
         }
-    }
+    } } }
 }

@@ -12,9 +12,8 @@ use tanist_model::record::Inaction;
 use tanist_model::snapshot::MissingData;
 
 use super::alerts::LOST_RECORDS;
-use super::alerts::capitalized;
 use super::change_status::open_change;
-use super::formatting::{TopicNames, count_text, duration_text, join_and, time_text};
+use super::formatting::{TopicNames, capitalized, count_text, duration_text, join_and, time_text};
 use super::impact::{impact_advice, impact_headline, impact_reason, impact_text};
 use super::risks::{have, partitions, refuse, total};
 use super::sentences;
@@ -142,20 +141,11 @@ fn next_failure(forecast: &FailureForecast) -> String {
         FailureTarget::Rack(rack) => format!("rack {}", rack.0),
     }));
     let FailureForecast { offline, under_min_isr, .. } = forecast;
-    if 0 < total(offline) && 0 < total(under_min_isr) {
-        let refusing = format!("{} {}", partitions(under_min_isr), refuse(under_min_isr));
-        format!(
-            "If {failed} fails now, {} {} no leader, and {refusing} writes with acks=all.",
-            partitions(offline),
-            have(offline)
-        )
-    } else if 0 < total(offline) {
-        format!("If {failed} fails now, {} {} no leader.", partitions(offline), have(offline))
-    } else if 0 < total(under_min_isr) {
-        format!("If {failed} fails now, {} {} writes with acks=all.", partitions(under_min_isr), refuse(under_min_isr))
-    } else {
-        String::new()
-    }
+    let leaderless = (0 < total(offline)).then(|| format!("{} {} no leader", partitions(offline), have(offline)));
+    let refusing = (0 < total(under_min_isr))
+        .then(|| format!("{} {} writes with acks=all", partitions(under_min_isr), refuse(under_min_isr)));
+    let effects: Vec<String> = leaderless.into_iter().chain(refusing).collect();
+    if effects.is_empty() { String::new() } else { format!("If {failed} fails now, {}.", effects.join(", and ")) }
 }
 
 fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
@@ -215,8 +205,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use tanist_model::ids::BrokerId;
-    use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
+    use tanist_model::operator::impact::{Availability, BrokerTrouble};
 
     fn lines(overview: &Overview) -> String {
         [&overview.headline, &overview.more].into_iter().chain(&overview.to_do).cloned().collect::<Vec<_>>().join("|")
