@@ -3,10 +3,11 @@
 //! The sender does not have to be a member: a node that lags may not know the current leader yet. The TLS connection
 //! decides which nodes may send messages.
 
+use super::convert;
+use super::log::MemLog;
 use super::members;
 use super::start::SnapshotData;
 use super::wire::{self, EntryKind, MessageKind, RaftPeerMessage};
-use super::{convert, log::MemLog};
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
 /// Higher indexes and terms are refused, because raft-rs adds to them without checking for overflow. At a million
@@ -73,9 +74,7 @@ pub(super) fn check(raft: &raft::Raft<MemLog>, from: NodeId, message: &RaftPeerM
         MessageKind::Append => check_entries(message),
         MessageKind::Heartbeat => check_commit(raft, message),
         MessageKind::AppendResponse => check_acknowledgement(raft, message),
-        MessageKind::Snapshot => {
-            message.snapshot.as_ref().map_or(Err(Rejected::Snapshot), |s| check_snapshot(message, s))
-        }
+        MessageKind::Snapshot => check_snapshot(message),
         MessageKind::TimeoutNow => check_leader(raft, message),
         MessageKind::RequestVote | MessageKind::RequestPreVote if message.log_term > message.term => {
             Err(Rejected::Number)
@@ -141,7 +140,8 @@ fn check_acknowledgement(raft: &raft::Raft<MemLog>, message: &RaftPeerMessage) -
     Ok(())
 }
 
-fn check_snapshot(message: &RaftPeerMessage, snapshot: &wire::Snapshot) -> Result<(), Rejected> {
+fn check_snapshot(message: &RaftPeerMessage) -> Result<(), Rejected> {
+    let snapshot = message.snapshot.as_ref().ok_or(Rejected::Snapshot)?;
     let SnapshotData { index, term, members, state: _ } = convert::snapshot_from_wire(snapshot.clone());
     let ids_in_message = snapshot.members.as_ref().map_or(0, |wire| {
         [&wire.voters, &wire.learners, &wire.voters_outgoing, &wire.learners_next].map(Vec::len).into_iter().sum()

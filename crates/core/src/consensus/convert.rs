@@ -1,7 +1,7 @@
 //! Converts between prost messages, raft-rs's own types and Tanist's types, without validation.
 
 use bytes::Bytes;
-use raft::eraftpb;
+use raft::eraftpb::{self, MessageType};
 
 use super::io::{HardState, LogEntry};
 use super::members::Members;
@@ -9,10 +9,25 @@ use super::start::SnapshotData;
 use super::wire::{self, EntryKind, MessageKind, RaftPeerMessage};
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
+/// The kinds of messages that nodes send each other. The other kinds of raft-rs never leave a node.
+const MESSAGE_KINDS: [(MessageKind, MessageType); 10] = [
+    (MessageKind::Append, MessageType::MsgAppend),
+    (MessageKind::AppendResponse, MessageType::MsgAppendResponse),
+    (MessageKind::RequestVote, MessageType::MsgRequestVote),
+    (MessageKind::RequestVoteResponse, MessageType::MsgRequestVoteResponse),
+    (MessageKind::Snapshot, MessageType::MsgSnapshot),
+    (MessageKind::Heartbeat, MessageType::MsgHeartbeat),
+    (MessageKind::HeartbeatResponse, MessageType::MsgHeartbeatResponse),
+    (MessageKind::TimeoutNow, MessageType::MsgTimeoutNow),
+    (MessageKind::RequestPreVote, MessageType::MsgRequestPreVote),
+    (MessageKind::RequestPreVoteResponse, MessageType::MsgRequestPreVoteResponse),
+];
+
 /// Converts a validated message for raft-rs. Returns `None` if its kind is unspecified.
 pub(super) fn message_to_raft(message: RaftPeerMessage) -> Option<eraftpb::Message> {
+    let (_, kind) = MESSAGE_KINDS.into_iter().find(|(kind, _)| *kind == message.kind())?;
     let mut converted = eraftpb::Message::default();
-    converted.set_msg_type(kind_to_raft(message.kind())?);
+    converted.set_msg_type(kind);
     converted.to = message.to;
     converted.from = message.from;
     converted.term = message.term;
@@ -35,7 +50,7 @@ pub(super) fn message_to_raft(message: RaftPeerMessage) -> Option<eraftpb::Messa
 
 /// Converts a message from raft-rs. Returns `None` for kinds that never leave a node.
 pub(super) fn message_from_raft(message: eraftpb::Message) -> Option<RaftPeerMessage> {
-    let kind = kind_from_raft(message.get_msg_type())?;
+    let (kind, _) = MESSAGE_KINDS.into_iter().find(|(_, kind)| *kind == message.get_msg_type())?;
     let snapshot =
         (kind == MessageKind::Snapshot).then(|| snapshot_to_wire(snapshot_from_raft(message.get_snapshot())));
     Some(RaftPeerMessage {
@@ -52,48 +67,6 @@ pub(super) fn message_from_raft(message: eraftpb::Message) -> Option<RaftPeerMes
         reject_hint: message.reject_hint,
         transfer: message.context.as_ref() == raft::CAMPAIGN_TRANSFER,
         entries: message.get_entries().iter().map(|entry| entry_to_wire(entry_from_raft(entry))).collect(),
-    })
-}
-
-fn kind_to_raft(kind: MessageKind) -> Option<eraftpb::MessageType> {
-    use eraftpb::MessageType as Raft;
-    Some(match kind {
-        MessageKind::Unspecified => return None,
-        MessageKind::Append => Raft::MsgAppend,
-        MessageKind::AppendResponse => Raft::MsgAppendResponse,
-        MessageKind::RequestVote => Raft::MsgRequestVote,
-        MessageKind::RequestVoteResponse => Raft::MsgRequestVoteResponse,
-        MessageKind::Snapshot => Raft::MsgSnapshot,
-        MessageKind::Heartbeat => Raft::MsgHeartbeat,
-        MessageKind::HeartbeatResponse => Raft::MsgHeartbeatResponse,
-        MessageKind::TimeoutNow => Raft::MsgTimeoutNow,
-        MessageKind::RequestPreVote => Raft::MsgRequestPreVote,
-        MessageKind::RequestPreVoteResponse => Raft::MsgRequestPreVoteResponse,
-    })
-}
-
-fn kind_from_raft(kind: eraftpb::MessageType) -> Option<MessageKind> {
-    use eraftpb::MessageType as Raft;
-    Some(match kind {
-        Raft::MsgAppend => MessageKind::Append,
-        Raft::MsgAppendResponse => MessageKind::AppendResponse,
-        Raft::MsgRequestVote => MessageKind::RequestVote,
-        Raft::MsgRequestVoteResponse => MessageKind::RequestVoteResponse,
-        Raft::MsgSnapshot => MessageKind::Snapshot,
-        Raft::MsgHeartbeat => MessageKind::Heartbeat,
-        Raft::MsgHeartbeatResponse => MessageKind::HeartbeatResponse,
-        Raft::MsgTimeoutNow => MessageKind::TimeoutNow,
-        Raft::MsgRequestPreVote => MessageKind::RequestPreVote,
-        Raft::MsgRequestPreVoteResponse => MessageKind::RequestPreVoteResponse,
-        Raft::MsgHup
-        | Raft::MsgBeat
-        | Raft::MsgPropose
-        | Raft::MsgUnreachable
-        | Raft::MsgSnapStatus
-        | Raft::MsgCheckQuorum
-        | Raft::MsgTransferLeader
-        | Raft::MsgReadIndex
-        | Raft::MsgReadIndexResp => return None,
     })
 }
 
@@ -130,12 +103,13 @@ fn entry_to_wire(entry: LogEntry) -> wire::LogEntry {
     wire::LogEntry { kind: i32::from(entry.kind), term: entry.term.0, index: entry.index.0, data: entry.bytes }
 }
 
+/// Converts a node ID from raft-rs, which uses 0 for "none".
+pub(super) fn node_from_raft(id: u64) -> Option<NodeId> {
+    (id != raft::INVALID_ID).then_some(NodeId(id))
+}
+
 pub(super) fn hard_state_from_raft(state: &eraftpb::HardState) -> HardState {
-    HardState {
-        term: Term(state.term),
-        vote: (state.vote != raft::INVALID_ID).then_some(NodeId(state.vote)),
-        commit: RaftIndex(state.commit),
-    }
+    HardState { term: Term(state.term), vote: node_from_raft(state.vote), commit: RaftIndex(state.commit) }
 }
 
 pub(super) fn hard_state_to_raft(state: &HardState) -> eraftpb::HardState {
@@ -169,7 +143,7 @@ pub(super) fn members_from_raft(state: &eraftpb::ConfState) -> Members {
     }
 }
 
-pub(super) fn members_to_wire(members: &Members) -> wire::Members {
+fn members_to_wire(members: &Members) -> wire::Members {
     let ids = |set: &std::collections::BTreeSet<NodeId>| set.iter().map(|node| node.0).collect();
     wire::Members {
         voters: ids(&members.voters),
@@ -180,7 +154,7 @@ pub(super) fn members_to_wire(members: &Members) -> wire::Members {
     }
 }
 
-pub(super) fn members_from_wire(members: &wire::Members) -> Members {
+fn members_from_wire(members: &wire::Members) -> Members {
     let ids = |list: &[u64]| list.iter().copied().map(NodeId).collect();
     Members {
         voters: ids(&members.voters),
@@ -210,14 +184,10 @@ pub fn snapshot_from_wire(snapshot: wire::Snapshot) -> SnapshotData {
 }
 
 pub(super) fn snapshot_to_raft(snapshot: &SnapshotData) -> eraftpb::Snapshot {
-    let mut metadata = eraftpb::SnapshotMetadata {
-        index: snapshot.index.0,
-        term: snapshot.term.0,
-        ..eraftpb::SnapshotMetadata::default()
-    };
-    metadata.set_conf_state(members_to_raft(&snapshot.members));
     let mut converted = eraftpb::Snapshot::default();
-    converted.set_metadata(metadata);
+    let metadata = converted.mut_metadata();
+    (metadata.index, metadata.term) = (snapshot.index.0, snapshot.term.0);
+    metadata.set_conf_state(members_to_raft(&snapshot.members));
     converted.data = snapshot.state.clone();
     converted
 }

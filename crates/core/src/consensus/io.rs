@@ -60,7 +60,7 @@ impl RaftProposal {
 }
 
 /// Identifies a [`Persist`]. Each one has the next number.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct PersistToken(pub u64);
 
 /// An action for the caller. Carry out outputs in the given order.
@@ -96,7 +96,7 @@ pub enum Output {
     Faulted(PeerFault),
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub struct Persist {
     pub token: PersistToken,
     /// Term, vote and commit index, if they have changed.

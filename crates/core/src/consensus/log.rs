@@ -29,15 +29,9 @@ impl MemLog {
         hard_state: HardState,
         snapshot: SnapshotData,
         compacted_to: LogPosition,
-        entries: impl IntoIterator<Item = Entry>,
+        entries: VecDeque<Entry>,
     ) -> Self {
-        Self {
-            hard_state,
-            snapshot,
-            compacted_to,
-            entries: entries.into_iter().collect(),
-            newer_snapshot_wanted: Cell::new(false),
-        }
+        Self { hard_state, snapshot, compacted_to, entries, newer_snapshot_wanted: Cell::new(false) }
     }
 
     pub(super) fn newest_snapshot(&self) -> &SnapshotData {
@@ -119,10 +113,8 @@ pub(super) fn size_of_entry(entry: &Entry) -> u64 {
 impl Storage for MemLog {
     fn initial_state(&self) -> raft::Result<RaftState> {
         // raft-rs starts at the snapshot and applies all later member changes again.
-        Ok(RaftState::new(
-            convert::hard_state_to_raft(&self.hard_state),
-            convert::members_to_raft(&self.snapshot.members),
-        ))
+        let members = convert::members_to_raft(&self.snapshot.members);
+        Ok(RaftState::new(convert::hard_state_to_raft(&self.hard_state), members))
     }
 
     fn entries(
@@ -176,24 +168,19 @@ impl Storage for MemLog {
 mod tests {
     use super::*;
     use crate::consensus::members::Members;
-    use tanist_model::ids::NodeId;
 
     fn entry(index: u64, term: u64) -> Entry {
         Entry { index, term, data: bytes::Bytes::from(vec![0; 72]), ..Entry::default() }
     }
 
     fn snapshot(index: u64, term: u64) -> SnapshotData {
-        SnapshotData {
-            index: RaftIndex(index),
-            term: Term(term),
-            members: Members::voters([NodeId(1), NodeId(2)]),
-            state: bytes::Bytes::new(),
-        }
+        let members = Members::voters([NodeId(1), NodeId(2)]);
+        SnapshotData { index: RaftIndex(index), term: Term(term), members, state: bytes::Bytes::new() }
     }
 
     fn log() -> MemLog {
         let compacted_to = LogPosition { index: RaftIndex(1), term: Term(1) };
-        MemLog::new(HardState::default(), snapshot(1, 1), compacted_to, (2..=11).map(|index| entry(index, 1)))
+        MemLog::new(HardState::default(), snapshot(1, 1), compacted_to, (2..=11).map(|index| entry(index, 1)).collect())
     }
 
     fn read(log: &MemLog, low: u64, high: u64) -> raft::Result<Vec<u64>> {

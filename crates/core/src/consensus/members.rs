@@ -11,7 +11,9 @@ use raft::eraftpb;
 use super::convert;
 use super::io::DropReason;
 use super::log::MemLog;
-use super::wire;
+use super::wire::MemberChanges;
+use super::wire::member_changes::single::Kind as SingleKind;
+use super::wire::member_changes::{Single, Transition};
 use tanist_model::ids::NodeId;
 
 /// Longer member lists are refused. The trio needs at most four voters and two learners.
@@ -41,11 +43,8 @@ impl Members {
     }
 
     pub fn all(&self) -> BTreeSet<NodeId> {
-        [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next]
-            .into_iter()
-            .flatten()
-            .copied()
-            .collect()
+        let groups = [&self.voters, &self.learners, &self.voters_outgoing, &self.learners_next];
+        groups.into_iter().flatten().copied().collect()
     }
 
     /// Checks the members for contradictions that would make raft-rs panic.
@@ -105,11 +104,8 @@ pub fn next_change(present: &Members, wanted: &BTreeSet<NodeId>) -> Option<Membe
 
 /// Encodes a change as the body of a log entry, if the leader can make this change now.
 pub(super) fn plan_change(raft: &raft::Raft<MemLog>, change: MemberChange) -> Result<Vec<u8>, DropReason> {
-    if raft.has_pending_conf() {
-        return Err(DropReason::ChangePending);
-    }
     let members = convert::members_from_raft(&raft.prs().conf().to_conf_state());
-    if !members.voters_outgoing.is_empty() {
+    if raft.has_pending_conf() || !members.voters_outgoing.is_empty() {
         return Err(DropReason::ChangePending);
     }
     let singles = match change {
@@ -143,32 +139,27 @@ pub(super) fn plan_change(raft: &raft::Raft<MemLog>, change: MemberChange) -> Re
     Ok(encode(&singles))
 }
 
-use wire::member_changes::single::Kind as SingleKind;
-
 /// raft-rs panics if a leader has removed itself and then writes its next entry.
 fn refuse_self(raft: &raft::Raft<MemLog>, node: NodeId) -> Result<(), DropReason> {
     if node.0 == raft.id { Err(DropReason::WouldRemoveLeader) } else { Ok(()) }
 }
 
 fn encode(singles: &[(SingleKind, NodeId)]) -> Vec<u8> {
-    let changes = singles
-        .iter()
-        .map(|(kind, node)| wire::member_changes::Single { kind: i32::from(*kind), node_id: node.0 })
-        .collect();
-    wire::MemberChanges { transition: i32::from(wire::member_changes::Transition::Auto), changes }.encode_to_vec()
+    let changes = singles.iter().map(|(kind, node)| Single { kind: i32::from(*kind), node_id: node.0 }).collect();
+    MemberChanges { transition: i32::from(Transition::Auto), changes }.encode_to_vec()
 }
 
 /// Decodes the body of a log entry of kind `Members`. Returns `None` if it is invalid.
 pub(super) fn decode(body: &[u8]) -> Option<eraftpb::ConfChangeV2> {
-    let changes = wire::MemberChanges::decode(body).ok()?;
+    let changes = MemberChanges::decode(body).ok()?;
     if changes.changes.len() > MEMBERS_MAX {
         return None;
     }
     let mut decoded = eraftpb::ConfChangeV2::default();
-    decoded.set_transition(match wire::member_changes::Transition::try_from(changes.transition).ok()? {
-        wire::member_changes::Transition::Auto => eraftpb::ConfChangeTransition::Auto,
-        wire::member_changes::Transition::Implicit => eraftpb::ConfChangeTransition::Implicit,
-        wire::member_changes::Transition::Explicit => eraftpb::ConfChangeTransition::Explicit,
+    decoded.set_transition(match Transition::try_from(changes.transition).ok()? {
+        Transition::Auto => eraftpb::ConfChangeTransition::Auto,
+        Transition::Implicit => eraftpb::ConfChangeTransition::Implicit,
+        Transition::Explicit => eraftpb::ConfChangeTransition::Explicit,
     });
     for change in changes.changes {
         if change.node_id == 0 {
@@ -189,17 +180,16 @@ pub(super) fn decode(body: &[u8]) -> Option<eraftpb::ConfChangeV2> {
 mod tests {
     use super::*;
 
+    fn set(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
     #[test]
     fn contradictory_members_are_refused() {
-        let set = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
         let trio = Members::voters([NodeId(1), NodeId(2), NodeId(3)]);
         assert_eq!(trio.check(), Ok(()));
-        let replacing = Members {
-            voters: set(&[1, 2, 4]),
-            voters_outgoing: set(&[1, 2, 3]),
-            auto_leave: true,
-            ..Members::default()
-        };
+        let voters_outgoing = set(&[1, 2, 3]);
+        let replacing = Members { voters: set(&[1, 2, 4]), voters_outgoing, auto_leave: true, ..Members::default() };
         assert_eq!(replacing.check(), Ok(()));
         for (members, error) in [
             (Members::default(), "there are no voters"),
@@ -215,7 +205,6 @@ mod tests {
 
     #[test]
     fn new_node_is_a_learner_before_it_replaces_a_voter() {
-        let set = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
         let (n3, n4, n5) = (NodeId(3), NodeId(4), NodeId(5));
         let trio = Members { voters: set(&[1, 2, 3]), ..Members::default() };
         let with = |learners: &[u64]| Members { learners: set(learners), ..trio.clone() };

@@ -20,7 +20,6 @@ pub mod io;
 pub mod log;
 pub mod members;
 mod peer;
-mod propose;
 mod ready;
 mod snapshots;
 mod start;

@@ -10,9 +10,9 @@ use raft::{RawNode, StateRole, eraftpb};
 use super::check::{self, Rejected};
 use super::convert;
 use super::election::ElectionTimer;
-use super::io::{DropReason, Input, Leadership, Output, PeerFault, PersistToken, RaftProposal, RaftRole};
+use super::io::{DropReason, Input, Leadership, Output, PeerFault, RaftProposal, RaftRole};
 use super::log::MemLog;
-use super::members::Members;
+use super::members::{MemberChange, Members, plan_change};
 use super::ready::PendingWrite;
 use super::start::{PeerOptions, RecoveredState, StartError};
 use super::wire::{MessageKind, RaftPeerMessage};
@@ -35,7 +35,7 @@ pub struct Peer {
     pub(super) snapshots_in_flight: BTreeMap<NodeId, usize>,
     pub(super) log_growth: LogGrowth,
     leadership: Leadership,
-    last_token: u64,
+    pub(super) last_token: u64,
     /// Up to where this peer has asked the store to delete the log.
     pub(super) compaction_requested: RaftIndex,
     fault: Option<PeerFault>,
@@ -75,12 +75,8 @@ impl Peer {
         let RecoveredState { hard_state, snapshot, compacted_to, entries } = recovered;
         let applied = snapshot.index;
         // Entries of an unspecified kind have been refused above, so none is left out here.
-        let log = MemLog::new(
-            hard_state,
-            snapshot.clone(),
-            compacted_to,
-            entries.into_iter().filter_map(convert::entry_to_raft),
-        );
+        let entries = entries.into_iter().filter_map(convert::entry_to_raft).collect();
+        let log = MemLog::new(hard_state, snapshot.clone(), compacted_to, entries);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&options.to_raft(applied), log, &logger)
             .map_err(|error| StartError::Raft(error.to_string()))?;
@@ -217,7 +213,10 @@ impl Peer {
                 self.raw.report_unreachable(node.0);
                 self.report_lost_snapshot(node);
             }
-            Input::ChangeMembers { token, change } => self.change_members(token, change),
+            Input::ChangeMembers { token, change } => {
+                let appended = self.append_member_change(change);
+                self.answer_proposal(token, appended);
+            }
             Input::TransferLeadership { to } => {
                 // On a follower, raft-rs would forward the request to the leader.
                 if self.raw.raft.state == StateRole::Leader {
@@ -261,9 +260,51 @@ impl Peer {
         }
     }
 
-    pub(super) fn next_token(&mut self) -> PersistToken {
-        self.last_token = self.last_token.saturating_add(1);
-        PersistToken(self.last_token)
+    fn propose(&mut self, RaftProposal { token, bytes }: RaftProposal) {
+        let appended = self.append_record(&bytes);
+        self.answer_proposal(token, appended);
+    }
+
+    fn append_record(&mut self, bytes: &[u8]) -> Result<(), DropReason> {
+        if bytes.is_empty() {
+            return Err(DropReason::Empty);
+        }
+        if self.options.record_bytes_max < bytes.len() {
+            return Err(DropReason::TooLarge);
+        }
+        self.check_leads()?;
+        self.raw.propose(Vec::new(), bytes.to_vec()).map_err(|_| DropReason::Overloaded)
+    }
+
+    fn append_member_change(&mut self, change: MemberChange) -> Result<(), DropReason> {
+        self.check_leads()?;
+        let mut entry = eraftpb::Entry::default();
+        entry.set_entry_type(eraftpb::EntryType::EntryConfChangeV2);
+        entry.data = plan_change(&self.raw.raft, change)?.into();
+        let mut request = eraftpb::Message::default();
+        request.set_msg_type(eraftpb::MessageType::MsgPropose);
+        request.from = self.options.id.0;
+        request.set_entries(vec![entry].into());
+        self.raw.raft.step(request).map_err(|_| DropReason::Overloaded)
+    }
+
+    /// Only the leader accepts proposals. On a follower, raft-rs would forward them without reporting the outcome.
+    fn check_leads(&self) -> Result<(), DropReason> {
+        let raft = &self.raw.raft;
+        if raft.state != StateRole::Leader {
+            return Err(DropReason::NotLeader(convert::node_from_raft(raft.leader_id)));
+        }
+        if raft.lead_transferee.is_some() { Err(DropReason::LeadershipTransferring) } else { Ok(()) }
+    }
+
+    /// Reports that the proposal with this token is the last entry of the log now, or why it was dropped.
+    fn answer_proposal(&mut self, token: u64, appended: Result<(), DropReason>) {
+        if let Err(why) = appended {
+            return self.outputs.push(Output::Dropped { token, why });
+        }
+        let (index, term) = (RaftIndex(self.raw.raft.raft_log.last_index()), Term(self.raw.raft.term));
+        self.proposals.insert(index, (term, token));
+        self.outputs.push(Output::Proposed { token, index, term });
     }
 
     pub(super) fn send(&mut self, messages: Vec<eraftpb::Message>) {
@@ -286,7 +327,7 @@ impl Peer {
             StateRole::Candidate | StateRole::PreCandidate => RaftRole::Candidate,
             StateRole::Follower => RaftRole::Follower,
         };
-        let leadership = Leadership { term: Term(raft.term), leader: leader_id(raft.leader_id), role };
+        let leadership = Leadership { term: Term(raft.term), leader: convert::node_from_raft(raft.leader_id), role };
         if leadership != self.leadership {
             self.leadership = leadership;
             self.outputs.push(Output::LeadershipChanged(leadership));
@@ -299,9 +340,4 @@ fn heartbeat_from(input: &Input) -> Option<(NodeId, MessageKind)> {
     let Input::Message { from, message } = input else { return None };
     let kind = message.kind();
     matches!(kind, MessageKind::Heartbeat | MessageKind::HeartbeatResponse).then_some((*from, kind))
-}
-
-/// Converts a node ID from raft-rs, which uses 0 for "none".
-pub(super) fn leader_id(id: u64) -> Option<NodeId> {
-    (id != raft::INVALID_ID).then_some(NodeId(id))
 }

@@ -17,22 +17,16 @@ use tanist_model::ids::{RaftIndex, Term};
 /// A disk write that is not finished, and what follows it.
 pub(super) struct PendingWrite {
     token: PersistToken,
+    /// `None` for a write that raft-rs did not ask for, such as a snapshot or a compaction.
     ready_batch: Option<ReadyBatch>,
 }
 
 /// The part of a raft-rs `Ready` that waits for its disk write.
-struct ReadyBatch {
+pub(super) struct ReadyBatch {
     ready: Ready,
     messages: Vec<eraftpb::Message>,
     committed: Vec<eraftpb::Entry>,
     installed: Option<SnapshotData>,
-}
-
-impl PendingWrite {
-    /// A write that raft-rs did not ask for, such as a snapshot or a compaction.
-    pub(super) fn without_ready(token: PersistToken) -> Self {
-        Self { token, ready_batch: None }
-    }
 }
 
 impl Peer {
@@ -67,16 +61,17 @@ impl Peer {
             self.finish_ready(batch);
             return;
         }
-        let token = self.next_token();
-        self.outputs.push(Output::Persist(Persist {
-            token,
-            hard_state,
-            entries: entries.iter().map(convert::entry_from_raft).collect(),
-            snapshot: installed.map(SnapshotWrite::Received),
-            compact_up_to: None,
-            must_sync,
-        }));
-        self.pending_write = Some(PendingWrite { token, ready_batch: Some(batch) });
+        let entries = entries.iter().map(convert::entry_from_raft).collect();
+        let snapshot = installed.map(SnapshotWrite::Received);
+        self.begin_write(Persist { hard_state, entries, snapshot, must_sync, ..Persist::default() }, Some(batch));
+    }
+
+    /// Gives a disk write the next token and outputs it. Other inputs wait until it has finished.
+    pub(super) fn begin_write(&mut self, write: Persist, ready_batch: Option<ReadyBatch>) {
+        self.last_token = self.last_token.saturating_add(1);
+        let token = PersistToken(self.last_token);
+        self.outputs.push(Output::Persist(Persist { token, ..write }));
+        self.pending_write = Some(PendingWrite { token, ready_batch });
     }
 
     /// Continues after a disk write. Ignores the token of a write that is no longer pending.
@@ -105,11 +100,8 @@ impl Peer {
         self.applied = snapshot.index;
         self.members_since.clear();
         self.log_growth = LogGrowth::default();
-        let covered: Vec<RaftIndex> = self.proposals.range(..=snapshot.index).map(|(index, _)| *index).collect();
-        for index in covered {
-            if let Some((_, token)) = self.proposals.remove(&index) {
-                self.outputs.push(Output::Dropped { token, why: DropReason::OutcomeUnknown });
-            }
+        for (_, (_, token)) in self.proposals.extract_if(..=snapshot.index, |_, _| true) {
+            self.outputs.push(Output::Dropped { token, why: DropReason::OutcomeUnknown });
         }
         self.outputs.push(Output::InstallSnapshot { index: snapshot.index, state: snapshot.state });
         self.outputs.push(Output::MembersChanged(snapshot.members));

@@ -9,7 +9,6 @@ use raft::{ProgressState, SnapshotStatus};
 use super::convert;
 use super::io::{Output, Persist, SnapshotWrite};
 use super::peer::{LogGrowth, Peer};
-use super::ready::PendingWrite;
 use super::start::SnapshotData;
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
@@ -36,17 +35,10 @@ impl Peer {
         self.members_since.retain(|since, _| index < *since);
         self.log_growth = LogGrowth { entries: self.applied.0.saturating_sub(index.0), ..LogGrowth::default() };
         self.raw.mut_store().set_snapshot(snapshot.clone(), self.options.keep_bytes);
-        let token = self.next_token();
-        self.outputs.push(Output::Persist(Persist {
-            token,
-            // The snapshot proves that its index is committed, but the commit index on disk may be older.
-            hard_state: Some(convert::hard_state_from_raft(&self.raw.raft.hard_state())),
-            entries: Vec::new(),
-            snapshot: Some(SnapshotWrite::Own(snapshot)),
-            compact_up_to: None,
-            must_sync: true,
-        }));
-        self.pending_write = Some(PendingWrite::without_ready(token));
+        // The snapshot proves that its index is committed, but the commit index on disk may be older.
+        let hard_state = Some(convert::hard_state_from_raft(&self.raw.raft.hard_state()));
+        let snapshot = Some(SnapshotWrite::Own(snapshot));
+        self.begin_write(Persist { hard_state, snapshot, must_sync: true, ..Persist::default() }, None);
     }
 
     /// Deletes log entries from the disk, if the newest snapshot covers them and they are not after `up_to`. Keeps the
@@ -60,16 +52,7 @@ impl Peer {
             return;
         }
         self.compaction_requested = cut;
-        let token = self.next_token();
-        self.outputs.push(Output::Persist(Persist {
-            token,
-            hard_state: None,
-            entries: Vec::new(),
-            snapshot: None,
-            compact_up_to: Some(cut),
-            must_sync: false,
-        }));
-        self.pending_write = Some(PendingWrite::without_ready(token));
+        self.begin_write(Persist { compact_up_to: Some(cut), must_sync: false, ..Persist::default() }, None);
     }
 
     pub(super) fn request_snapshot(&mut self) {
@@ -82,15 +65,8 @@ impl Peer {
     /// Reports snapshots without progress as lost, so that raft-rs sends them again. Until then, raft-rs sends nothing
     /// else to the follower, and a connection can lose a snapshot unnoticed.
     pub(super) fn retry_lost_snapshots(&mut self) {
-        let awaits_snapshot = |progress: &raft::Progress| progress.state == ProgressState::Snapshot;
-        let receivers: BTreeSet<NodeId> = self
-            .raw
-            .raft
-            .prs()
-            .iter()
-            .filter(|(_, progress)| awaits_snapshot(progress))
-            .map(|(id, _)| NodeId(*id))
-            .collect();
+        let waiting = self.raw.raft.prs().iter().filter(|(_, progress)| progress.state == ProgressState::Snapshot);
+        let receivers: BTreeSet<NodeId> = waiting.map(|(id, _)| NodeId(*id)).collect();
         self.snapshots_in_flight.retain(|node, _| receivers.contains(node));
         let ticks_max = self.options.election_ticks.saturating_mul(SNAPSHOT_TIMEOUT_ELECTIONS);
         for node in receivers {

@@ -209,11 +209,8 @@ impl RecoveredState {
         if snapshot.index < self.compacted_to.index || last < snapshot.index {
             return Err(StartError::Gap { wanted: snapshot.index, found: last.min(self.compacted_to.index) });
         }
-        let log_term = self
-            .entries
-            .iter()
-            .find(|entry| entry.index == snapshot.index)
-            .map_or(self.compacted_to.term, |entry| entry.term);
+        let entry = self.entries.iter().find(|entry| entry.index == snapshot.index);
+        let log_term = entry.map_or(self.compacted_to.term, |entry| entry.term);
         if log_term != snapshot.term {
             return Err(StartError::SnapshotTerm { index: snapshot.index, log: log_term, snapshot: snapshot.term });
         }
@@ -275,14 +272,8 @@ mod tests {
 
     fn recovered() -> RecoveredState {
         let mut recovered = RecoveredState::bootstrap(Members::voters([NodeId(1), NodeId(2), NodeId(3)]));
-        recovered.entries = (2..=5)
-            .map(|index| LogEntry {
-                index: RaftIndex(index),
-                term: Term(2),
-                kind: EntryKind::Record,
-                bytes: Bytes::from_static(b"x"),
-            })
-            .collect();
+        let entry = |index| LogEntry { index, term: Term(2), kind: EntryKind::Record, bytes: Bytes::from_static(b"x") };
+        recovered.entries = (2..=5).map(RaftIndex).map(entry).collect();
         recovered.hard_state = HardState { term: Term(2), vote: Some(NodeId(1)), commit: RaftIndex(4) };
         recovered
     }
