@@ -41,7 +41,7 @@ impl<N: Network> StepSender<N> {
                     replicas: replicas.clone(),
                     settings: settings.clone(),
                 };
-                match self.send(request, &PeerPreference::any(), lease).await.map_err(change_error)? {
+                match self.send(request, &PeerPreference::default(), lease).await.map_err(change_error)? {
                     Reply::TopicCreated(topic) => Ok(step_status(&new_partitions(topic, 0, replicas.len()), &[])),
                     other => Err(ApplyError::Unanswered(format!("unexpected reply {other:?}"))),
                 }
@@ -51,7 +51,7 @@ impl<N: Network> StepSender<N> {
 
     async fn reassign(&self, changes: &[ReplicaChange], lease: SendLease) -> Result<StepStatus, ApplyError> {
         let topics = changes.iter().map(|change| change.partition.topic).collect();
-        let mut preference = PeerPreference::any();
+        let mut preference = PeerPreference::default();
         let topology = self.reread_partitions(&topics, &mut preference, lease).await?;
         let ongoing = self.ongoing_reassignments(&mut preference, lease).await?;
         let (mut ready, mut done, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
@@ -71,14 +71,9 @@ impl<N: Network> StepSender<N> {
                 partition: change.partition,
                 replicas: Some(change.to.clone()),
             };
-            let request = Request::Reassign {
-                reassignments: ready.iter().map(reassignment).collect(),
-                factor_change: if keeps_factor {
-                    ReplicationFactorChange::Forbidden
-                } else {
-                    ReplicationFactorChange::Allowed
-                },
-            };
+            let factor_change =
+                if keeps_factor { ReplicationFactorChange::Forbidden } else { ReplicationFactorChange::Allowed };
+            let request = Request::Reassign { reassignments: ready.iter().map(reassignment).collect(), factor_change };
             let refused = self.send_for_partitions(request, &preference, lease).await?;
             done.extend(accepted(ready.iter().map(|change| change.partition), &refused));
             skipped.extend(refused);
@@ -88,7 +83,7 @@ impl<N: Network> StepSender<N> {
 
     async fn cancel_reassignments(&self, wanted: &PartitionSet, lease: SendLease) -> Result<StepStatus, ApplyError> {
         let topics = wanted.iter().map(|id| id.topic).collect();
-        let mut preference = PeerPreference::any();
+        let mut preference = PeerPreference::default();
         // The client needs the names of the topics.
         self.reread_partitions(&topics, &mut preference, lease).await?;
         let ongoing = self.ongoing_reassignments(&mut preference, lease).await?;
@@ -103,13 +98,13 @@ impl<N: Network> StepSender<N> {
         Ok(step_status(&accepted(wanted.iter(), &refused), &refused))
     }
 
-    /// Changes all settings at once. If the controllers are not configured, each broker has to change its own.
+    /// Changes all settings at the same time, with one request for each broker and as few as possible for topics.
     async fn change_settings(&self, changes: &[SettingChange], lease: SendLease) -> Result<StepStatus, ApplyError> {
         let mut settings = NewSettings::new();
         for change in changes {
             settings.entry(change.owner).or_default().insert(change.name.clone(), change.to.clone());
         }
-        let mut preference = PeerPreference::any();
+        let mut preference = PeerPreference::default();
         let mut refused = BTreeSet::new();
         let topics: BTreeSet<TopicId> = settings.keys().filter_map(|owner| owner.topic()).collect();
         if !topics.is_empty() {
@@ -146,7 +141,7 @@ impl<N: Network> StepSender<N> {
         replicas: &[Vec<BrokerId>],
         lease: SendLease,
     ) -> Result<StepStatus, ApplyError> {
-        let mut preference = PeerPreference::any();
+        let mut preference = PeerPreference::default();
         let topology = self.reread_partitions(&BTreeSet::from([topic]), &mut preference, lease).await?;
         let count = topology.partitions_of(topic).count();
         let expected = usize::try_from(existing).unwrap_or(usize::MAX);
@@ -163,6 +158,7 @@ impl<N: Network> StepSender<N> {
     }
 }
 
+#[derive(Debug, PartialEq)]
 enum ReplicaState {
     AsPlanned,
     /// The partition has the new replicas or is getting them.
@@ -252,6 +248,7 @@ mod tests {
     use expect_test::expect;
     use kafka_protocol::ResponseError;
 
+    use super::ReplicaState::{AlreadyDone, AsPlanned, Changed};
     use super::*;
     use tanist_model::ids::LeaderEpoch;
     use tanist_model::topology::Partition;
@@ -263,7 +260,7 @@ mod tests {
     }
 
     /// Returns what becomes of a change from 1,2 to 1,3.
-    fn state(current: &[i32], ongoing: Option<([i32; 3], i32)>) -> &'static str {
+    fn state(current: &[i32], ongoing: Option<([i32; 3], i32)>) -> ReplicaState {
         let change = ReplicaChange { partition: PARTITION, from: ids(&[1, 2]), to: ids(&[1, 3]) };
         let partition = Partition {
             leader: Some(BrokerId(1)),
@@ -275,25 +272,19 @@ mod tests {
         };
         let fresh = Topology { partitions: [(PARTITION, partition)].into(), ..Topology::default() };
         let ongoing = ongoing.map(|(replicas, removing)| {
-            (
-                PARTITION,
-                OngoingReassignment { replicas: ids(&replicas), adding: Vec::new(), removing: ids(&[removing]) },
-            )
+            let (replicas, removing) = (ids(&replicas), ids(&[removing]));
+            (PARTITION, OngoingReassignment { replicas, adding: Vec::new(), removing })
         });
-        match replica_state(&change, &fresh, &ongoing.into_iter().collect()) {
-            ReplicaState::AsPlanned => "as planned",
-            ReplicaState::AlreadyDone => "already done",
-            ReplicaState::Changed => "changed",
-        }
+        replica_state(&change, &fresh, &ongoing.into_iter().collect())
     }
 
     #[test]
     fn only_partitions_with_the_planned_replicas_are_reassigned() {
-        assert_eq!(state(&[1, 2], None), "as planned");
-        assert_eq!(state(&[1, 3], None), "already done");
-        assert_eq!(state(&[2, 1], None), "changed", "a failover has changed the order");
-        assert_eq!(state(&[1, 3, 2], Some(([1, 3, 2], 2))), "already done", "the new replicas are being copied");
-        assert_eq!(state(&[1, 2], Some(([1, 4, 2], 2))), "changed", "another tool moves the partition");
+        assert_eq!(state(&[1, 2], None), AsPlanned);
+        assert_eq!(state(&[1, 3], None), AlreadyDone);
+        assert_eq!(state(&[2, 1], None), Changed, "a failover has changed the order");
+        assert_eq!(state(&[1, 3, 2], Some(([1, 3, 2], 2))), AlreadyDone, "the new replicas are being copied");
+        assert_eq!(state(&[1, 2], Some(([1, 4, 2], 2))), Changed, "another tool moves the partition");
     }
 
     #[test]

@@ -1,15 +1,18 @@
 //! What the tasks of one node know about the cluster. The lock is never held across an `await`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
 use futures::future::{AbortHandle, AbortRegistration};
+use futures::task::AtomicWaker;
 
 use super::peer_selector;
 use super::rate_limiter::RateLimiter;
 use super::timing::{PollIntervals, TakeoverPause};
-use super::wakeup::Wakeup;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
@@ -160,5 +163,34 @@ impl KnownCluster {
 
     pub(super) fn learn_reassigning(&self, partitions: BTreeSet<PartitionId>) {
         self.known().reassigning = Arc::new(partitions);
+    }
+}
+
+/// Wakes a task that waits for something to do. Only one task at a time may wait for it.
+#[derive(Debug, Default)]
+pub(super) struct Wakeup {
+    is_wanted: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl Wakeup {
+    /// Wakes the task, or lets it continue at once when it waits the next time.
+    pub(super) fn notify(&self) {
+        self.is_wanted.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+
+    /// Does not wake the task for earlier calls of [`Self::notify`].
+    pub(super) fn forget(&self) {
+        self.is_wanted.store(false, Ordering::Release);
+    }
+
+    /// Waits for [`Self::notify`]. Returns at once if that was called before.
+    pub(super) async fn notified(&self) {
+        poll_fn(|context| {
+            self.waker.register(context.waker());
+            if self.is_wanted.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
     }
 }

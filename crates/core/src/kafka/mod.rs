@@ -17,7 +17,6 @@ mod rate_limiter;
 mod request;
 mod step_sender;
 pub mod timing;
-mod wakeup;
 
 pub use client::Client;
 pub use network::{CallError, Cause, Network, Peer, Pong, Purpose};

@@ -1,6 +1,6 @@
 //! Selects the broker that gets the next request. Brokers that did not answer come last.
 //!
-//! Production and the simulator share these rules, because a stopped process still accepts connections.
+//! A connection proves nothing, because a stopped process still accepts connections.
 
 use super::timing::BROKERS_PER_QUERY;
 

@@ -1,7 +1,5 @@
 //! The last check before a step is sent: which brokers to ask, which partitions can still be changed, and what was
 //! done.
-//!
-//! The production actuator and the simulated one both use these functions.
 
 use std::collections::BTreeSet;
 
@@ -95,17 +93,11 @@ pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
                 MoveStatus::AlreadyDone => result.already_done.push(id),
                 MoveStatus::Changed => result.skipped.push((StepRefusal::Stale, id)),
                 MoveStatus::Ready { is_ordered } => {
-                    let replicas = moved.new_replicas.clone();
-                    let others = replicas.iter().copied().filter(|broker| *broker != moved.new_leader);
-                    let all = std::iter::once(moved.new_leader).chain(others);
+                    let (replicas, new_leader) = (moved.new_replicas.clone(), moved.new_leader);
+                    let others = replicas.iter().copied().filter(|broker| *broker != new_leader);
+                    let all = std::iter::once(new_leader).chain(others);
                     let in_sync = all.filter(|broker| partition.isr.contains(broker)).collect();
-                    result.ready.push(ReadyPartition {
-                        id,
-                        replicas,
-                        in_sync,
-                        new_leader: moved.new_leader,
-                        is_ordered,
-                    });
+                    result.ready.push(ReadyPartition { id, replicas, in_sync, new_leader, is_ordered });
                 }
             }
         }
@@ -134,9 +126,8 @@ fn classify_move(moved: &Move, action: &Action, partition: &Partition) -> MoveSt
     let is_as_planned = (is_ordered || partition.replicas == moved.old_replicas)
         && (partition.leader == moved.leader || already_leads || partition.leader.is_none());
     // Kafka would drop the broker from the replicas if their order stayed the same.
-    let can_remove = |broker| partition.isr.contains(&broker) && !is_ordered;
     let is_possible = match action {
-        Action::RemoveFromIsr { broker, .. } => can_remove(*broker),
+        Action::RemoveFromIsr { broker, .. } => partition.isr.contains(broker) && !is_ordered,
         _ => true,
     };
     if is_as_planned && is_clean && is_possible { MoveStatus::Ready { is_ordered } } else { MoveStatus::Changed }

@@ -84,8 +84,8 @@ pub(super) struct SendLease {
     until: Timestamp,
 }
 
-/// Which brokers to ask during a step.
-#[derive(Debug)]
+/// Which brokers to ask during a step. By default, any broker will do.
+#[derive(Debug, Default)]
 pub(super) struct PeerPreference {
     /// Brokers that lose leadership or replicas in this step. They are not asked.
     excluded: BTreeSet<BrokerId>,
@@ -480,12 +480,6 @@ impl<N: Network> StepSender<N> {
         }
         let remaining = lease.until.since(self.client.network.now());
         if remaining < REQUEST_TIMEOUT_MIN { Err(ApplyError::Expired) } else { Ok(remaining) }
-    }
-}
-
-impl PeerPreference {
-    pub(super) fn any() -> Self {
-        Self { excluded: BTreeSet::new(), responsive: Vec::new() }
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
+use super::error_of;
 use crate::kafka::timing::HEDGE_AFTER;
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use tanist_model::ids::BrokerId;
@@ -54,7 +55,7 @@ impl<N: Network> Client<N> {
                     reading.log_ends.retain(|id, _| brokers.contains(id));
                     return self.network.report(Fact::Quorum(reading)).await;
                 }
-                Some(Some(other)) => error = other.err().unwrap_or(ProbeError::Malformed),
+                Some(Some(other)) => error = error_of(other),
                 Some(None) => return self.report_error(None, ProbeKind::Quorum, error).await,
                 None => {}
             }

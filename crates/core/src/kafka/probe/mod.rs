@@ -17,6 +17,7 @@ use futures::future::Abortable;
 use super::client::Client;
 use super::network::Network;
 use super::peer_selector::rotation_offset;
+use super::request::Reply;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::{Fact, ProbeError, ProbeKind, ProbeRequest};
 use tanist_model::time::Timestamp;
@@ -77,4 +78,9 @@ impl<N: Network> Client<N> {
     async fn wait_for_next(&self, began: Timestamp, interval: Duration) {
         self.network.sleep(interval.saturating_sub(self.network.now().since(began))).await;
     }
+}
+
+/// Returns the error of a probe that did not get the expected reply.
+fn error_of(result: Result<Reply, ProbeError>) -> ProbeError {
+    result.err().unwrap_or(ProbeError::Malformed)
 }

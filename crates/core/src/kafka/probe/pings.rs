@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 
+use crate::kafka::known_cluster::Wakeup;
 use crate::kafka::timing::{CONNECTION_LIMIT_CLOSES_MIN, QUICK_CONNECTS_MAX};
-use crate::kafka::wakeup::Wakeup;
 use crate::kafka::{Cause, Client, Network, Peer, Pong, Purpose, Reply, Request};
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::{ConnectionEvent, Fact, PingOutcome, ProbeError, ProbeKind};
@@ -110,12 +110,9 @@ impl<N: Network> Pinger<'_, N> {
     }
 
     async fn open(&self) -> Result<Greeted<N>, Cause> {
-        self.client.known.count_request(self.broker, self.client.network.now());
-        let opened = self.client.network.connect(
-            Peer::Broker(self.broker),
-            Purpose::Pings,
-            self.client.intervals.connect_timeout,
-        );
+        let Client { known, network, intervals, .. } = self.client;
+        known.count_request(self.broker, network.now());
+        let opened = network.connect(Peer::Broker(self.broker), Purpose::Pings, intervals.connect_timeout);
         opened.await.map_err(|error| error.cause)
     }
 

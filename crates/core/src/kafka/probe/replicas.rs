@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::error_of;
 use crate::kafka::rate_limiter::DEFERRED_RETRY_AFTER;
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -53,9 +54,7 @@ impl<N: Network> Client<N> {
     async fn read_offsets(&self, broker: BrokerId, hosted: Vec<PartitionId>, led: Vec<PartitionId>) {
         match self.probe(broker, Purpose::Offsets, Request::Offsets { hosted, led }).await {
             Ok(Reply::Offsets(reading)) => self.network.report(Fact::Offsets(reading)).await,
-            other => {
-                self.report_error(Some(broker), ProbeKind::Offsets, other.err().unwrap_or(ProbeError::Malformed)).await
-            }
+            other => self.report_error(Some(broker), ProbeKind::Offsets, error_of(other)).await,
         }
     }
 
@@ -84,7 +83,7 @@ impl<N: Network> Client<N> {
                 self.network.report(Fact::LogDirs(reading)).await;
                 return None;
             }
-            other => other.err().unwrap_or(ProbeError::Malformed),
+            other => error_of(other),
         };
         self.report_error(Some(broker), ProbeKind::LogDirs, error).await;
         Some(error)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
+use super::error_of;
 use crate::kafka::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
 use tanist_model::ids::{BrokerId, TopicId};
@@ -48,7 +49,7 @@ impl<N: Network> Client<N> {
                     sources.insert(broker);
                     views.push(view);
                 }
-                Some((_, other)) => error = other.err().unwrap_or(ProbeError::Malformed),
+                Some((_, other)) => error = error_of(other),
                 None => break,
             }
         }
@@ -125,8 +126,7 @@ impl<N: Network> Client<N> {
                 true
             }
             other => {
-                self.report_error(Some(broker), ProbeKind::Reassignments, other.err().unwrap_or(ProbeError::Malformed))
-                    .await;
+                self.report_error(Some(broker), ProbeKind::Reassignments, error_of(other)).await;
                 false
             }
         }
@@ -134,11 +134,8 @@ impl<N: Network> Client<N> {
 
     async fn read_topic_settings(&self, broker: BrokerId, topics: BTreeSet<TopicId>, topology: &Topology) {
         // Without an answer, another broker is asked for the missing values in a later round.
-        let Ok(Reply::TopicSettings(settings)) =
-            self.probe(broker, Purpose::Background, Request::TopicSettings(topics)).await
-        else {
-            return;
-        };
+        let reply = self.probe(broker, Purpose::Background, Request::TopicSettings(topics)).await;
+        let Ok(Reply::TopicSettings(settings)) = reply else { return };
         let mut min_isr = (*self.known.min_isr()).clone();
         min_isr.retain(|id, _| topology.topics.contains_key(id));
         min_isr.extend(settings.min_isr);
