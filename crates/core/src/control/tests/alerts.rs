@@ -1,27 +1,15 @@
-//! Which alerts follow from a situation, and when.
+//! Which alerts follow from a situation, when they do, and which node sends them to people.
 
 use std::time::Duration;
 
-use super::fixtures::{GONE, fence};
+use super::fixtures::{FOLLOWER, GONE, auto, failing_over, fence};
 use super::world::{VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile};
-use crate::decide::policy::{Mode, Policy};
 use tanist_model::ids::{BrokerId, NodeId, Term};
 use tanist_model::login::LoginProblems;
 use tanist_model::notification::Notification;
 use tanist_model::record::Body;
 use tanist_model::topology::BrokerState;
-
-fn auto() -> World {
-    World::leading(Policy { mode: Mode::Auto, ..Policy::default() })
-}
-
-fn pass(world: &mut World, seconds: u64) {
-    for _ in 0..seconds * 4 {
-        world.pass(Duration::from_millis(250));
-        world.commit();
-    }
-}
 
 fn line(alert: &Notification) -> String {
     format!("{:?} {}: {}", alert.level, alert.key, alert.title)
@@ -34,12 +22,11 @@ fn active(world: &World) -> Vec<String> {
 
 /// Returns each alert when it began or changed, and the keys of those that ended.
 fn history(world: &World) -> Vec<String> {
-    let text = |body: &Body| match body {
+    world.find(|body| match body {
         Body::Alert { alert } => Some(line(alert)),
         Body::AlertEnded { key } => Some(format!("{key} ended")),
         _ => None,
-    };
-    world.records.iter().filter_map(|record| text(&record.body)).collect()
+    })
 }
 
 #[test]
@@ -47,9 +34,9 @@ fn problem_raises_an_alert_if_it_lasts() {
     let check = |peers: &'static str, early: u64, late: u64, expected: &str| {
         let mut world = auto();
         world.peers_say(peers);
-        pass(&mut world, early);
+        world.commit_for_seconds(early);
         assert_eq!(active(&world), [""; 0], "{peers}");
-        pass(&mut world, late - early);
+        world.commit_for_seconds(late - early);
         assert_eq!(active(&world).join("; "), expected, "{peers}");
     };
     let doubting = "n2 local-health 8\nn3 local-health 8\n";
@@ -67,7 +54,7 @@ fn failing_new_connections_page_if_no_broker_accepts_any() {
     let title_for = |peers: &'static str| {
         let mut world = auto();
         world.peers_say(peers);
-        pass(&mut world, 15);
+        world.commit_for_seconds(15);
         active(&world).join("; ")
     };
     assert_eq!(title_for("n2 cannot-connect b1\n"), "", "one node alone may be the reason");
@@ -82,10 +69,10 @@ fn failing_new_connections_page_if_no_broker_accepts_any() {
 fn repeated_pauses_raise_a_ticket() {
     let mut world = auto();
     world.peers_say("n2 pauses b1 2\nn3 pauses b1 4\n");
-    pass(&mut world, 15);
+    world.commit_for_seconds(15);
     assert_eq!(active(&world), [""; 0]);
     world.peers_say("n2 pauses b1 3\nn3 pauses b1 4\n");
-    pass(&mut world, 1);
+    world.commit_for_seconds(1);
     assert_eq!(active(&world), ["Ticket pauses-b1: b1 keeps pausing for seconds"]);
 }
 
@@ -93,9 +80,9 @@ fn repeated_pauses_raise_a_ticket() {
 fn slow_answers_raise_a_ticket_with_the_delay() {
     let mut world = auto();
     world.peers_say("n2 slow-answers b1 1s\nn3 slow-answers b1 1500ms\n");
-    pass(&mut world, 55);
+    world.commit_for_seconds(55);
     assert_eq!(active(&world), [""; 0]);
-    pass(&mut world, 10);
+    world.commit_for_seconds(10);
     assert_eq!(active(&world), ["Ticket slow-answers: requests to b1 take about 1 s"]);
 }
 
@@ -110,15 +97,13 @@ fn refused_writes_page_soon_unless_a_shutdown_is_the_reason() {
     for partition in world.topology.partitions.values_mut() {
         (partition.leader, partition.isr) = (Some(BrokerId(2)), [BrokerId(2)].into());
     }
-    pass(&mut world, 15);
+    world.commit_for_seconds(15);
     assert_eq!(active(&world), ["Page inc-4: 6 partitions refuse acks=all writes: b1 and b3 lag in the metadata log"]);
 }
 
 #[test]
 fn alert_names_the_leader_from_which_followers_do_not_copy() {
-    let mut world = auto();
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     world.peers_say(GONE);
     world.live(Duration::from_secs(20));
     for partition in world.topology.partitions.values_mut() {
@@ -143,16 +128,16 @@ fn refused_logins_of_several_nodes_raise_one_ticket() {
     world.login_problems = [(NodeId(2), refused.clone()), (NodeId(3), refused)].into();
     // No node can judge the broker, and the login is the reason.
     world.peers_say("n2 sees b1 login-refused 60s\nn3 sees b1 login-refused 60s\n");
-    pass(&mut world, 8);
+    world.commit_for_seconds(8);
     assert_eq!(active(&world), [""; 0]);
-    pass(&mut world, 15);
+    world.commit_for_seconds(15);
     assert_eq!(active(&world), ["Ticket login: n1, n2 and n3 cannot log in to Kafka"]);
     let details = &world.controller.state().alerts["login"].details;
     assert_eq!(details.iter().filter(|detail| *detail == reason).count(), 1, "{details:?}");
     world.event(Event::LoginProblems(LoginProblems::default()));
     world.login_problems.clear();
     world.peers_say("");
-    pass(&mut world, 90);
+    world.commit_for_seconds(90);
     assert_eq!(active(&world), [""; 0]);
 }
 
@@ -162,7 +147,7 @@ fn certificate_that_expires_soon_raises_a_ticket() {
     let text = "The certificate of kafka-1:9093 expires soon. Renew it now.";
     let expiring = LoginProblems { expiring_certificates: vec![text.to_owned()], ..LoginProblems::default() };
     world.login_problems.insert(NodeId(3), expiring);
-    pass(&mut world, 15);
+    world.commit_for_seconds(15);
     let title = "a certificate expires soon, and n3 cannot connect then";
     assert_eq!(active(&world), [format!("Ticket certificates: {title}")]);
     assert_eq!(world.controller.state().alerts["certificates"].details, [text]);
@@ -173,7 +158,7 @@ fn missing_right_raises_a_ticket_before_kafka_refuses_a_change() {
     let mut world = auto();
     world.event(Event::LoginProblems(LoginProblems { lacks_rights: true, ..LoginProblems::default() }));
     // Meanwhile, the leader tries to hand over to another node.
-    pass(&mut world, 15);
+    world.commit_for_seconds(15);
     assert_eq!(active(&world), ["Ticket rights: Kafka refuses changes from n1"]);
 }
 
@@ -182,7 +167,7 @@ fn unregistered_broker_raises_a_ticket() {
     let mut world = auto();
     world.topology.brokers.get_mut(&BrokerId(3)).unwrap().state = BrokerState::Unregistered;
     world.report_topology();
-    pass(&mut world, 15);
+    world.commit_for_seconds(15);
     assert_eq!(active(&world), ["Ticket inc-4: b3 runs but is not registered with Kafka"]);
 }
 
@@ -190,12 +175,11 @@ fn unregistered_broker_raises_a_ticket() {
 fn paused_tanist_pages_if_clients_notice_a_failure() {
     let mut world = auto();
     world.event(Event::PauseFile(PauseFile::Present));
-    world.kill();
-    world.commit();
+    world.kill_and_commit();
     world.peers_say(GONE);
-    pass(&mut world, 7);
+    world.commit_for_seconds(7);
     assert_eq!(active(&world), ["Information inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]);
-    pass(&mut world, 10);
+    world.commit_for_seconds(10);
     assert_eq!(active(&world), ["Page inc-5: clients cannot reach the leader of 6 partitions: b1 has crashed"]);
     let details = &world.controller.state().alerts["inc-5"].details;
     assert_eq!(details.first().map(String::as_str), Some("Tanist does not act: Tanist is paused."));
@@ -203,9 +187,7 @@ fn paused_tanist_pages_if_clients_notice_a_failure() {
 
 #[test]
 fn alert_follows_a_failure_until_all_replicas_are_in_sync() {
-    let mut world = auto();
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     world.peers_say(GONE);
     world.live(Duration::from_secs(1));
     fence(&mut world);
@@ -246,6 +228,38 @@ fn alert_is_logged_by_followers_but_not_during_replay() {
     };
     let line = "alert audit-log-n3 (ticket): the audit log of n3 was damaged, and Tanist rebuilt it. Check the disk of n3. \
                 This alert ends after a day.";
-    assert_eq!(warned_as(NodeRole::Follower { leader: NodeId(2), term: Term(4) }), [line]);
+    assert_eq!(warned_as(FOLLOWER), [line]);
     assert_eq!(warned_as(NodeRole::Leaderless(Term(4))), [""; 0]);
+}
+
+#[test]
+fn leader_publishes_each_change_of_its_alerts_once() {
+    let mut world = auto();
+    world.live(Duration::from_secs(1));
+    assert_eq!(world.notified, [Some(vec![])]);
+    world.peers_say("n2 sees b1 denied 60s\nn3 sees b1 denied 60s\n");
+    world.live(Duration::from_secs(30));
+    let keys: Vec<_> = world.notified.iter().flatten().flatten().map(|alert| alert.key.as_str()).collect();
+    assert_eq!((world.notified.len(), keys.len()), (2, 1), "{keys:?}");
+}
+
+#[test]
+fn follower_leaves_the_alerts_to_the_leader() {
+    let mut world = auto();
+    world.live(Duration::from_secs(1));
+    world.event(Event::Role(FOLLOWER));
+    world.pass(Duration::from_secs(20));
+    assert_eq!(world.notified, [Some(vec![]), None]);
+}
+
+#[test]
+fn node_with_the_lowest_id_sends_alerts_without_a_majority() {
+    let mut world = auto();
+    world.live(Duration::from_secs(1));
+    world.silent.insert(NodeId(3));
+    world.event(Event::Role(NodeRole::Leaderless(Term(4))));
+    world.pass(Duration::from_secs(4));
+    assert_eq!(world.notified, [Some(vec![]), None], "an election takes less than this");
+    world.pass(Duration::from_secs(2));
+    assert_eq!(world.notified, [Some(vec![]), None, Some(vec![])]);
 }

@@ -2,42 +2,21 @@
 
 use std::time::Duration;
 
+use super::fixtures::{UNSTABLE, approve, failed_over, quick_failback};
 use super::world::{VICTIM, World};
-use crate::decide::policy::{ActPolicy, ApprovalPolicy, Mode, Policy};
+use crate::decide::policy::{ApprovalPolicy, Mode, Policy};
 use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::plan::Origin;
-use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Resolution};
-
-const STABLE: Duration = Duration::from_secs(2);
-
-fn policy() -> Policy {
-    let action = ActPolicy { failback_after: STABLE, ..ActPolicy::default() };
-    Policy { mode: Mode::Auto, act: action, ..Policy::default() }
-}
-
-/// The broker was killed, and its partitions have new leaders.
-fn moved() -> World {
-    moved_under(policy())
-}
-
-fn moved_under(policy: Policy) -> World {
-    let mut world = World::leading(policy);
-    world.kill();
-    world.commit();
-    world.live(Duration::from_secs(1));
-    assert_eq!(world.outcomes().len(), 1, "{:?}", world.kinds());
-    world
-}
+use tanist_model::record::{Body, DecisionVerdict, Inaction, NoPlan, Resolution};
 
 fn endings(world: &World) -> Vec<Resolution> {
-    let ending = |body: &Body| if let Body::IncidentClosed { resolution: how } = body { Some(*how) } else { None };
-    world.records.iter().filter_map(|record| ending(&record.body)).collect()
+    world.find(|body| if let Body::IncidentClosed { resolution } = body { Some(*resolution) } else { None })
 }
 
 #[test]
 fn failback_closes_the_incident() {
-    let mut world = moved();
+    let mut world = failed_over(quick_failback(Mode::Auto));
     world.revive();
     world.live(Duration::from_secs(15));
     let plans: Vec<_> =
@@ -52,7 +31,7 @@ fn failback_closes_the_incident() {
 
 /// The broker has returned with a new address, and the others still use the old one.
 fn failback_has_failed() -> World {
-    let mut world = moved();
+    let mut world = failed_over(quick_failback(Mode::Auto));
     world.growing = [2, 3].map(BrokerId).into();
     world.live(Duration::from_secs(2));
     world.growing = [VICTIM].into();
@@ -78,20 +57,13 @@ fn failed_failback_ends_if_the_partitions_have_moved_to_other_brokers() {
 fn failback_is_taken_back_if_followers_do_not_copy() {
     let mut world = failback_has_failed();
     let (others, all) = ([2, 3].map(BrokerId), [1, 2, 3].map(BrokerId));
-    let incident = *world.controller.state().incidents.keys().next().unwrap();
-    let origins = |world: &World| -> Vec<Origin> {
-        let sent = |decision: &&&Decision| matches!(decision.verdict, DecisionVerdict::Act { .. });
-        let decisions = world.decisions();
-        decisions
-            .iter()
-            .filter(sent)
-            .filter_map(|decision| Some(decision.plan.as_ref()?.origin.clone()))
-            .skip(1)
-            .collect()
-    };
+    let incident = world.first_incident();
+    let sent = world.decisions().into_iter().filter(|decision| matches!(decision.verdict, DecisionVerdict::Act { .. }));
+    let origins: Vec<Origin> =
+        sent.filter_map(|decision| Some(decision.plan.as_ref()?.origin.clone())).skip(1).collect();
     let failback = Origin::Failback { broker: VICTIM, incident };
     let take_back = Origin::Undo { incident, by: Person::tanist() };
-    assert_eq!(origins(&world), [failback, take_back], "there is one attempt");
+    assert_eq!(origins, [failback, take_back], "there is one attempt");
     let moved = |origin: usize| world.sent.iter().rev().nth(1 - origin).unwrap().step.action.moves()[0].clone();
     assert_eq!((moved(0).new_leader, moved(0).partitions.len()), (VICTIM, 1));
     assert!(others.contains(&moved(1).new_leader));
@@ -107,24 +79,20 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
 }
 
 fn waits(world: &World) -> Vec<&'static str> {
-    let wait = |body: &Body| {
-        if let Body::InactionRepeated { why: Inaction::NoPlan(NoPlan::NotStableYet), .. } = body {
-            Some("not stable")
-        } else if let Body::InactionRepeated { why: Inaction::NoPlan(NoPlan::NoEligibleReplica(_)), .. } = body {
+    world.find(|body| match body {
+        Body::InactionRepeated { why: Inaction::NoPlan(NoPlan::NotStableYet), .. } => Some("not stable"),
+        Body::InactionRepeated { why: Inaction::NoPlan(NoPlan::NoEligibleReplica(_)), .. } => {
             Some("no eligible replica")
-        } else if let Body::InactionRepeated { why: Inaction::NoPlan(NoPlan::NotCopied), .. } = body {
-            Some("not copied")
-        } else {
-            None
         }
-    };
-    world.records.iter().filter_map(|record| wait(&record.body)).collect()
+        Body::InactionRepeated { why: Inaction::NoPlan(NoPlan::NotCopied), .. } => Some("not copied"),
+        _ => None,
+    })
 }
 
 #[test]
 fn late_failback_is_recorded_now_and_then() {
-    let mut world = moved();
-    world.revive_as("n2 sees b1 reachable 100ms\nn3 sees b1 reachable 100ms\n");
+    let mut world = failed_over(quick_failback(Mode::Auto));
+    world.revive_as(UNSTABLE);
     for partition in world.topology.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
     }
@@ -141,12 +109,11 @@ fn late_failback_is_recorded_now_and_then() {
 
 #[test]
 fn undo_closes_the_incident_once_the_broker_is_healthy() {
-    let mut world = moved();
-    let incident = *world.controller.state().incidents.keys().next().unwrap();
+    let mut world = failed_over(quick_failback(Mode::Auto));
+    let incident = world.first_incident();
     // The broker is in sync again, but not stable yet.
-    world.revive_as("n2 sees b1 reachable 100ms\nn3 sees b1 reachable 100ms\n");
-    world.request_body(1, RequestBody::Undo { incident });
-    world.commit();
+    world.revive_as(UNSTABLE);
+    world.request_and_commit(1, RequestBody::Undo { incident });
     assert!(matches!(world.answers[..], [(1, OperatorResponse::Done { .. })]), "{:?}", world.answers);
     world.live(Duration::from_secs(15));
     assert_eq!(endings(&world), [Resolution::Undone]);
@@ -155,15 +122,13 @@ fn undo_closes_the_incident_once_the_broker_is_healthy() {
 #[test]
 fn undo_waits_for_a_second_person_if_the_settings_ask_for_one() {
     let approval = ApprovalPolicy { second_person: true };
-    let mut world = moved_under(Policy { approval, ..policy() });
-    let incident = *world.controller.state().incidents.keys().next().unwrap();
-    world.revive_as("n2 sees b1 reachable 100ms\nn3 sees b1 reachable 100ms\n");
-    world.request_body(1, RequestBody::Undo { incident });
-    world.commit();
+    let mut world = failed_over(Policy { approval, ..quick_failback(Mode::Auto) });
+    let incident = world.first_incident();
+    world.revive_as(UNSTABLE);
+    world.request_and_commit(1, RequestBody::Undo { incident });
     let plan = *world.controller.state().pending_approvals.keys().next().unwrap();
-    let approve = || RequestBody::Approve { digest: plan.to_string().parse().unwrap() };
-    world.request_body(2, approve());
-    world.ask_as("bob", 3, approve());
+    world.request_body(2, approve(plan));
+    world.ask_as("bob", 3, approve(plan));
     world.commit();
     let refusal = RequestRefusal::OwnRequest { by: Person("ada".to_owned()) };
     let [_, (2, OperatorResponse::Refused(refused)), (3, OperatorResponse::Done { .. })] = &world.answers[..] else {
@@ -175,8 +140,7 @@ fn undo_waits_for_a_second_person_if_the_settings_ask_for_one() {
 #[test]
 fn incident_closes_as_recovered_if_tanist_changed_nothing() {
     let mut world = World::leading(Policy::default());
-    world.kill();
-    world.commit();
+    world.kill_and_commit();
     world.revive();
     world.live(Duration::from_secs(15));
     assert_eq!(endings(&world), [Resolution::Recovered]);
@@ -184,7 +148,7 @@ fn incident_closes_as_recovered_if_tanist_changed_nothing() {
 
 #[test]
 fn incident_closes_if_its_broker_leaves_the_cluster() {
-    let mut world = moved();
+    let mut world = failed_over(quick_failback(Mode::Auto));
     for partition in world.topology.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
         partition.replicas.retain(|replica| *replica != VICTIM);
@@ -196,13 +160,13 @@ fn incident_closes_if_its_broker_leaves_the_cluster() {
     assert_eq!(endings(&world), [Resolution::BrokerRemoved]);
     assert!(world.controller.state().incidents.is_empty());
     world.live(Duration::from_secs(5));
-    assert_eq!(world.kinds().iter().filter(|kind| **kind == "opened").count(), 1, "{:?}", world.kinds());
+    assert_eq!(world.count("opened"), 1, "{:?}", world.kinds());
 }
 
 #[test]
 fn undo_is_refused_while_the_broker_is_out_of_sync() {
-    let mut world = moved();
-    let incident = *world.controller.state().incidents.keys().next().unwrap();
+    let mut world = failed_over(quick_failback(Mode::Auto));
+    let incident = world.first_incident();
     for partition in world.topology.partitions.values_mut() {
         partition.isr.remove(&VICTIM);
     }

@@ -6,11 +6,12 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use serde_json::Value;
 
-use super::world::{VICTIM, World};
+use super::fixtures::{auto, failing_over, pause};
+use super::world::VICTIM;
 use crate::control::event::{Event, NodeRole, PauseFile, PeerReport};
 use crate::control::state::State;
 use crate::decide::fixture::{PLAIN, parse};
-use crate::decide::policy::{Mode, Policy};
+use crate::decide::policy::Policy;
 use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{IncidentId, NodeId, Person, RequestId, Term};
@@ -64,18 +65,6 @@ fn replace(value: &mut Value, left: &mut usize, with: &Value) -> bool {
     }
 }
 
-fn auto() -> Policy {
-    Policy { mode: Mode::Auto, ..Policy::default() }
-}
-
-/// A leader with an open incident and a running plan.
-fn busy() -> World {
-    let mut world = World::leading(auto());
-    world.kill();
-    world.commit();
-    world
-}
-
 fn reports() -> Vec<Value> {
     let unreachable = format!("{PLAIN}n2 sees b1 refused 900ms sent 5s\nn2 metadata b1 missing\nn2 progress b1 3\n");
     let report = |text: &str| {
@@ -104,7 +93,7 @@ fn requests() -> Vec<Value> {
         RequestBody::Approve { digest: "abcdef".parse().unwrap() },
         RequestBody::Reject { digest: "abcdef".parse().unwrap(), reason: "no".parse().unwrap() },
         RequestBody::Undo { incident: IncidentId(4) },
-        RequestBody::Pause { reason: "a drill".parse().unwrap() },
+        pause(),
         RequestBody::Resume,
         RequestBody::BeginMaintenance {
             brokers: [VICTIM].into(),
@@ -117,7 +106,7 @@ fn requests() -> Vec<Value> {
 }
 
 fn answers() -> Vec<Value> {
-    let mut world = busy();
+    let mut world = failing_over();
     world.request_body(1, RequestBody::Status);
     world.request_body(2, RequestBody::PlanList);
     world.answers.iter().map(|(_, answer)| serde_json::to_value(answer).unwrap()).collect()
@@ -135,14 +124,12 @@ fn damaged_report_never_panics() {
         let mut document = which.get(&documents).clone();
         spoil(&mut document, &spoils);
         if let Ok(report) = serde_json::from_value::<PeerReport>(document) {
-            let mut world = busy();
+            let mut world = failing_over();
             for from in [NodeId(2), NodeId(3), NodeId(9)] {
                 world.event(Event::Reported { from, report: report.clone() });
             }
-            world.skip(Duration::from_millis(250));
-            world.event(Event::Tick);
-            world.request_body(1, RequestBody::Status);
-            world.commit();
+            world.tick_after(Duration::from_millis(250));
+            world.request_and_commit(1, RequestBody::Status);
         }
     });
 }
@@ -155,7 +142,7 @@ fn damaged_request_or_answer_never_panics() {
         let mut request = which.get(&requests).clone();
         spoil(&mut request, &spoils);
         if let Ok(request) = serde_json::from_value::<OperatorRequest>(request) {
-            let mut world = busy();
+            let mut world = failing_over();
             world.event(Event::OperatorAsked { ticket: 1, request });
             world.commit();
         }
@@ -168,7 +155,7 @@ fn damaged_request_or_answer_never_panics() {
 /// Installs a snapshot, and lets the node lead with it.
 fn lead_with(bytes: &[u8]) {
     if let Ok(state) = State::decode_snapshot(bytes) {
-        let mut world = World::leading(auto());
+        let mut world = auto();
         world.install(state);
         world.event(Event::Role(NodeRole::Leader(Term(9))));
         world.commit_once();
@@ -179,7 +166,7 @@ fn lead_with(bytes: &[u8]) {
 
 #[test]
 fn damaged_snapshot_never_panics() {
-    let whole = busy().controller.state().encode_snapshot().unwrap();
+    let whole = failing_over().controller.state().encode_snapshot().unwrap();
     lead_with(&whole);
     let flips = prop::collection::vec((any::<Index>(), any::<u8>()), 0..4);
     proptest!(often(), |(flips in flips, cut in prop::option::of(any::<Index>()))| {

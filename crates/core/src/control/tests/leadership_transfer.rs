@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::fixtures::{auto, failing_over};
 use super::world::World;
-use crate::decide::policy::{Mode, Policy};
 use tanist_model::ids::NodeId;
 use tanist_model::record::{Body, StepRefusal, StepStatus, UnfitToLead};
 
@@ -11,22 +11,13 @@ const SECOND_UNREACHABLE_TOO: &str = "n2 no-controller\n";
 
 const ALL_UNREACHABLE: &str = "n2 no-controller\nn3 no-controller\n";
 
-fn world() -> World {
-    World::leading(Policy { mode: Mode::Auto, ..Policy::default() })
-}
-
 fn why(world: &World) -> Vec<(NodeId, UnfitToLead)> {
-    let bodies = world.records.iter().map(|record| &record.body);
-    bodies
-        .filter_map(
-            |body| if let Body::LeadershipTransferred { to, why, .. } = body { Some((*to, *why)) } else { None },
-        )
-        .collect()
+    world.find(|body| if let Body::LeadershipTransferred { to, why, .. } = body { Some((*to, *why)) } else { None })
 }
 
 #[test]
 fn leader_without_controller_access_transfers_leadership() {
-    let mut world = world();
+    let mut world = auto();
     world.read_back_for(Duration::from_secs(5));
     world.controller_reachable = false;
     world.read_back_for(Duration::from_secs(1));
@@ -42,9 +33,7 @@ fn leader_without_controller_access_transfers_leadership() {
 
 #[test]
 fn leader_without_the_right_to_change_kafka_transfers_leadership_at_once() {
-    let mut world = world();
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     world.answer(StepStatus::Refused(StepRefusal::Denied));
     world.commit();
     assert_eq!(world.transfers, [NodeId(2)]);
@@ -54,7 +43,7 @@ fn leader_without_the_right_to_change_kafka_transfers_leadership_at_once() {
 #[test]
 fn leadership_is_not_transferred_to_an_unfit_node() {
     for (peers, expected) in [(SECOND_UNREACHABLE_TOO, vec![NodeId(3)]), (ALL_UNREACHABLE, Vec::new())] {
-        let mut world = world();
+        let mut world = auto();
         world.peers_say(peers);
         world.controller_reachable = false;
         world.read_back_for(Duration::from_secs(5));
@@ -64,7 +53,7 @@ fn leadership_is_not_transferred_to_an_unfit_node() {
 
 #[test]
 fn no_plan_is_made_during_a_leadership_transfer() {
-    let mut world = world();
+    let mut world = auto();
     world.controller_reachable = false;
     while world.transfers.is_empty() {
         world.read_back_for(Duration::from_secs(1));
@@ -78,9 +67,7 @@ fn no_plan_is_made_during_a_leadership_transfer() {
 
 #[test]
 fn leadership_is_not_transferred_while_a_plan_runs() {
-    let mut world = world();
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     assert_eq!(world.sent.len(), 1);
     world.controller_reachable = false;
     world.read_back_for(Duration::from_secs(6));

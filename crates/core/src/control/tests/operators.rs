@@ -1,30 +1,29 @@
-//! Operators' commands and their answers.
+//! Operators' commands and their answers: pauses, maintenance, suggestions, and the approval of plans.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::fixtures::GONE;
-use super::world::World;
+use super::fixtures::{
+    FOLLOWER, GONE, UNSTABLE, approve, auto, begin_maintenance, pause, quick_failback, topic_setting,
+};
+use super::world::{TERM, VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile};
 use crate::control::state::State;
 use crate::decide::fixture::partition;
-use crate::decide::policy::{Mode, Policy};
+use crate::decide::policy::{ActPolicy, Mode, Policy};
 use tanist_model::change::{
     Change, ChangeCommand, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeStep,
     ChangeWait, ReplicaChange,
 };
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, Term};
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
-use tanist_model::plan::Risk;
-use tanist_model::record::DecisionVerdict;
+use tanist_model::plan::{PlanDigest, Risk};
+use tanist_model::record::{Body, DecisionVerdict, Withdrawal};
+use tanist_model::ruling::Objection;
 use tanist_model::time::LogTime;
 
-fn auto() -> World {
-    World::leading(Policy { mode: Mode::Auto, ..Policy::default() })
-}
-
-fn pause() -> RequestBody {
-    RequestBody::Pause { reason: "a drill".parse().unwrap() }
+fn compression() -> ChangeRequest {
+    topic_setting("compression.type", "zstd")
 }
 
 #[test]
@@ -35,38 +34,26 @@ fn repeated_command_is_carried_out_once() {
     world.commit();
     assert!(matches!(world.answers[..], [(7, OperatorResponse::Done { record: Some(_), .. })]), "{:?}", world.answers);
     let (head, records) = (world.controller.state().head, world.records.len());
-    world.request_body(7, pause());
-    world.commit();
+    world.request_and_commit(7, pause());
     assert!(matches!(world.answers[1], (7, OperatorResponse::Done { record: None, .. })), "{:?}", world.answers);
     assert_eq!((world.controller.state().head, world.records.len()), (head, records));
-    world.request_body(8, pause());
-    world.commit();
+    world.request_and_commit(8, pause());
     assert_eq!(world.records.len(), records + 1);
 }
 
 #[test]
 fn assistant_can_withdraw_its_suggestion() {
     let mut world = auto();
-    let request = ChangeRequest::Setting {
-        topic: "t1".parse().unwrap(),
-        name: "compression.type".to_owned(),
-        value: Some("zstd".to_owned()),
-        internal: false,
-    };
-    let suggest = || RequestBody::Change(ChangeCommand::Suggest { request: request.clone() });
-    world.request_body(1, suggest());
-    world.commit();
-    world.request_body(2, suggest());
-    world.commit();
+    let suggest = || RequestBody::Change(ChangeCommand::Suggest { request: compression() });
+    world.request_and_commit(1, suggest());
+    world.request_and_commit(2, suggest());
     let changes = &world.controller.state().changes;
     assert_eq!(changes.len(), 1, "the same suggestion is recorded only once");
     let change = *changes.keys().next().unwrap();
     let withdraw = || RequestBody::Change(ChangeCommand::Withdraw { change });
-    world.request_body(3, withdraw());
-    world.commit();
+    world.request_and_commit(3, withdraw());
     assert!(matches!(world.controller.state().changes[&change].status, ChangeStatus::Rejected { .. }));
-    world.request_body(4, withdraw());
-    world.commit();
+    world.request_and_commit(4, withdraw());
     let (_, last) = world.answers.last().unwrap();
     assert_eq!(*last, OperatorResponse::Refused(RequestRefusal::NotSuggested { change }));
 }
@@ -75,20 +62,11 @@ fn assistant_can_withdraw_its_suggestion() {
 fn assistant_cannot_fill_the_audit_log_with_suggestions() {
     let mut world = auto();
     let refused = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::TooManySuggestions));
-    let request = ChangeRequest::Setting {
-        topic: "t1".parse().unwrap(),
-        name: "compression.type".to_owned(),
-        value: Some("zstd".to_owned()),
-        internal: false,
-    };
     let mut suggest = |number: u64| {
-        let request = request.clone();
-        world.request_body(2 * number, RequestBody::Change(ChangeCommand::Suggest { request }));
-        world.commit();
+        world.request_and_commit(2 * number, RequestBody::Change(ChangeCommand::Suggest { request: compression() }));
         let answer = world.answers.last().unwrap().1.clone();
         if let Some(change) = world.controller.state().changes.keys().last().copied() {
-            world.request_body(2 * number + 1, RequestBody::Change(ChangeCommand::Withdraw { change }));
-            world.commit();
+            world.request_and_commit(2 * number + 1, RequestBody::Change(ChangeCommand::Withdraw { change }));
         }
         answer
     };
@@ -101,48 +79,33 @@ fn assistant_cannot_fill_the_audit_log_with_suggestions() {
 #[test]
 fn change_of_an_assistant_waits_for_a_person() {
     let mut world = auto();
-    let request = |value: &str| ChangeRequest::Setting {
-        topic: "t1".parse().unwrap(),
-        name: "compression.type".to_owned(),
-        value: Some(value.to_owned()),
-        internal: false,
-    };
-    world.request_body(1, RequestBody::Change(ChangeCommand::Suggest { request: request("zstd") }));
-    world.commit();
-    world.pass(Duration::from_secs(1));
-    world.commit();
+    world.request_and_commit(1, RequestBody::Change(ChangeCommand::Suggest { request: compression() }));
+    world.pass_and_commit(Duration::from_secs(1));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
     let changes = &world.controller.state().changes;
     let (id, change) = changes.first_key_value().expect("the suggestion is recorded");
     assert!(matches!(change.status, ChangeStatus::AwaitingApproval { .. }), "{:?}", change.status);
 
     let change = *id;
-    world.request_body(2, RequestBody::Change(ChangeCommand::Approve { change }));
-    world.commit();
-    world.pass(Duration::from_secs(1));
-    world.commit();
+    world.request_and_commit(2, RequestBody::Change(ChangeCommand::Approve { change }));
+    world.pass_and_commit(Duration::from_secs(1));
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 
     // The same request of a person starts at once, because it is quick to undo.
     let mut world = auto();
-    world.request_body(1, RequestBody::Change(ChangeCommand::Propose { request: request("zstd") }));
-    world.commit();
+    world.request_and_commit(1, RequestBody::Change(ChangeCommand::Propose { request: compression() }));
     assert!(world.controller.state().changes.values().all(|change| change.status == ChangeStatus::Running));
 }
 
 #[test]
 fn pause_lasts_until_resume() {
     let mut world = auto();
-    world.request_body(1, pause());
-    world.commit();
-    world.kill();
-    world.commit();
-    world.pass(Duration::from_secs(1));
-    world.commit();
+    world.request_and_commit(1, pause());
+    world.kill_and_commit();
+    world.pass_and_commit(Duration::from_secs(1));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
     assert!(world.decisions().iter().all(|decision| matches!(decision.verdict, DecisionVerdict::DoNothing(_))));
-    world.request_body(2, RequestBody::Resume);
-    world.commit();
+    world.request_and_commit(2, RequestBody::Resume);
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 }
 
@@ -165,7 +128,7 @@ fn copying(id: ChangeId) -> World {
     world.topology.partitions.get_mut(&partition(0)).unwrap().reassigning = true;
     world.report_topology();
     world.install(state);
-    world.event(Event::Role(NodeRole::Follower { leader: NodeId(2), term: Term(4) }));
+    world.event(Event::Role(FOLLOWER));
     world.event(Event::Role(NodeRole::Leader(Term(5))));
     world.commit();
     world
@@ -175,11 +138,9 @@ fn copying(id: ChangeId) -> World {
 fn pause_does_not_hide_that_kafka_copies_data() {
     let id = ChangeId(IncidentId(2));
     let mut world = copying(id);
-    world.request_body(1, pause());
-    world.commit();
+    world.request_and_commit(1, pause());
     let command = ChangeCommand::Pause { change: id, reason: "a drill".parse().unwrap() };
-    world.request_body(2, RequestBody::Change(command));
-    world.commit();
+    world.request_and_commit(2, RequestBody::Change(command));
     let [(1, OperatorResponse::Done { copying, .. }), (2, OperatorResponse::Change(view))] = &world.answers[..] else {
         panic!("{:?}", world.answers)
     };
@@ -191,7 +152,7 @@ fn pause_does_not_hide_that_kafka_copies_data() {
 fn command_outcome_is_unknown_if_the_node_stops_leading() {
     let mut deposed = auto();
     deposed.request_body(1, pause());
-    deposed.event(Event::Role(NodeRole::Follower { leader: NodeId(2), term: Term(4) }));
+    deposed.event(Event::Role(FOLLOWER));
     assert!(matches!(deposed.answers[..], [(1, OperatorResponse::OutcomeUnknown)]), "{:?}", deposed.answers);
 
     let mut replaced = auto();
@@ -204,7 +165,7 @@ fn command_outcome_is_unknown_if_the_node_stops_leading() {
 #[test]
 fn follower_names_the_leader_instead_of_running_a_command() {
     let mut world = auto();
-    world.event(Event::Role(NodeRole::Follower { leader: NodeId(2), term: Term(4) }));
+    world.event(Event::Role(FOLLOWER));
     world.request_body(1, pause());
     assert!(
         matches!(world.answers[..], [(1, OperatorResponse::NotLeader { leader: NodeId(2) })]),
@@ -215,17 +176,12 @@ fn follower_names_the_leader_instead_of_running_a_command() {
 
 #[test]
 fn maintenance_can_be_extended_and_ended_early() {
-    let begin = |broker: i32, seconds: u64| RequestBody::BeginMaintenance {
-        brokers: [BrokerId(broker)].into(),
-        lasts: Duration::from_secs(seconds),
-        reason: "new disks".parse().unwrap(),
-    };
+    let begin = |broker, seconds| begin_maintenance(BrokerId(broker), seconds);
     let end = |broker: i32| RequestBody::EndMaintenance { brokers: [BrokerId(broker)].into() };
     let mut world = auto();
     for (id, body) in [begin(1, 60), begin(1, 7200), begin(2, 60), end(2), end(2), begin(9, 60)].into_iter().enumerate()
     {
-        world.request_body(u64::try_from(id).unwrap(), body);
-        world.commit();
+        world.request_and_commit(u64::try_from(id).unwrap(), body);
     }
     let brokers = |answer: &OperatorResponse| match answer {
         OperatorResponse::Maintenance(all) => format!("{:?}", all.keys().map(|id| id.0).collect::<Vec<_>>()),
@@ -246,26 +202,270 @@ fn pause_file_still_counts_if_its_node_stops_answering() {
     for file in [PauseFile::Present, PauseFile::Unreadable] {
         let mut world = auto();
         world.files.insert(NodeId(3), file);
-        world.pass(Duration::from_millis(250));
-        world.commit();
+        world.pass_and_commit(Duration::from_millis(250));
         assert_eq!(world.kinds().last(), Some(&"pause file"));
         assert_eq!(world.controller.state().pause_files, [(NodeId(3), file)].into());
         // Reports are kept for less time than this.
         world.silent.insert(NodeId(3));
         world.kill();
         world.peers_say(GONE);
-        world.pass(Duration::from_secs(15));
-        world.commit();
+        world.pass_and_commit(Duration::from_secs(15));
         world.request_body(1, RequestBody::Resume);
         let refusal = OperatorResponse::Refused(RequestRefusal::PausedByFile { node: NodeId(3) });
         assert_eq!(world.answers, [(1, refusal)]);
         assert!(world.sent.is_empty(), "{:?}", world.sent);
         world.silent.clear();
         world.files.clear();
-        world.pass(Duration::from_millis(500));
-        world.commit();
-        assert_eq!(world.kinds().iter().filter(|kind| **kind == "pause file").count(), 2);
+        world.pass_and_commit(Duration::from_millis(500));
+        assert_eq!(world.count("pause file"), 2);
         assert!(world.controller.state().pause_files.is_empty());
         assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
     }
+}
+
+const STANDS_FOR: Duration = Duration::from_secs(3);
+
+/// Returns a policy under which approvals expire soon.
+fn impatient(mode: Mode) -> Policy {
+    let action = ActPolicy { approval_expires: STANDS_FOR, ..ActPolicy::default() };
+    Policy { mode, act: action, ..Policy::default() }
+}
+
+/// The broker was killed, and the plan waits for approval.
+fn awaiting_approval() -> (World, PlanDigest) {
+    let mut world = World::leading(impatient(Mode::Approve));
+    world.kill_and_commit();
+    assert_eq!(pending_approvals(&world), [], "the failure is not classified yet");
+    world.pass_and_commit(Duration::from_secs(1));
+    let [plan] = pending_approvals(&world)[..] else { panic!("{:?}", world.kinds()) };
+    (world, plan)
+}
+
+fn pending_approvals(world: &World) -> Vec<PlanDigest> {
+    world.controller.state().pending_approvals.keys().copied().collect()
+}
+
+/// The plans that were withdrawn without a new one.
+fn withdrawn(world: &World) -> Vec<PlanDigest> {
+    world.find(|body| match body {
+        Body::Withdrawn { plan, why: Withdrawal::Superseded { by: None } } => Some(*plan),
+        _ => None,
+    })
+}
+
+fn reject(plan: PlanDigest) -> RequestBody {
+    RequestBody::Reject { digest: plan.to_string().parse().unwrap(), reason: "not today".parse().unwrap() }
+}
+
+#[test]
+fn approved_plan_runs() {
+    let (mut world, plan) = awaiting_approval();
+    world.request_body(1, approve(plan));
+    assert!(world.sent.is_empty() && world.answers.is_empty());
+    world.commit();
+    assert!(
+        matches!(world.answers[..], [(1, OperatorResponse::Done { record: Some(_), plan: Some(done), .. })] if done == plan)
+    );
+    assert_eq!(world.sent.len(), 1);
+    let kinds = world.kinds();
+    assert_eq!(kinds.iter().filter(|kind| ["approved", "decided"].contains(kind)).count(), 3, "{kinds:?}");
+    assert_eq!(pending_approvals(&world), []);
+}
+
+#[test]
+fn expired_plan_cannot_be_approved() {
+    let (mut world, plan) = awaiting_approval();
+    // The expiry is not recorded yet.
+    world.skip(STANDS_FOR);
+    world.request_body(1, approve(plan));
+    world.pass_and_commit(Duration::from_millis(250));
+    world.request_body(2, approve(plan));
+    let expired = || OperatorResponse::Refused(RequestRefusal::Expired { plan });
+    let withdrawn = |body: &Body| matches!(body, Body::Withdrawn { why: Withdrawal::Expired, .. });
+    assert!(world.records.iter().any(|record| withdrawn(&record.body)), "{:?}", world.kinds());
+    // While the broker is down, Tanist may ask again for approval of the same plan. The second request then answers
+    // this new question.
+    match world.answers.as_slice() {
+        [(1, first)] => assert_eq!(*first, expired()),
+        [(1, first), (2, second)] => assert_eq!((first, second), (&expired(), &expired())),
+        other => panic!("{other:?}"),
+    }
+    assert!(world.sent.is_empty());
+}
+
+#[test]
+fn approval_of_a_replaced_plan_names_the_new_plan() {
+    let (mut world, plan) = awaiting_approval();
+    for partition in world.topology.partitions.values_mut() {
+        partition.isr.remove(&tanist_model::ids::BrokerId(2));
+    }
+    world.report_topology();
+    world.request_and_commit(1, approve(plan));
+    let [(1, OperatorResponse::Superseded { plan: meant, by: Some(by), difference })] = &world.answers[..] else {
+        panic!("{:?}", world.answers)
+    };
+    assert_eq!(*meant, plan);
+    assert_ne!(*by, plan);
+    assert_eq!(difference.iter().map(|difference| difference.part.as_str()).collect::<Vec<_>>(), ["steps"]);
+    assert!(world.sent.is_empty());
+}
+
+#[test]
+fn approval_request_is_withdrawn_if_no_replica_can_lead() {
+    let (mut world, plan) = awaiting_approval();
+    for partition in world.topology.partitions.values_mut() {
+        partition.isr = [VICTIM].into();
+    }
+    world.report_topology();
+    world.pass_and_commit(Duration::from_millis(250));
+    assert_eq!((pending_approvals(&world), withdrawn(&world)), (vec![], vec![plan]), "{:?}", world.kinds());
+    world.request_body(1, approve(plan));
+    let [(1, OperatorResponse::Superseded { by: None, .. })] = &world.answers[..] else {
+        panic!("{:?}", world.answers)
+    };
+    assert!(world.sent.is_empty());
+}
+
+/// An approved plan has run, and the broker is back. `peers` tells how the other nodes see it.
+fn moved_after_approval(peers: &'static str) -> World {
+    let mut world = World::leading(quick_failback(Mode::Approve));
+    world.kill();
+    world.pass_and_commit(Duration::from_secs(1));
+    world.request_and_commit(1, approve(pending_approvals(&world)[0]));
+    world.live(Duration::from_secs(1));
+    assert_eq!(world.outcomes().len(), 1, "{:?}", world.kinds());
+    world.revive_as(peers);
+    world
+}
+
+#[test]
+fn failback_plan_is_withdrawn_if_broker_is_unstable_again() {
+    let mut world = moved_after_approval("");
+    world.live(Duration::from_secs(15));
+    let [plan] = pending_approvals(&world)[..] else { panic!("{:?}", world.kinds()) };
+    assert_eq!(withdrawn(&world), []);
+    world.revive_as(UNSTABLE);
+    world.pass_and_commit(Duration::from_millis(250));
+    assert_eq!((pending_approvals(&world), withdrawn(&world)), (vec![], vec![plan]), "{:?}", world.kinds());
+}
+
+#[test]
+fn undo_waits_for_approval_even_if_the_broker_is_unstable() {
+    let mut world = moved_after_approval(UNSTABLE);
+    let incident = world.first_incident();
+    world.request_and_commit(2, RequestBody::Undo { incident });
+    assert!(matches!(world.answers[1], (2, OperatorResponse::PendingApproval { .. })), "{:?}", world.answers);
+    world.live(Duration::from_secs(1));
+    assert_eq!((pending_approvals(&world).len(), withdrawn(&world)), (1, vec![]), "{:?}", world.kinds());
+}
+
+#[test]
+fn approval_while_tanist_is_paused_is_refused() {
+    let (mut world, plan) = awaiting_approval();
+    world.event(Event::PauseFile(PauseFile::Present));
+    world.commit();
+    world.request_and_commit(1, approve(plan));
+    assert_eq!(world.answers, [(1, OperatorResponse::Refused(RequestRefusal::Held(vec![Objection::Paused])))]);
+    assert!(world.sent.is_empty());
+}
+
+#[test]
+fn rejected_plan_does_not_ask_for_approval_again() {
+    let (mut world, plan) = awaiting_approval();
+    world.request_and_commit(1, reject(plan));
+    world.pass_and_commit(Duration::from_secs(2));
+    assert!(matches!(world.answers[..], [(1, OperatorResponse::Done { record: Some(_), .. })]), "{:?}", world.answers);
+    assert!(!pending_approvals(&world).contains(&plan), "{:?}", pending_approvals(&world));
+    world.request_body(2, approve(plan));
+    assert!(matches!(world.answers[1], (2, OperatorResponse::NotFound(NotFound::Plan(_)))), "{:?}", world.answers);
+}
+
+#[test]
+fn observe_mode_refuses_approvals() {
+    let mut world = World::leading(impatient(Mode::Observe));
+    world.request_body(1, RequestBody::Approve { digest: "abcdef".parse().unwrap() });
+    assert_eq!(world.answers, [(1, OperatorResponse::Refused(RequestRefusal::ObserveOnly))]);
+}
+
+/// A plan that needs the approval of two people.
+fn needing_two() -> (World, PlanDigest) {
+    let (mut world, plan) = awaiting_approval();
+    let mut state = world.controller.state().clone();
+    state.pending_approvals.get_mut(&plan).unwrap().approvals_required = 2;
+    world.install(state);
+    world.event(Event::Role(NodeRole::Follower { leader: NodeId(2), term: Term(TERM.0 + 1) }));
+    world.event(Event::Role(NodeRole::Leader(Term(TERM.0 + 2))));
+    world.commit();
+    assert_eq!(pending_approvals(&world), [plan], "{:?}", world.kinds());
+    (world, plan)
+}
+
+#[test]
+fn second_approval_must_come_from_another_person() {
+    let (mut world, plan) = needing_two();
+    world.ask_as("ada", 1, approve(plan));
+    world.commit();
+    assert_eq!(world.answers, [(1, OperatorResponse::MoreApprovalsNeeded { plan, missing: 1 })]);
+    world.ask_as("ada", 2, approve(plan));
+    let again = RequestRefusal::AlreadyApproved { by: Person("ada".to_owned()) };
+    assert_eq!(world.answers[1], (2, OperatorResponse::Refused(again)));
+    assert!(world.sent.is_empty());
+    world.ask_as("bob", 3, approve(plan));
+    world.commit();
+    assert!(matches!(world.answers[2], (3, OperatorResponse::Done { .. })), "{:?}", world.answers);
+    assert_eq!(world.sent.len(), 1);
+}
+
+#[test]
+fn simultaneous_approvals_both_count() {
+    let (mut two, plan) = needing_two();
+    two.ask_as("ada", 1, approve(plan));
+    two.ask_as("bob", 2, approve(plan));
+    two.commit();
+    assert!(
+        matches!(
+            two.answers[..],
+            [(1, OperatorResponse::MoreApprovalsNeeded { .. }), (2, OperatorResponse::Done { .. })]
+        ),
+        "{:?}",
+        two.answers
+    );
+    assert_eq!(two.sent.len(), 1);
+
+    let (mut one, plan) = awaiting_approval();
+    one.ask_as("ada", 1, approve(plan));
+    one.ask_as("bob", 2, approve(plan));
+    one.commit();
+    assert_eq!((one.sent.len(), one.answers.len()), (1, 2), "{:?}", one.answers);
+    assert!(matches!(one.answers[0], (1, OperatorResponse::Done { .. })), "{:?}", one.answers);
+    assert!(!matches!(one.answers[1], (2, OperatorResponse::Done { .. })), "{:?}", one.answers);
+}
+
+#[test]
+fn waiting_commands_are_answered_if_the_node_stops_leading() {
+    let (mut world, plan) = awaiting_approval();
+    world.ask_as("ada", 1, reject(plan));
+    world.ask_as("bob", 2, approve(plan));
+    world.event(Event::Role(NodeRole::Leaderless(Term(TERM.0 + 1))));
+    let mut answers = world.answers.clone();
+    answers.sort_by_key(|(ticket, _)| *ticket);
+    assert_eq!(answers, [(1, OperatorResponse::OutcomeUnknown), (2, OperatorResponse::OutcomeUnknown)]);
+}
+
+#[test]
+fn record_of_another_operator_does_not_confirm_a_command() {
+    let mut world = World::leading(impatient(Mode::Auto));
+    world.ask_as("bob", 1, pause());
+    let bobs = std::mem::take(&mut world.proposed);
+    // The leader stops waiting for this record, but Raft commits it later.
+    world.pass(Duration::from_secs(11));
+    world.proposed.clear();
+    world.ask_as("ada", 2, pause());
+    world.proposed = bobs;
+    world.commit_once();
+    assert!(
+        matches!(world.answers[..], [(1, OperatorResponse::Done { .. }), (2, OperatorResponse::OutcomeUnknown)]),
+        "{:?}",
+        world.answers
+    );
 }

@@ -2,24 +2,21 @@
 
 use std::time::Duration;
 
-use super::fixtures::GONE;
+use super::fixtures::{FOLLOWER, GONE, auto, begin_maintenance, failing_over, in_mode, policy};
 use super::world::{TERM, VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile, ReadBackResult};
 use crate::decide::policy::{ActPolicy, Limits, Mode, PLAN_VALID_FOR, Policy};
-use tanist_model::ids::{BrokerId, NodeId, Term};
-use tanist_model::operator::RequestBody;
+use tanist_model::ids::{BrokerId, Term};
 use tanist_model::plan::{Action, Candidate, CandidateResult, Ineligible};
 use tanist_model::record::{DecisionVerdict, FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
 use tanist_model::snapshot::CoolDown;
 use tanist_model::topology::Topology;
 
-fn policy(mode: Mode) -> Policy {
-    Policy { mode, ..Policy::default() }
-}
+const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn no_step_is_sent_before_the_intent_is_committed() {
-    let mut world = World::leading(policy(Mode::Auto));
+    let mut world = auto();
     world.kill();
     assert!(!world.proposed.is_empty());
     assert!(world.sent.is_empty(), "{:?}", world.sent);
@@ -36,14 +33,11 @@ fn no_step_is_sent_before_the_intent_is_committed() {
 
 #[test]
 fn finished_plan_is_verified_and_recorded() {
-    let mut world = World::leading(policy(Mode::Auto));
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     world.done();
     world.read_back();
     world.commit();
-    let ends: Vec<OutcomeStatus> = world.outcomes().iter().map(|outcome| outcome.status).collect();
-    assert_eq!(ends, [OutcomeStatus::Done]);
+    assert_eq!(world.statuses(), [OutcomeStatus::Done]);
     assert!(!world.kinds().contains(&"alert"), "{:?}", world.kinds());
     assert!(world.controller.state().intents.is_empty());
     assert_eq!(world.sent.len(), 1);
@@ -52,9 +46,7 @@ fn finished_plan_is_verified_and_recorded() {
 #[test]
 fn change_that_kafka_does_not_show_is_not_recorded_as_done() {
     let end = |unmoved: usize| {
-        let mut world = World::leading(policy(Mode::Auto));
-        world.kill();
-        world.commit();
+        let mut world = failing_over();
         world.done_but_for(unmoved);
         world.read_back_for(Duration::from_secs(31));
         let outcome = world.outcomes()[0].clone();
@@ -69,15 +61,18 @@ fn change_that_kafka_does_not_show_is_not_recorded_as_done() {
     assert_eq!(end(6), (OutcomeStatus::Unknown, 0, vec![(StepRefusal::NotConfirmed, 6)]));
 }
 
+/// Returns the result of a read-back from two brokers, of which these have answered.
+fn of_two(topologies: Vec<Topology>) -> ReadBackResult {
+    ReadBackResult { topologies, topologies_wanted: 2 }
+}
+
 /// Runs a plan, and answers its read-backs with `views` of the topologies before and after it. Returns the recorded
 /// outcomes with the last stage of their timelines.
 fn read_back_as(
     views: fn(&Topology, &Topology) -> ReadBackResult,
     span: Duration,
 ) -> Vec<(OutcomeStatus, Option<FailoverStage>)> {
-    let mut world = World::leading(policy(Mode::Auto));
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     let before = world.topology.clone();
     world.done();
     for _ in 0..=span.as_millis() / 250 {
@@ -86,28 +81,20 @@ fn read_back_as(
             world.event(Event::ReadBack { operation, result: views });
         }
         world.commit();
-        world.pass(Duration::from_millis(250));
-        world.commit();
+        world.pass_and_commit(Duration::from_millis(250));
     }
     world.outcomes().iter().map(|outcome| (outcome.status, outcome.timeline.last().map(|mark| mark.stage))).collect()
 }
 
 #[test]
 fn change_seen_by_one_of_two_brokers_is_not_verified() {
-    let second = Duration::from_secs(1);
-    let one_lags = |before: &Topology, now: &Topology| ReadBackResult {
-        topologies: vec![now.clone(), before.clone()],
-        topologies_wanted: 2,
-    };
-    assert_eq!(read_back_as(one_lags, second), []);
-    let both = |_: &Topology, now: &Topology| ReadBackResult {
-        topologies: vec![now.clone(), now.clone()],
-        topologies_wanted: 2,
-    };
-    assert_eq!(read_back_as(both, second), [(OutcomeStatus::Done, Some(FailoverStage::Verified))]);
+    let one_lags = |before: &Topology, now: &Topology| of_two(vec![now.clone(), before.clone()]);
+    assert_eq!(read_back_as(one_lags, SECOND), []);
+    let both = |_: &Topology, now: &Topology| of_two(vec![now.clone(), now.clone()]);
+    assert_eq!(read_back_as(both, SECOND), [(OutcomeStatus::Done, Some(FailoverStage::Verified))]);
     // Kafka has confirmed the change, so the other broker will show it.
-    assert_eq!(read_back_as(one_lags, second * 29), []);
-    assert_eq!(read_back_as(one_lags, second * 31)[0], (OutcomeStatus::Unknown, Some(FailoverStage::Answered(1))));
+    assert_eq!(read_back_as(one_lags, SECOND * 29), []);
+    assert_eq!(read_back_as(one_lags, SECOND * 31)[0], (OutcomeStatus::Unknown, Some(FailoverStage::Answered(1))));
 }
 
 /// Somebody has replaced the failed broker in all replica lists.
@@ -125,46 +112,35 @@ fn plan_after_which_a_replica_is_lost_is_not_done() {
     let without_victim = |_: &Topology, now: &Topology| {
         let mut now = now.clone();
         now.partitions.values_mut().for_each(|partition| partition.replicas.retain(|broker| *broker != VICTIM));
-        ReadBackResult { topologies: vec![now.clone(), now], topologies_wanted: 2 }
+        of_two(vec![now.clone(), now])
     };
     assert_eq!(read_back_as(without_victim, Duration::from_secs(31))[0].0, OutcomeStatus::Unknown);
 }
 
 #[test]
 fn plan_succeeds_if_another_tool_reassigned_its_partitions() {
-    let second = Duration::from_secs(1);
-    let both = |_: &Topology, now: &Topology| ReadBackResult {
-        topologies: vec![replaced_victim(now); 2],
-        topologies_wanted: 2,
-    };
-    assert_eq!(read_back_as(both, second), [(OutcomeStatus::Done, Some(FailoverStage::Verified))]);
-    let one = |_: &Topology, now: &Topology| ReadBackResult {
-        topologies: vec![replaced_victim(now), now.clone()],
-        topologies_wanted: 2,
-    };
-    assert_eq!(read_back_as(one, second), [], "one broker may have old metadata");
+    let both = |_: &Topology, now: &Topology| of_two(vec![replaced_victim(now); 2]);
+    assert_eq!(read_back_as(both, SECOND), [(OutcomeStatus::Done, Some(FailoverStage::Verified))]);
+    let one = |_: &Topology, now: &Topology| of_two(vec![replaced_victim(now), now.clone()]);
+    assert_eq!(read_back_as(one, SECOND), [], "one broker may have old metadata");
 }
 
 #[test]
 fn one_broker_verifies_a_plan_if_no_other_answers() {
-    let second = Duration::from_secs(1);
-    let one_of_two =
-        |_: &Topology, now: &Topology| ReadBackResult { topologies: vec![now.clone()], topologies_wanted: 2 };
-    assert_eq!(read_back_as(one_of_two, second), []);
+    let one_of_two = |_: &Topology, now: &Topology| of_two(vec![now.clone()]);
+    assert_eq!(read_back_as(one_of_two, SECOND), []);
     let by_one = [(OutcomeStatus::Done, Some(FailoverStage::VerifiedByOne))];
-    assert_eq!(read_back_as(one_of_two, second * 6), by_one);
+    assert_eq!(read_back_as(one_of_two, SECOND * 6), by_one);
     let the_only_one =
         |_: &Topology, now: &Topology| ReadBackResult { topologies: vec![now.clone()], topologies_wanted: 1 };
-    assert_eq!(read_back_as(the_only_one, second), by_one);
-    let no_answer = |_: &Topology, _: &Topology| ReadBackResult { topologies: Vec::new(), topologies_wanted: 2 };
-    assert_eq!(read_back_as(no_answer, second * 6)[0].0, OutcomeStatus::Unknown);
+    assert_eq!(read_back_as(the_only_one, SECOND), by_one);
+    let no_answer = |_: &Topology, _: &Topology| of_two(Vec::new());
+    assert_eq!(read_back_as(no_answer, SECOND * 6)[0].0, OutcomeStatus::Unknown);
 }
 
 #[test]
 fn metadata_older_than_the_last_plan_causes_no_new_plan() {
-    let mut world = World::leading(policy(Mode::Auto));
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     world.done();
     world.skip(Duration::from_millis(50));
     world.read_back_alone();
@@ -173,12 +149,10 @@ fn metadata_older_than_the_last_plan_causes_no_new_plan() {
         world.decisions().iter().filter(|decision| matches!(decision.verdict, DecisionVerdict::Act { .. })).count()
     };
     assert_eq!((world.outcomes().len(), actions(&world)), (1, 1));
-    world.skip(Duration::from_millis(300));
-    world.event(Event::Tick);
+    world.tick_after(Duration::from_millis(300));
     world.commit();
     assert_eq!(actions(&world), 1, "the old topology still shows the old leader");
-    world.pass(Duration::from_secs(2));
-    world.commit();
+    world.pass_and_commit(Duration::from_secs(2));
     assert_eq!(actions(&world), 1, "the new one shows the new leaders");
     assert!(1 < world.decisions().len(), "{:?}", world.kinds());
 }
@@ -186,11 +160,9 @@ fn metadata_older_than_the_last_plan_causes_no_new_plan() {
 #[test]
 fn only_auto_mode_sends_a_plan_without_approval() {
     let verdict = |mode| {
-        let mut world = World::leading(policy(mode));
-        world.kill();
-        world.commit();
-        world.pass(Duration::from_secs(2));
-        world.commit();
+        let mut world = in_mode(mode);
+        world.kill_and_commit();
+        world.pass_and_commit(Duration::from_secs(2));
         (world.decisions()[0].verdict.clone(), world.sent.len(), world.controller.state().intents.len())
     };
     let (auto, sent, intents) = verdict(Mode::Auto);
@@ -206,9 +178,9 @@ fn only_auto_mode_sends_a_plan_without_approval() {
 
 #[test]
 fn deposed_leader_sends_nothing() {
-    let mut world = World::leading(policy(Mode::Auto));
+    let mut world = auto();
     world.kill();
-    world.event(Event::Role(NodeRole::Follower { leader: NodeId(2), term: Term(4) }));
+    world.event(Event::Role(FOLLOWER));
     world.commit();
     world.pass(Duration::from_secs(2));
     assert_eq!(world.controller.state().intents.len(), 1);
@@ -217,7 +189,7 @@ fn deposed_leader_sends_nothing() {
 
 #[test]
 fn new_leader_checks_a_running_plan_and_does_not_repeat_it() {
-    let mut world = World::leading(policy(Mode::Auto));
+    let mut world = auto();
     world.kill();
     world.commit_once();
     let sent = world.sent.len();
@@ -233,8 +205,7 @@ fn new_leader_checks_a_running_plan_and_does_not_repeat_it() {
 fn expired_intent_is_extended_before_the_next_step() {
     let limits = Limits { partitions_per_request: 3, ..Limits::default() };
     let mut world = World::leading(Policy { limits, ..policy(Mode::Auto) });
-    world.kill();
-    world.commit();
+    world.kill_and_commit();
     world.skip(PLAN_VALID_FOR);
     world.peers_say(GONE);
     world.done();
@@ -252,8 +223,7 @@ fn cool_downs_end_before_the_broker_leads_again() {
     for (failback_after, cool_down) in [(7, 7), (3600, 300)] {
         let act = ActPolicy { failback_after: Duration::from_secs(failback_after), ..ActPolicy::default() };
         let mut world = World::leading(Policy { act, ..policy(Mode::Auto) });
-        world.kill();
-        world.commit();
+        world.kill_and_commit();
         assert_eq!(world.sent.len(), 1, "{:?}", world.kinds());
         let (state, taken_at) = (world.controller.state(), world.decisions()[0].snapshot.taken_at);
         let after = |one: Option<&CoolDown>| one.map(|cool_down| cool_down.until.since(taken_at).as_secs());
@@ -264,11 +234,9 @@ fn cool_downs_end_before_the_broker_leads_again() {
 #[test]
 fn broker_in_maintenance_gets_no_plan_and_no_leaders() {
     let maintained = |broker: BrokerId| {
-        let mut world = World::leading(policy(Mode::Auto));
-        world.request_body(1, begin_maintenance(broker, Duration::from_secs(60)));
-        world.commit();
-        world.kill();
-        world.commit();
+        let mut world = auto();
+        world.request_and_commit(1, begin_maintenance(broker, 60));
+        world.kill_and_commit();
         world
     };
     let own = maintained(VICTIM);
@@ -283,22 +251,15 @@ fn broker_in_maintenance_gets_no_plan_and_no_leaders() {
     assert!(choices.iter().all(|choice| choice.candidates.iter().any(unfit)), "{choices:?}");
 }
 
-fn begin_maintenance(broker: BrokerId, lasts: Duration) -> RequestBody {
-    RequestBody::BeginMaintenance { brokers: [broker].into(), lasts, reason: "new disks".parse().unwrap() }
-}
-
 #[test]
 fn no_plan_is_sent_while_a_pause_file_exists() {
-    let mut world = World::leading(policy(Mode::Auto));
+    let mut world = auto();
     world.event(Event::PauseFile(PauseFile::Present));
-    world.kill();
-    world.commit();
-    world.pass(Duration::from_secs(2));
-    world.commit();
+    world.kill_and_commit();
+    world.pass_and_commit(Duration::from_secs(2));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
     assert!(matches!(world.decisions()[0].verdict, DecisionVerdict::DoNothing(_)));
     world.event(Event::PauseFile(PauseFile::Absent));
-    world.pass(Duration::from_millis(500));
-    world.commit();
+    world.pass_and_commit(Duration::from_millis(500));
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 }

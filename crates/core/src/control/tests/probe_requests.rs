@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::fixtures::{FOLLOWER, auto};
 use super::world::{VICTIM, World};
 use crate::control::event::{Event, NodeRole};
-use crate::decide::policy::{Mode, Policy};
-use tanist_model::ids::{BrokerId, NodeId, Term};
+use tanist_model::ids::{BrokerId, NodeId};
 use tanist_model::observation::ProbeRequest;
 
 /// Both other nodes see a crash that the leader has not noticed yet.
@@ -23,16 +23,10 @@ const TWO_SEEN_BY_OTHERS: &str = "n2 sees b1 refused 110ms sent 5s\nn3 sees b1 r
 
 /// A leader that read the metadata 300 ms ago.
 fn topology_from_brokers() -> World {
-    let mut world = World::leading(Policy { mode: Mode::Auto, ..Policy::default() });
+    let mut world = auto();
     world.poll();
     world.skip(Duration::from_millis(300));
     world
-}
-
-/// Lets time pass without any answer or report.
-fn in_silence(world: &mut World, span: Duration) {
-    world.skip(span);
-    world.event(Event::Tick);
 }
 
 /// The attempt number of each topology request.
@@ -43,19 +37,19 @@ fn attempts(world: &World) -> Vec<usize> {
 #[test]
 fn only_the_leader_requests_log_ends() {
     let asked = |role: Option<NodeRole>| {
-        let mut world = World::leading(Policy { mode: Mode::Auto, ..Policy::default() });
+        let mut world = auto();
         role.into_iter().for_each(|role| world.event(Event::Role(role)));
         world.lose(VICTIM);
-        in_silence(&mut world, Duration::from_millis(200));
+        world.tick_after(Duration::from_millis(200));
         world.probes.iter().filter(|probe| matches!(probe, ProbeRequest::Offsets { .. })).count()
     };
     assert_eq!(asked(None), 1);
-    assert_eq!(asked(Some(NodeRole::Follower { leader: NodeId(2), term: Term(4) })), 0);
+    assert_eq!(asked(Some(FOLLOWER)), 0);
 }
 
 #[test]
 fn conflicting_views_make_all_nodes_ping_every_second() {
-    let mut world = World::leading(Policy { mode: Mode::Auto, ..Policy::default() });
+    let mut world = auto();
     world.pinged.clear();
     world.peers_say("n2 sees b1 timed-out 900ms sent 5s\n");
     let all: Vec<_> = (1..=3).map(|node| (NodeId(node), VICTIM)).collect();
@@ -86,14 +80,14 @@ fn failure_seen_by_other_nodes_requests_topology_at_once() {
 fn unanswered_topology_request_is_repeated_for_a_second() {
     let mut world = topology_from_brokers();
     world.peers_say(SEEN_BY_OTHERS);
-    in_silence(&mut world, Duration::from_millis(150));
+    world.tick_after(Duration::from_millis(150));
     assert_eq!(world.topology_requests.len(), 1);
-    in_silence(&mut world, Duration::from_millis(250));
+    world.tick_after(Duration::from_millis(250));
     assert_eq!(attempts(&world), [0, 1], "the second request goes to other brokers");
-    in_silence(&mut world, Duration::from_millis(600));
+    world.tick_after(Duration::from_millis(600));
     let asked = world.topology_requests.len();
     world.peers_say(SEEN_FOR_LONG);
-    in_silence(&mut world, Duration::from_millis(250));
+    world.tick_after(Duration::from_millis(250));
     assert_eq!(world.topology_requests.len(), asked);
     world.commit();
     assert!(world.kinds().contains(&"opened"), "{:?}", world.kinds());
@@ -116,6 +110,6 @@ fn unanswered_metadata_request_goes_to_other_brokers() {
     assert_eq!(attempts(&world), [0], "after the second refused connection");
     world.peers_say(SEEN_BY_OTHERS);
     assert_eq!(attempts(&world), [0]);
-    in_silence(&mut world, Duration::from_millis(300));
+    world.tick_after(Duration::from_millis(300));
     assert_eq!(attempts(&world), [0, 1], "the leader continues with the next brokers");
 }

@@ -2,25 +2,21 @@
 
 use std::time::Duration;
 
-use super::fixtures::GONE;
+use super::fixtures::{GONE, auto, failing_over, pause};
 use super::world::World;
 use crate::control::event::{Event, PauseFile};
 use crate::control::state::State;
-use crate::decide::policy::{Mode, Policy};
+use crate::decide::policy::Policy;
 use tanist_model::ids::RaftIndex;
+use tanist_model::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::operator::RequestBody;
 use tanist_model::record::Body;
-
-fn auto() -> World {
-    World::leading(Policy { mode: Mode::Auto, ..Policy::default() })
-}
 
 /// The broker was killed while Tanist is paused.
 fn held() -> World {
     let mut world = auto();
     world.event(Event::PauseFile(PauseFile::Present));
-    world.kill();
-    world.commit();
+    world.kill_and_commit();
     // This node classifies the failure before the other nodes do.
     world.metadata_lag();
     world.peers_say(GONE);
@@ -28,29 +24,19 @@ fn held() -> World {
     world
 }
 
-fn pass(world: &mut World, seconds: u64) {
-    for _ in 0..seconds * 4 {
-        world.pass(Duration::from_millis(250));
-        world.commit();
-    }
-}
-
 fn repetitions(world: &World) -> Vec<(u64, Duration)> {
-    let repetition = |body: &Body| {
-        if let Body::InactionRepeated { rounds, duration: over, .. } = body { Some((*rounds, *over)) } else { None }
-    };
-    world.records.iter().filter_map(|record| repetition(&record.body)).collect()
+    world.find(|body| match body {
+        Body::InactionRepeated { rounds, duration, .. } => Some((*rounds, *duration)),
+        _ => None,
+    })
 }
 
 #[test]
 fn state_survives_encoding_and_decoding() {
     let mut world = auto();
-    world.request_body(1, RequestBody::Pause { reason: "a drill".parse().unwrap() });
-    world.commit();
-    world.request_body(2, RequestBody::Resume);
-    world.commit();
-    world.kill();
-    world.commit();
+    world.request_and_commit(1, pause());
+    world.request_and_commit(2, RequestBody::Resume);
+    world.kill_and_commit();
     let state = world.controller.state();
     assert_eq!((state.intents.len(), state.cool_downs.len(), state.recent_requests.len()), (1, 1, 2));
     let bytes = state.encode_snapshot().unwrap();
@@ -89,9 +75,9 @@ fn state_of_another_version_is_read_if_its_records_are_known() {
 #[test]
 fn reason_for_not_acting_is_recorded_again_after_a_minute() {
     let mut world = held();
-    pass(&mut world, 50);
+    world.commit_for_seconds(50);
     assert_eq!((world.decisions().len(), repetitions(&world).len()), (1, 0), "{:?}", world.kinds());
-    pass(&mut world, 15);
+    world.commit_for_seconds(15);
     let again = repetitions(&world);
     assert_eq!((world.decisions().len(), again.len()), (1, 1), "{:?}", world.kinds());
     assert!(100 < again[0].0 && again[0].1 == Duration::from_secs(60), "{again:?}");
@@ -101,27 +87,38 @@ fn reason_for_not_acting_is_recorded_again_after_a_minute() {
 fn reason_for_not_acting_is_recorded_once_if_it_ends_soon() {
     let mut world = auto();
     world.event(Event::PauseFile(PauseFile::Present));
-    world.kill();
-    world.commit();
+    world.kill_and_commit();
     world.revive();
     world.commit();
-    pass(&mut world, 12);
+    world.commit_for_seconds(12);
     assert!(world.controller.state().incidents.is_empty(), "{:?}", world.kinds());
     assert_eq!(repetitions(&world), []);
 }
 
 #[test]
 fn expired_cool_down_is_dropped_by_the_next_record() {
-    let mut world = auto();
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     let short = Policy::default().cool_down();
     world.skip(short.saturating_sub(Duration::from_secs(1)));
-    world.request_body(1, RequestBody::Pause { reason: "a drill".parse().unwrap() });
-    world.commit();
+    world.request_and_commit(1, pause());
     assert_eq!(world.controller.state().cool_downs.len(), 1);
     world.skip(Duration::from_secs(2));
-    world.request_body(2, RequestBody::Resume);
-    world.commit();
+    world.request_and_commit(2, RequestBody::Resume);
     assert_eq!(world.controller.state().cool_downs.len(), 0);
+}
+
+#[test]
+fn loss_and_return_of_metadata_are_each_logged_once() {
+    let mut world = World::leading(Policy::default());
+    let blind = Fact::Unavailable { broker: None, probe: ProbeKind::Metadata, error: ProbeError::NoAnswer };
+    for _ in 0..10 {
+        world.fact(blind.clone());
+        world.tick_after(Duration::from_secs(1));
+    }
+    let warning = "this node cannot check the cluster metadata (no answer): check that Kafka is running and \
+                that kafka.bootstrap.servers is correct";
+    assert_eq!(world.warned, [warning]);
+    world.report_topology();
+    world.tick_after(Duration::from_secs(1));
+    assert_eq!(world.warned, [warning, "the cluster's metadata is available again"]);
 }

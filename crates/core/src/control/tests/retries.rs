@@ -2,21 +2,14 @@
 
 use std::time::Duration;
 
+use super::fixtures::{auto, failed_over, failing_over, policy, quick_failback};
 use super::world::World;
 use crate::control::event::Event;
 use crate::control::timing::TICK_INTERVAL;
 use crate::decide::fixture::partition;
-use crate::decide::policy::{ActPolicy, Limits, Mode, Policy};
+use crate::decide::policy::{Limits, Mode, Policy};
 use tanist_model::ids::BrokerId;
 use tanist_model::record::{NotSentReason, OutcomeStatus, StepRefusal, StepStatus};
-
-fn policy(mode: Mode) -> Policy {
-    Policy { mode, ..Policy::default() }
-}
-
-fn ends(world: &World) -> Vec<OutcomeStatus> {
-    world.outcomes().iter().map(|outcome| outcome.status).collect()
-}
 
 /// Answers every step with `status` for a while. Calls `observe` every 250 ms.
 fn in_vain(world: &mut World, span: Duration, status: &StepStatus, mut observe: impl FnMut(&mut World)) {
@@ -25,8 +18,7 @@ fn in_vain(world: &mut World, span: Duration, status: &StepStatus, mut observe: 
         if world.answered < world.sent.len() {
             world.answer(status.clone());
         }
-        world.pass(Duration::from_millis(250));
-        world.commit();
+        world.pass_and_commit(Duration::from_millis(250));
     }
 }
 
@@ -35,20 +27,14 @@ const ELECTING: StepStatus = StepStatus::NotSent(NotSentReason::Unreachable);
 
 /// The broker was killed and is back. Its failback is due in 2 s.
 fn failing_back() -> World {
-    let action = ActPolicy { failback_after: Duration::from_secs(2), ..ActPolicy::default() };
-    let mut world = World::leading(Policy { act: action, ..policy(Mode::Auto) });
-    world.kill();
-    world.commit();
-    world.live(Duration::from_secs(1));
+    let mut world = failed_over(quick_failback(Mode::Auto));
     world.revive();
     world
 }
 
 #[test]
 fn expired_first_step_does_not_count_as_an_attempt() {
-    let mut world = World::leading(policy(Mode::Auto));
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     world.answer(StepStatus::NotSent(NotSentReason::Expired));
     world.commit();
     let outcome = &world.outcomes()[0];
@@ -59,21 +45,17 @@ fn expired_first_step_does_not_count_as_an_attempt() {
 
 #[test]
 fn plan_is_done_if_kafka_shows_the_unanswered_change() {
-    let mut world = World::leading(policy(Mode::Auto));
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     let step = world.sent[0].step.clone();
     world.carry_out(&step, &(0..=5).map(partition).collect::<Vec<_>>());
     world.answer(StepStatus::Unanswered);
     world.live(Duration::from_secs(5));
-    assert_eq!(ends(&world), [OutcomeStatus::Done], "{:?}", world.outcomes());
+    assert_eq!(world.statuses(), [OutcomeStatus::Done], "{:?}", world.outcomes());
 }
 
 #[test]
 fn controller_election_does_not_use_up_attempts() {
-    let mut world = World::leading(policy(Mode::Auto));
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     let observe = |world: &mut World| {
         world.kill();
         world.report_topology();
@@ -91,7 +73,7 @@ fn controller_election_delays_a_failback() {
     let tries = world.outcomes().len() - before;
     assert!((4..=9).contains(&tries), "{tries} tries");
     world.live(Duration::from_secs(15));
-    assert_eq!(ends(&world).last(), Some(&OutcomeStatus::Done), "{:?}", world.kinds());
+    assert_eq!(world.statuses().last(), Some(&OutcomeStatus::Done), "{:?}", world.kinds());
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());
 }
 
@@ -103,7 +85,7 @@ fn refused_failback_is_retried() {
     let tries = world.outcomes().len() - before;
     assert!((4..=9).contains(&tries), "{tries} tries in 40 s");
     world.live(Duration::from_secs(60));
-    assert_eq!(ends(&world).last(), Some(&OutcomeStatus::Done), "once the right is given: {:?}", world.kinds());
+    assert_eq!(world.statuses().last(), Some(&OutcomeStatus::Done), "once the right is given: {:?}", world.kinds());
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());
 }
 
@@ -119,18 +101,8 @@ fn partly_done_failback_does_not_use_up_attempts() {
         }
         world.read_back_for(Duration::from_millis(250));
     }
-    let parts = ends(&world).split_off(before);
-    assert_eq!(
-        parts,
-        [
-            OutcomeStatus::Partial,
-            OutcomeStatus::Partial,
-            OutcomeStatus::Partial,
-            OutcomeStatus::Partial,
-            OutcomeStatus::Partial,
-            OutcomeStatus::Done
-        ]
-    );
+    let parts = world.statuses().split_off(before);
+    assert_eq!(parts, [vec![OutcomeStatus::Partial; 5], vec![OutcomeStatus::Done]].concat());
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());
 }
 
@@ -146,23 +118,19 @@ fn failback_with_unknown_outcome_is_retried_after_30_s() {
         }
         world.read_back_for(Duration::from_millis(250));
     }
-    let unknown = ends(&world).split_off(before);
-    assert_eq!(
-        unknown,
-        [OutcomeStatus::Unknown, OutcomeStatus::Unknown, OutcomeStatus::Unknown],
-        "tried at second {tried:?}"
-    );
+    let unknown = world.statuses().split_off(before);
+    assert_eq!(unknown, [OutcomeStatus::Unknown; 3], "tried at second {tried:?}");
     let rests: Vec<u32> = tried.windows(2).map(|pair| pair[1] - pair[0]).collect();
     assert!((30..45).contains(&rests[0]) && (60..75).contains(&rests[1]), "tried at second {tried:?}");
     world.live(Duration::from_secs(150));
-    assert_eq!(ends(&world).last(), Some(&OutcomeStatus::Done), "once it is answered again: {:?}", world.kinds());
+    assert_eq!(world.statuses().last(), Some(&OutcomeStatus::Done), "once it is answered again: {:?}", world.kinds());
     assert!(world.kinds().contains(&"closed"), "{:?}", world.kinds());
 }
 
 #[test]
 fn plan_waits_briefly_for_late_log_ends() {
     let chosen = |arrives: bool| {
-        let mut world = World::leading(policy(Mode::Auto));
+        let mut world = auto();
         world.late_ends = [BrokerId(2)].into();
         world.live(Limits::default().log_end_age_max + Duration::from_secs(1));
         world.kill();
@@ -182,14 +150,13 @@ fn plan_waits_briefly_for_late_log_ends() {
 
 #[test]
 fn dropped_proposal_is_repeated_by_the_next_decision() {
-    let mut world = World::leading(policy(Mode::Auto));
+    let mut world = auto();
     world.kill();
     assert!(!world.proposed.is_empty());
     world.proposed.clear();
     world.event(Event::ProposalDropped);
     assert!(world.proposed.is_empty(), "the log that is handing over would drop it again, and so on for ever");
-    world.pass(Duration::from_millis(250));
-    world.commit();
+    world.pass_and_commit(Duration::from_millis(250));
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 }
 
@@ -206,8 +173,7 @@ fn leader_waits_after_planning_for_a_large_cluster() {
     world.late_ends.clear();
     world.poll();
     assert!(world.proposed.is_empty(), "the next one rests");
-    world.skip(TICK_INTERVAL);
-    world.event(Event::Tick);
+    world.tick_after(TICK_INTERVAL);
     world.commit();
     assert_eq!(world.sent.len(), 1, "{:?}", world.warned);
 }

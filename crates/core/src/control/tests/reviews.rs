@@ -2,23 +2,15 @@
 
 use std::time::Duration;
 
-use super::fixtures::GONE;
+use super::fixtures::{GONE, failing_over, policy, quick_failback, says};
 use super::world::World;
 use crate::control::LlmReview;
 use crate::decide::fixture::PLAIN;
-use crate::decide::policy::{ActPolicy, Mode, Policy};
+use crate::decide::policy::Mode;
 use tanist_model::record::DecisionVerdict;
-use tanist_model::review::{ModelReply, ProceedReason, ReviewAnswer, ReviewOutcome, ReviewVerdict};
+use tanist_model::review::{ProceedReason, ReviewOutcome, ReviewVerdict};
 
 const ON: LlmReview = LlmReview::On { timeout: Duration::from_secs(20) };
-
-fn says(verdict: ReviewVerdict) -> ReviewAnswer {
-    ReviewAnswer::Valid(ModelReply { because: Vec::new(), verdict, comment: String::new() })
-}
-
-fn auto(mode: Mode) -> Policy {
-    Policy { mode, ..Policy::default() }
-}
 
 /// Returns the verdict and review outcome of the newest decision.
 fn newest(world: &World) -> (&'static str, Option<ReviewOutcome>) {
@@ -34,7 +26,7 @@ fn newest(world: &World) -> (&'static str, Option<ReviewOutcome>) {
 
 #[test]
 fn reversible_plan_runs_without_waiting_for_the_review() {
-    let mut world = World::leading_of(PLAIN, auto(Mode::Auto), ON);
+    let mut world = World::leading_of(PLAIN, policy(Mode::Auto), ON);
     world.kill();
     world.commit_once();
     assert_eq!((world.briefs.len(), world.sent.len()), (1, 1), "{:?}", world.kinds());
@@ -44,16 +36,14 @@ fn reversible_plan_runs_without_waiting_for_the_review() {
     assert_eq!(world.kinds().last(), Some(&"review"));
     world.review(says(ReviewVerdict::Veto));
     world.commit();
-    assert_eq!(world.kinds().iter().filter(|kind| **kind == "review").count(), 1, "{:?}", world.kinds());
+    assert_eq!(world.count("review"), 1, "{:?}", world.kinds());
 }
 
 /// Lets a broker fail and return. The model answers the question about the failover with `failover`, and then the one about
 /// the failback, if it asks one.
 fn failback(failover: Option<ReviewVerdict>, failback: Option<ReviewVerdict>) -> World {
-    let action = ActPolicy { failback_after: Duration::from_secs(2), ..ActPolicy::default() };
-    let mut world = World::leading_of(PLAIN, Policy { mode: Mode::Auto, act: action, ..Policy::default() }, ON);
-    world.kill();
-    world.commit();
+    let mut world = World::leading_of(PLAIN, quick_failback(Mode::Auto), ON);
+    world.kill_and_commit();
     if let Some(verdict) = failover {
         world.review(says(verdict));
         world.commit();
@@ -84,9 +74,7 @@ fn failback_waits_for_the_review() {
 
 #[test]
 fn record_says_if_no_language_model_is_configured() {
-    let mut world = World::leading(auto(Mode::Auto));
-    world.kill();
-    world.commit();
+    let world = failing_over();
     assert_eq!(newest(&world), ("act", Some(ReviewOutcome::Proceed(ProceedReason::NoReviewer))));
 }
 
@@ -94,7 +82,7 @@ fn record_says_if_no_language_model_is_configured() {
 fn plan_that_is_not_sent_gets_a_review_too() {
     // An approval is requested when the failure is classified. Mode `observe` records both diagnoses.
     for (mode, verdict, plans) in [(Mode::Approve, "approval", 1), (Mode::Observe, "would", 2)] {
-        let mut world = World::leading_of(PLAIN, auto(mode), ON);
+        let mut world = World::leading_of(PLAIN, policy(mode), ON);
         world.kill();
         world.peers_say(GONE);
         world.metadata_lag();

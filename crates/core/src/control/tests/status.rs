@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use super::fixtures::{auto, failing_over, in_mode, policy, record_of_n2};
 use super::world::World;
 use crate::control::event::Event;
-use crate::decide::policy::{Mode, Policy};
+use crate::decide::policy::Mode;
 use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 use tanist_model::operator::view::{IncidentState, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_model::record::{Body, OutcomeStatus, RECORD_VERSION, Record};
+use tanist_model::record::{Body, OutcomeStatus};
 use tanist_model::time::LogTime;
 
 fn status(world: &mut World) -> StatusView {
@@ -24,15 +25,9 @@ fn last(world: &mut World) -> Option<IncidentState> {
     status(world).incidents.into_iter().next().and_then(|incident| incident.state)
 }
 
-fn in_mode(mode: Mode) -> World {
-    World::leading(Policy { mode, ..Policy::default() })
-}
-
 #[test]
 fn status_shows_the_running_plan_and_its_outcome() {
-    let mut world = in_mode(Mode::Auto);
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     let Some(IncidentState::InFlight(plan)) = last(&mut world) else { panic!("{:?}", last(&mut world)) };
     for _ in 0..20 {
         world.live(Duration::from_millis(500));
@@ -47,10 +42,8 @@ fn status_shows_the_running_plan_and_its_outcome() {
 #[test]
 fn status_shows_the_plan_that_waits_for_approval() {
     let mut world = in_mode(Mode::Approve);
-    world.kill();
-    world.commit();
-    world.pass(Duration::from_secs(1));
-    world.commit();
+    world.kill_and_commit();
+    world.pass_and_commit(Duration::from_secs(1));
     let offered = status(&mut world).plans.first().map(|plan| plan.digest);
     assert!(offered.is_some());
     assert_eq!(last(&mut world), offered.map(IncidentState::PendingApproval));
@@ -59,8 +52,7 @@ fn status_shows_the_plan_that_waits_for_approval() {
 #[test]
 fn status_shows_what_observe_mode_would_do() {
     let mut world = in_mode(Mode::Observe);
-    world.kill();
-    world.commit();
+    world.kill_and_commit();
     assert!(matches!(last(&mut world), Some(IncidentState::WouldAct(_))), "{:?}", last(&mut world));
 }
 
@@ -70,22 +62,14 @@ fn status_shows_the_leaders_policy_and_that_of_each_node() {
     let view = status(&mut world);
     assert_eq!((view.mode, Some(view.policy)), (Mode::Approve, world.controller.state().policy));
     // Another leader brings its own settings.
-    let other = Policy { mode: Mode::Auto, ..Policy::default() };
-    let record = Record {
-        version: RECORD_VERSION,
-        at: LogTime(1),
-        wall_ms: 1,
-        written_by: NodeId(2),
-        term: Term(4),
-        policy: other.digest(),
-        incident: None,
-        body: Body::PolicyChanged { settings: other.settings() },
-    };
+    let other = policy(Mode::Auto);
+    let record =
+        record_of_n2(LogTime(1), 1, Term(4), other.digest(), Body::PolicyChanged { settings: other.settings() });
     let entry = to_canonical_bytes(&record).unwrap();
     world.event(Event::Committed { index: RaftIndex(1000), entry });
     let view = status(&mut world);
     assert_eq!((view.mode, view.policy), (Mode::Auto, other.digest()));
-    let own = Policy { mode: Mode::Approve, ..Policy::default() }.digest();
+    let own = policy(Mode::Approve).digest();
     assert!(view.nodes.iter().all(|node| node.policy == Some(own)), "{:?}", view.nodes);
 }
 
@@ -103,7 +87,7 @@ fn rebuilt_audit_log_is_recorded_once() {
         let rebuilt = Body::AuditLogRebuilt { node: NodeId(node) };
         world.records.iter().filter(|record| record.body == rebuilt).count()
     };
-    let mut world = in_mode(Mode::Auto);
+    let mut world = auto();
     world.event(Event::HistoryRebuilt);
     world.live(Duration::from_secs(2));
     assert_eq!(records(&world, 1), 1);

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
+use super::fixtures::{auto, failing_over, in_mode};
 use super::world::World;
 use crate::decide::policy::{ApprovalPolicy, Mode, Policy};
 use tanist_model::change::{ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeView};
 use tanist_model::ids::Person;
 use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::record::Body;
-
-fn world(mode: Mode) -> World {
-    World::leading(Policy { mode, ..Policy::default() })
-}
 
 fn set(name: &str, value: &str) -> ChangeCommand {
     let reason = Some("the rights are granted".parse().unwrap());
@@ -23,8 +20,7 @@ fn set(name: &str, value: &str) -> ChangeCommand {
 /// Sends a request and returns the last answer.
 fn ask(world: &mut World, command: ChangeCommand) -> OperatorResponse {
     let ticket = u64::try_from(world.answers.len()).unwrap() + 1;
-    world.request_body(ticket, RequestBody::Change(command));
-    world.commit();
+    world.request_and_commit(ticket, RequestBody::Change(command));
     assert_eq!(world.answers.len(), usize::try_from(ticket).unwrap());
     world.answers.last().unwrap().1.clone()
 }
@@ -36,7 +32,7 @@ fn change(answer: OperatorResponse) -> (ChangeId, ChangeView) {
 
 #[test]
 fn observing_trio_acts_after_an_approved_change_of_the_mode() {
-    let mut world = world(Mode::Observe);
+    let mut world = in_mode(Mode::Observe);
     let (id, view) = change(ask(&mut world, set("act.mode", "auto")));
     assert!(matches!(view.summary.status, ChangeStatus::AwaitingApproval { .. }), "{view:?}");
     assert_eq!(world.controller.mode(), Mode::Observe);
@@ -50,19 +46,17 @@ fn observing_trio_acts_after_an_approved_change_of_the_mode() {
     let (policy, digest) = policy.unwrap();
     assert_eq!((policy.mode, policy.digest()), (Mode::Auto, digest), "decisions can be replayed");
 
-    world.kill();
-    world.commit();
-    world.pass(Duration::from_secs(1));
-    world.commit();
+    world.kill_and_commit();
+    world.pass_and_commit(Duration::from_secs(1));
     assert!(!world.sent.is_empty(), "{:?}", world.kinds());
 }
 
 #[test]
 fn changed_settings_survive_a_restart_and_only_admins_change_them() {
-    let mut old = world(Mode::Auto);
+    let mut old = auto();
     let (id, view) = change(ask(&mut old, set("act.mode", "observe")));
     assert_eq!(view.summary.status, ChangeStatus::Done, "Tanist may do less without an approval");
-    let mut new = world(Mode::Auto);
+    let mut new = auto();
     drop(new.controller.install_state(old.controller.state().clone()));
     assert_eq!(new.controller.mode(), Mode::Observe);
 
@@ -74,7 +68,7 @@ fn changed_settings_survive_a_restart_and_only_admins_change_them() {
 
 #[test]
 fn assistants_cannot_suggest_what_people_may_do() {
-    let mut world = world(Mode::Auto);
+    let mut world = auto();
     let (name, value) = ("api.roles.bob".to_owned(), Some("admin".to_owned()));
     let suggestion = ChangeCommand::Suggest { request: ChangeRequest::TanistSetting { name, value, reason: None } };
     let refusal = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::OnlyForAdmins));
@@ -83,9 +77,7 @@ fn assistants_cannot_suggest_what_people_may_do() {
 
 #[test]
 fn settings_change_only_between_plans() {
-    let mut world = world(Mode::Auto);
-    world.kill();
-    world.commit();
+    let mut world = failing_over();
     assert_eq!(world.controller.state().intents.len(), 1, "{:?}", world.kinds());
     let busy = OperatorResponse::Refused(RequestRefusal::Busy);
     assert_eq!(ask(&mut world, set("act.mode", "observe")), busy);

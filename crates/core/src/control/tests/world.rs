@@ -14,14 +14,16 @@ use crate::decide::fixture::{PLAIN, parse};
 use crate::decide::policy::Policy;
 use crate::decide::review::skipped_review;
 use tanist_model::chain::ChainHead;
-use tanist_model::ids::{BrokerId, ClusterId, IncidentId, Listener, NodeId, Offset, PartitionId, RaftIndex, Term};
+use tanist_model::ids::{
+    BrokerId, ClusterId, IncidentId, Listener, NodeId, Offset, PartitionId, Person, RaftIndex, RequestId, Term,
+};
 use tanist_model::login::LoginProblems;
 use tanist_model::notification::Notification;
 use tanist_model::observation::{
     ConnectionEvent, Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading, PingOutcome, ProbeRequest,
     QuorumReading, TopologyReading,
 };
-use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use tanist_model::plan::{Action, PlanDigest, Step};
 use tanist_model::record::{ChangesDenied, RECORD_VERSION, Record, StepStatus};
 use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief};
@@ -61,7 +63,6 @@ pub(super) struct World {
     /// The committed records.
     pub(super) records: Vec<Record>,
     pub(super) sent: Vec<Sent>,
-    /// The brokers for which a metadata record was requested.
     /// The read-backs without an answer.
     pub(super) read_backs: Vec<OperationId>,
     /// The extra pings: which node, which broker.
@@ -232,6 +233,21 @@ impl World {
         self.event(Event::Observed(Observation { at, fact }));
     }
 
+    /// Sends an operator's request. Its ID is also the ticket.
+    pub(super) fn request_body(&mut self, id: u64, body: RequestBody) {
+        self.ask_as("ada", id, body);
+    }
+
+    pub(super) fn request_and_commit(&mut self, id: u64, body: RequestBody) {
+        self.request_body(id, body);
+        self.commit();
+    }
+
+    pub(super) fn ask_as(&mut self, person: &str, id: u64, body: RequestBody) {
+        let request = OperatorRequest { id: RequestId(id), by: Person(person.to_owned()), body };
+        self.event(Event::OperatorAsked { ticket: id, request });
+    }
+
     /// Commits until nothing is proposed any more.
     pub(super) fn commit(&mut self) {
         while !self.proposed.is_empty() {
@@ -254,6 +270,25 @@ impl World {
             self.observe();
             self.event(Event::Tick);
         }
+    }
+
+    /// Lets time pass, and only then commits the proposals.
+    pub(super) fn pass_and_commit(&mut self, span: Duration) {
+        self.pass(span);
+        self.commit();
+    }
+
+    /// Lets time pass, and commits the proposals every 250 ms.
+    pub(super) fn commit_for_seconds(&mut self, seconds: u64) {
+        for _ in 0..seconds * 4 {
+            self.pass_and_commit(Duration::from_millis(250));
+        }
+    }
+
+    /// Lets time pass without any answer or report.
+    pub(super) fn tick_after(&mut self, span: Duration) {
+        self.skip(span);
+        self.event(Event::Tick);
     }
 
     /// Moves the clock, and nothing else.
@@ -285,15 +320,11 @@ impl World {
             let end = |known: &Partition| LogEnd { offset, leader_epoch: Some(known.leader_epoch) };
             let log_ends: BTreeMap<_, _> =
                 self.topology.partitions.iter().map(|(id, known)| (*id, end(known))).collect();
-            self.fact(Fact::Offsets(OffsetsReading {
-                broker,
-                sent_at: self.now().at,
-                log_ends,
-                high_watermarks: BTreeMap::new(),
-            }));
+            let (sent_at, high_watermarks) = (self.now().at, BTreeMap::new());
+            self.fact(Fact::Offsets(OffsetsReading { broker, sent_at, log_ends, high_watermarks }));
             if self.log_dirs_read.insert(broker) {
                 let dir = LogDirState { path: "/data".into(), offline: false, volume_bytes: None, cordoned: None };
-                let (sent_at, dirs) = (self.now().at, vec![dir]);
+                let dirs = vec![dir];
                 let (replica_bytes, replica_dirs) = (BTreeMap::new(), BTreeMap::new());
                 self.fact(Fact::LogDirs(LogDirsReading { broker, sent_at, dirs, replica_bytes, replica_dirs }));
             }
@@ -325,20 +356,15 @@ impl World {
                 let since = Duration::from_millis(self.ms - self.peers_since);
                 broker.last_success_sent_ago = broker.last_success_sent_ago.map(|ago| ago + since);
             }
-            let pause_file = self.files.get(&from).copied().unwrap_or_default();
-            let (policy, history_rebuilt) = (self.controller.policy_digest, self.rebuilt.contains(&from));
-            let controller_ok_ago = report.reaches_controller.then_some(Duration::ZERO);
-            let head = ChainHead::GENESIS;
-            let changes_denied = ChangesDenied::No;
             let report = PeerReport {
+                controller_ok_ago: report.reaches_controller.then_some(Duration::ZERO),
                 report,
-                controller_ok_ago,
-                changes_denied,
+                changes_denied: ChangesDenied::No,
                 login_problems: self.login_problems.get(&from).cloned().unwrap_or_default(),
-                pause_file,
-                head,
-                policy,
-                history_rebuilt,
+                pause_file: self.files.get(&from).copied().unwrap_or_default(),
+                head: ChainHead::GENESIS,
+                policy: self.controller.policy_digest,
+                history_rebuilt: self.rebuilt.contains(&from),
                 record_version: RECORD_VERSION,
             };
             self.event(Event::Reported { from, report });
@@ -357,17 +383,18 @@ impl World {
         self.peers_say(REFUSED);
     }
 
+    pub(super) fn kill_and_commit(&mut self) {
+        self.kill();
+        self.commit();
+    }
+
     /// Closes a broker's connection, and refuses new ones from this node.
     pub(super) fn lose(&mut self, broker: BrokerId) {
         self.down.insert(broker);
-        for change in [ConnectionEvent::Closed, ConnectionEvent::Refused, ConnectionEvent::Refused] {
-            self.connection_event(broker, change);
+        for event in [ConnectionEvent::Closed, ConnectionEvent::Refused, ConnectionEvent::Refused] {
+            self.fact(Fact::Connection { broker, listener: path(), event });
             self.skip(Duration::from_millis(5));
         }
-    }
-
-    pub(super) fn connection_event(&mut self, broker: BrokerId, change: ConnectionEvent) {
-        self.fact(Fact::Connection { broker, listener: path(), event: change });
     }
 
     /// Restarts the broker.
@@ -431,14 +458,11 @@ impl World {
     /// Answers the oldest read-back without a new probe. It begins when the brokers have had some time.
     pub(super) fn read_back_alone(&mut self) {
         while self.read_backs.is_empty() {
-            self.skip(Duration::from_millis(50));
-            self.event(Event::Tick);
+            self.tick_after(Duration::from_millis(50));
         }
         let operation = self.read_backs.remove(0);
-        self.event(Event::ReadBack {
-            operation,
-            result: ReadBackResult { topologies: vec![self.topology.clone(); 2], topologies_wanted: 2 },
-        });
+        let result = ReadBackResult { topologies: vec![self.topology.clone(); 2], topologies_wanted: 2 };
+        self.event(Event::ReadBack { operation, result });
     }
 
     /// Carries out all steps and answers all read-backs for a while.
@@ -457,8 +481,7 @@ impl World {
             while !self.read_backs.is_empty() {
                 self.read_back();
             }
-            self.pass(Duration::from_millis(250));
-            self.commit();
+            self.pass_and_commit(Duration::from_millis(250));
         }
     }
 
