@@ -36,6 +36,12 @@ pub struct ChainHead {
     pub hash: Digest,
 }
 
+impl Default for ChainHead {
+    fn default() -> Self {
+        Self::GENESIS
+    }
+}
+
 impl ChainHead {
     /// The head of a chain without records.
     pub const GENESIS: Self = Self { index: RecordIndex(0), hash: GENESIS_HASH };

@@ -35,7 +35,7 @@ use tanist_text::render::alerts::{
     over, paused_for_long, pauses, recovered, silent_node, slow_brokers, slow_copies, stopped_change,
 };
 
-use super::context::Now;
+use super::context::{Now, StepContext};
 use super::event::PeerReport;
 use super::lost_replicas::replica_requests;
 use super::state::{Incident, State};
@@ -147,21 +147,39 @@ impl Problem {
     fn new(key: impl Into<String>, text: AlertText, level: AlertLevel, after: Duration) -> Self {
         Self { key: key.into(), incident: None, text, since_wall_ms: None, levels: vec![(level, after)] }
     }
+
+    fn ticket(key: impl Into<String>, text: AlertText, after: Duration) -> Self {
+        Self::new(key, text, AlertLevel::Ticket, after)
+    }
 }
 
 /// What the problems are derived from.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Situation<'a> {
-    pub(super) snapshot: &'a Snapshot,
-    pub(super) state: &'a State,
-    pub(super) policy: &'a Policy,
+    snapshot: &'a Snapshot,
+    state: &'a State,
+    policy: &'a Policy,
     /// The nodes that reach each other, if they are no majority.
-    pub(super) minority: Option<&'a BTreeSet<NodeId>>,
+    minority: Option<&'a BTreeSet<NodeId>>,
     /// The newest report of each node and when it arrived.
-    pub(super) reports: &'a BTreeMap<NodeId, (Timestamp, PeerReport)>,
+    reports: &'a BTreeMap<NodeId, (Timestamp, PeerReport)>,
     /// What this node itself has read.
-    pub(super) readings: &'a Readings,
+    readings: &'a Readings,
 }
+
+impl<'a> Situation<'a> {
+    pub(super) fn new(
+        step: &'a StepContext<'_>,
+        snapshot: &'a Snapshot,
+        minority: Option<&'a BTreeSet<NodeId>>,
+    ) -> Self {
+        let (reports, readings) = (&step.observations.reports, step.observations.tracker.readings());
+        Self { snapshot, state: step.state, policy: &step.options.policy, minority, reports, readings }
+    }
+}
+
+/// The open incidents, by the incident whose alert covers them.
+type Outages<'a> = BTreeMap<IncidentId, Vec<(IncidentId, &'a Incident)>>;
 
 /// Returns all problems that people should know if they last.
 fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<Problem> {
@@ -180,7 +198,7 @@ fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<Problem> {
     let offline = || unhealthy.iter().filter(|partition| partition.availability == Availability::NoLeader);
     let without_leaders: BTreeSet<BrokerId> = offline().flat_map(|partition| &partition.missing).copied().collect();
     let connections = connection_problem(situation);
-    let mut outages: BTreeMap<IncidentId, Vec<(IncidentId, &Incident)>> = BTreeMap::new();
+    let mut outages: Outages<'_> = BTreeMap::new();
     for (id, incident) in &state.incidents {
         if !maintenance.contains(&incident.finding.broker) {
             outages.entry(incident.alert).or_default().push((*id, incident));
@@ -201,7 +219,7 @@ fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<Problem> {
         if affected.is_empty() && incidents.iter().all(is_explained) {
             continue;
         }
-        problems.push(outage_problem(situation, *alert, incidents, (affected, &without_leaders)));
+        problems.push(outage_problem(situation, *alert, incidents, affected, &without_leaders));
     }
     problems.extend(recovered_problems(state, &snapshot.topology, &outages));
     problems.extend(cluster_problem(situation, &unexplained, failures, &outages));
@@ -220,17 +238,13 @@ fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<Problem> {
     problems.extend(stopped_changes(situation));
     problems.extend(throttle_problem(situation));
     if let Some(reachable) = minority {
-        problems.push(Problem::new("no-majority", no_majority(reachable), AlertLevel::Ticket, PERSISTENT_AFTER));
+        problems.push(Problem::ticket("no-majority", no_majority(reachable), PERSISTENT_AFTER));
     }
     problems
 }
 
 /// Describes brokers whose incidents have ended. Their alerts end soon.
-fn recovered_problems(
-    state: &State,
-    topology: &Topology,
-    outages: &BTreeMap<IncidentId, Vec<(IncidentId, &Incident)>>,
-) -> Vec<Problem> {
+fn recovered_problems(state: &State, topology: &Topology, outages: &Outages<'_>) -> Vec<Problem> {
     let mut brokers: BTreeMap<IncidentId, Vec<BrokerId>> = BTreeMap::new();
     for (broker, closed) in &state.closed_incidents {
         if topology.brokers.contains_key(broker) && !outages.contains_key(&closed.alert) {
@@ -299,41 +313,15 @@ fn outage_problem(
     situation: Situation<'_>,
     alert: IncidentId,
     incidents: &[(IncidentId, &Incident)],
-    (unhealthy, without_leaders): (&[&UnhealthyPartition], &BTreeSet<BrokerId>),
+    unhealthy: &[&UnhealthyPartition],
+    without_leaders: &BTreeSet<BrokerId>,
 ) -> Problem {
     let Situation { snapshot, policy, .. } = situation;
     let mut incidents = incidents.to_vec();
     incidents.sort_by_key(|(id, incident)| (incident.finding.broker, *id));
     let incidents = incidents.as_slice();
-    let brokers: Vec<FailedBroker> = incidents
-        .iter()
-        .map(|(_, incident)| {
-            let broker = incident.finding.broker;
-            let keeps_pausing = keeps_pausing(broker, snapshot, policy);
-            let found = detect_broker(broker, snapshot, policy);
-            // Tanist waits until the broker is stable, but people should know at once that it answers.
-            let has_returned = incident.finding.kind.has_stopped() && answers(broker, snapshot, policy);
-            let has_other_problem = |finding: &Finding| {
-                matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning)
-            };
-            let kind = match &found {
-                Some(finding) if has_returned && has_other_problem(finding) => finding.kind,
-                // A process that has ended refuses connections. This one runs again, and may only be slow.
-                Some(finding) if finding.kind == FindingKind::BrokerCrashed && has_timed_out(finding) => {
-                    FindingKind::BrokerUnresponsive
-                }
-                _ => incident.finding.kind,
-            };
-            let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
-                // If it has paused again, it will answer soon.
-                Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
-                _ if keeps_pausing => Recovery::Pausing,
-                _ if is_in_sync(broker, &snapshot.topology) => Recovery::InSync,
-                _ => Recovery::CatchingUp,
-            };
-            FailedBroker { broker, kind, failures: incident.failures, recovery }
-        })
-        .collect();
+    let brokers: Vec<FailedBroker> =
+        incidents.iter().map(|(_, incident)| failed_broker(incident, snapshot, policy)).collect();
     let partitions =
         AffectedPartitions { reassigning: stuck_reassignments(&brokers, situation), ..affected_partitions(unhealthy) };
     let response = match response(situation, incidents, &brokers) {
@@ -351,6 +339,33 @@ fn outage_problem(
     let errors = incidents.iter().flat_map(|(_, incident)| probe_errors(incident)).collect();
     let report = Outage { incident: alert, brokers, partitions, response, errors, topology: &snapshot.topology };
     Problem { key: alert.to_string(), incident: Some(alert), text: outage(&report), since_wall_ms, levels }
+}
+
+/// Returns how the broker of an incident has failed, and how far it has recovered.
+fn failed_broker(incident: &Incident, snapshot: &Snapshot, policy: &Policy) -> FailedBroker {
+    let broker = incident.finding.broker;
+    let keeps_pausing = keeps_pausing(broker, snapshot, policy);
+    let found = detect_broker(broker, snapshot, policy);
+    // Tanist waits until the broker is stable, but people should know at once that it answers.
+    let has_returned = incident.finding.kind.has_stopped() && answers(broker, snapshot, policy);
+    let has_other_problem =
+        |finding: &Finding| matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning);
+    let kind = match &found {
+        Some(finding) if has_returned && has_other_problem(finding) => finding.kind,
+        // A process that has ended refuses connections. This one runs again, and may only be slow.
+        Some(finding) if finding.kind == FindingKind::BrokerCrashed && has_timed_out(finding) => {
+            FindingKind::BrokerUnresponsive
+        }
+        _ => incident.finding.kind,
+    };
+    let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
+        // If it has paused again, it will answer soon.
+        Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
+        _ if keeps_pausing => Recovery::Pausing,
+        _ if is_in_sync(broker, &snapshot.topology) => Recovery::InSync,
+        _ => Recovery::CatchingUp,
+    };
+    FailedBroker { broker, kind, failures: incident.failures, recovery }
 }
 
 /// Returns whether the nodes wait for answers of the broker, and none finds its port closed.
@@ -401,8 +416,7 @@ fn response<'a>(
     if let Some(why) = inactions.find(|why| why.needs_alert() == NeedsAlert::Yes) {
         return Response::DoesNotAct(why);
     }
-    let failed_failback = incidents.iter().find(|(_, incident)| incident.failed_failback.is_some());
-    if let Some((_, incident)) = failed_failback {
+    if let Some((_, incident)) = incidents.iter().find(|(_, incident)| incident.failed_failback.is_some()) {
         return Response::FailbackFailed(incident.finding.broker);
     }
     let has_failed =
@@ -504,14 +518,14 @@ fn cluster_problem(
     situation: Situation<'_>,
     unexplained: &[&UnhealthyPartition],
     failures: &FreshFailures,
-    outages: &BTreeMap<IncidentId, Vec<(IncidentId, &Incident)>>,
+    outages: &Outages<'_>,
 ) -> Option<Problem> {
     let snapshot = situation.snapshot;
     let error = snapshot.missing.iter().find_map(|missing| match missing {
         MissingData::Probe(ProbeKind::Metadata, error) => Some(*error),
         _ => None,
     });
-    // The metadata log may have it too.
+    // While the last topology is recent enough, a failed request matters only if no broker has answered.
     let is_blind = snapshot.missing.contains(&MissingData::Topology);
     let error = error.filter(|error| is_blind || *error == ProbeError::NoAnswer);
     let error = error.filter(|error| !matches!(error, ProbeError::LoginFailed(_)) || !has_login_failures(situation));
@@ -535,11 +549,11 @@ fn cluster_problem(
             false => (AlertLevel::Page, KAFKA_FENCE_TIME),
         });
     }
-    if outages.is_empty() {
-        levels.extend(error.map(|error| {
-            let level = if error == ProbeError::NoAnswer { AlertLevel::Page } else { AlertLevel::Ticket };
-            (level, KAFKA_FENCE_TIME)
-        }));
+    if outages.is_empty()
+        && let Some(error) = error
+    {
+        let level = if error == ProbeError::NoAnswer { AlertLevel::Page } else { AlertLevel::Ticket };
+        levels.push((level, KAFKA_FENCE_TIME));
     }
     if levels.is_empty() {
         return None;
@@ -592,9 +606,8 @@ fn spare_copy_problem(unexplained: &[&UnhealthyPartition], topology: &Topology) 
     let by_setting = at_min_isr().any(|partition| partition.missing.is_empty());
     let after = if by_setting { PERSISTENT_AFTER } else { AT_MIN_ISR_MAX };
     let partitions: PartitionSet = at_min_isr().map(|partition| partition.id).collect();
-    let problem =
-        || Problem::new("no-copy-to-spare", no_copy_to_spare(&partitions, topology), AlertLevel::Ticket, after);
-    (!partitions.is_empty()).then(problem)
+    (!partitions.is_empty())
+        .then(|| Problem::ticket("no-copy-to-spare", no_copy_to_spare(&partitions, topology), after))
 }
 
 /// Describes partitions that have lost replicas. Tanist adds them again after a while, so there is only an alert if that
@@ -605,7 +618,7 @@ fn lost_replicas_problem(lost: &BTreeMap<PartitionId, usize>, topology: &Topolog
     let all: PartitionSet = lost.keys().copied().collect();
     let requests: Vec<ChangeRequest> = replica_requests(lost, topology).into_values().collect();
     let text = lost_replicas(&all, &last, &requests, topology);
-    let mut problem = Problem::new("lost-replicas", text, AlertLevel::Ticket, LOST_REPLICAS_MAX);
+    let mut problem = Problem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
     if !last.is_empty() {
         problem.levels.push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));
     }
@@ -627,7 +640,7 @@ fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
         // The alert lasts until the broker has not paused for a while.
         let lasts = state.alerts.contains_key(&key) && has_paused(broker, snapshot, policy);
         let is_shown = lasts || keeps_pausing(broker, snapshot, policy);
-        is_shown.then(|| Problem::new(key, pauses([broker]), AlertLevel::Ticket, Duration::ZERO))
+        is_shown.then(|| Problem::ticket(key, pauses([broker]), Duration::ZERO))
     })
 }
 
@@ -639,7 +652,7 @@ fn slow_answer_problem(situation: Situation<'_>) -> Option<Problem> {
         .collect::<BTreeMap<BrokerId, Duration>>();
     let slowest = slow.values().max()?;
     let text = slow_brokers(slow.keys(), *slowest);
-    Some(Problem::new("slow-answers", text, AlertLevel::Ticket, SLOW_MAX))
+    Some(Problem::ticket("slow-answers", text, SLOW_MAX))
 }
 
 /// Returns the brokers that have no alert of their own and are not in maintenance.
@@ -682,7 +695,7 @@ fn controller_problem(situation: Situation<'_>) -> Option<Problem> {
     // After a loss of the majority, the alert stays until all controllers are back.
     let after = if state.alerts.contains_key(KAFKA_CONTROLLERS) { Duration::ZERO } else { DOWN_MAX };
     let text = controllers_down(&down, has_spare);
-    (!down.is_empty()).then(|| Problem::new(KAFKA_CONTROLLERS, text, AlertLevel::Ticket, after))
+    (!down.is_empty()).then(|| Problem::ticket(KAFKA_CONTROLLERS, text, after))
 }
 
 /// Returns the problems that would keep Tanist or Kafka from handling the next failure.
@@ -700,28 +713,24 @@ fn tanist_problems(situation: Situation<'_>) -> Vec<Problem> {
         problems.extend(controller_problem(situation));
     }
     if minority.is_none() {
-        let silent = snapshot.missing.iter().filter_map(|missing| match missing {
-            MissingData::Report(node) => Some(*node),
+        problems.extend(snapshot.missing.iter().filter_map(|missing| match missing {
+            MissingData::Report(node) => {
+                Some(Problem::ticket(format!("node-{node}"), silent_node(*node), SILENT_NODE_MAX))
+            }
             _ => None,
-        });
-        problems.extend(
-            silent.map(|node| {
-                Problem::new(format!("node-{node}"), silent_node(node), AlertLevel::Ticket, SILENT_NODE_MAX)
-            }),
-        );
+        }));
     }
     let denied = reports.iter().filter(|(_, (_, report))| report.changes_denied == ChangesDenied::Yes);
     let denied: BTreeSet<NodeId> = denied.map(|(node, _)| *node).collect();
     if !denied.is_empty() && policy.mode != Mode::Observe {
-        problems.push(Problem::new("rights", changes_denied(&denied), AlertLevel::Ticket, Duration::ZERO));
+        problems.push(Problem::ticket("rights", changes_denied(&denied), Duration::ZERO));
     }
     if snapshot.constraints.paused {
-        problems.push(Problem::new("paused", paused_for_long(), AlertLevel::Ticket, PAUSED_MAX));
+        problems.push(Problem::ticket("paused", paused_for_long(), PAUSED_MAX));
     }
     for (node, at) in &state.rebuilt_audit_logs {
         if snapshot.taken_at.since(*at) < AUDIT_LOG_ALERT_TIME {
-            let text = audit_log_rebuilt(*node);
-            problems.push(Problem::new(format!("audit-log-{node}"), text, AlertLevel::Ticket, Duration::ZERO));
+            problems.push(Problem::ticket(format!("audit-log-{node}"), audit_log_rebuilt(*node), Duration::ZERO));
         }
     }
     problems
@@ -766,7 +775,7 @@ fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
             state.changes.iter().any(|(other, again)| id < other && again.plan.request == change.plan.request);
         let text = || stopped_change(*id, &change.status, &change.plan.request);
         (has_stopped && was_approved && is_recent && !is_repeated)
-            .then(|| Problem::new(id.to_string(), text(), AlertLevel::Ticket, Duration::ZERO))
+            .then(|| Problem::ticket(id.to_string(), text(), Duration::ZERO))
     })
 }
 
@@ -778,7 +787,7 @@ fn throttle_problem(situation: Situation<'_>) -> Option<Problem> {
     let planned: BTreeSet<PartitionId> =
         limited.flat_map(|change| change.plan.replica_changes()).map(|change| change.partition).collect();
     let copies = throttled_copies(readings, |id| planned.contains(id))?;
-    Some(Problem::new("throttle", slow_copies(&copies, &snapshot.topology), AlertLevel::Ticket, THROTTLED_MAX))
+    Some(Problem::ticket("throttle", slow_copies(&copies, &snapshot.topology), THROTTLED_MAX))
 }
 
 fn has_login_failures(situation: Situation<'_>) -> bool {
@@ -798,7 +807,7 @@ fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
         let affected: BTreeMap<NodeId, &Vec<String>> = reports.filter(|(_, texts)| !texts.is_empty()).collect();
         let texts = affected.values().copied().flatten().cloned().collect();
         let nodes = affected.into_keys().collect::<BTreeSet<NodeId>>();
-        (!nodes.is_empty()).then(|| Problem::new(key, describe(&nodes, texts), AlertLevel::Ticket, PERSISTENT_AFTER))
+        (!nodes.is_empty()).then(|| Problem::ticket(key, describe(&nodes, texts), PERSISTENT_AFTER))
     })
 }
 
@@ -887,31 +896,24 @@ impl AlertTracker {
                 && !known.get(&problem.key).is_some_and(is_page)
         };
         if problems.iter().any(is_no_page_yet) {
-            active.extend(
-                known
-                    .iter()
-                    .filter(|(_, alert)| alert.level == AlertLevel::Page)
-                    .map(|(key, alert)| (key.clone(), alert.clone())),
-            );
+            let pages = known.iter().filter(|(_, alert)| alert.level == AlertLevel::Page);
+            active.extend(pages.map(|(key, alert)| (key.clone(), alert.clone())));
         }
         for (level, problem) in problems {
             if active.contains_key(&problem.key) && level != Some(AlertLevel::Page) {
                 continue;
             }
             let alert = match (known.get(&problem.key), level) {
-                (None, None) => continue,
+                (None, None) => None,
                 (None, Some(level)) => {
                     self.alerts.insert(problem.key.clone(), AlertTimes { justified_at: now.at, changed_at: now.at });
                     let since_wall_ms = self.began_wall_ms(now, &problem, level);
                     let Problem { key, incident, text: AlertText { title, details }, .. } = problem;
-                    Notification { key, level, title, details, incident, since_wall_ms }
+                    Some(Notification { key, level, title, details, incident, since_wall_ms })
                 }
-                (Some(alert), level) => match self.changed(now, alert, problem, level) {
-                    Some(alert) => alert,
-                    None => continue,
-                },
+                (Some(alert), level) => self.changed(now, alert, problem, level),
             };
-            active.insert(alert.key.clone(), alert);
+            active.extend(alert.map(|alert| (alert.key.clone(), alert)));
         }
         // A problem that has just disappeared may return.
         let gone: Vec<&Notification> = known.values().filter(|alert| !active.contains_key(&alert.key)).collect();

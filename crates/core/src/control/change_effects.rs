@@ -29,7 +29,7 @@ pub(super) fn measure_before(round: &mut DecisionContext<'_, '_>, id: ChangeId, 
         return;
     }
     if let Some(cluster) = measure(&change.plan, readings, &state.past_changes()) {
-        round.records.write(IncidentRef::Open(id.0), Body::Change(ChangeRecord::Began { cluster, throttles }));
+        round.records.write_change(id, ChangeRecord::Began { cluster, throttles });
     }
 }
 
@@ -54,22 +54,16 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     if is_worse && ended_ago < wait.saturating_mul(2) {
         return;
     }
-    let may_act = policy.mode == Mode::Auto && !round.snapshot.constraints.paused;
-    let undo = (is_worse && may_act && may_undo_itself(&change.plan))
-        .then(|| {
-            plan_change(
-                &ChangeRequest::Undo { change: id },
-                readings,
-                &past,
-                &round.snapshot.constraints.maintenance,
-                policy,
-            )
-            .ok()
-        })
-        .flatten()
-        .filter(|plan| plan.risk <= Risk::Reversible);
-    round.records.write(IncidentRef::Open(id.0), Body::Change(ChangeRecord::Measured { effect: Box::new(effect) }));
-    if let Some(plan) = undo {
+    round.records.write_change(id, ChangeRecord::Measured { effect: Box::new(effect) });
+    let constraints = &round.snapshot.constraints;
+    let may_act = policy.mode == Mode::Auto && !constraints.paused;
+    if is_worse
+        && may_act
+        && may_undo_itself(&change.plan)
+        && let Ok(plan) =
+            plan_change(&ChangeRequest::Undo { change: id }, readings, &past, &constraints.maintenance, policy)
+        && plan.risk <= Risk::Reversible
+    {
         let record = ChangeRecord::Requested {
             plan: Arc::new(plan),
             approvals_needed: 0,
@@ -93,9 +87,8 @@ fn is_calm(round: &DecisionContext<'_, '_>) -> bool {
 pub(super) fn is_idle(round: &DecisionContext<'_, '_>) -> bool {
     let (state, snapshot) = (round.step.state, round.snapshot);
     let has_replicas = |broker| snapshot.loads.get(broker).is_some_and(|load| 0 < load.replicas);
-    let is_down = |(id, state): (_, BrokerState)| state != BrokerState::Active && has_replicas(id);
-    let brokers = snapshot.topology.brokers.iter().map(|(id, broker)| (id, broker.state));
+    let mut brokers = snapshot.topology.brokers.iter();
     state.intents.is_empty()
-        && !brokers.into_iter().any(is_down)
+        && !brokers.any(|(id, broker)| broker.state != BrokerState::Active && has_replicas(id))
         && !snapshot.topology.partitions.values().any(|partition| partition.reassigning)
 }

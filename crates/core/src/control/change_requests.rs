@@ -53,7 +53,7 @@ fn plan_at_once(context: &StepContext<'_>, request: &ChangeRequest) -> Option<Re
 
 pub(super) fn answer_with_preview(context: &StepContext<'_>, by: &Person, plan: NewPlan) -> OperatorResponse {
     match plan {
-        Ok(plan) => OperatorResponse::Change(Box::new(view(context, None, new_change(context, plan, by, 0)))),
+        Ok(plan) => show(context, None, new_change(context, plan, by, 0)),
         Err(why) => refused(why),
     }
 }
@@ -70,18 +70,10 @@ pub(super) fn answer_question(context: &StepContext<'_>, command: &ChangeCommand
             Some(OperatorResponse::Changes(changes.map(|(id, change)| summary(context, Some(*id), change)).collect()))
         }
         ChangeCommand::Show { change: id } => Some(match context.state.changes.get(id) {
-            Some(change) => OperatorResponse::Change(Box::new(view(context, Some(*id), change.clone()))),
+            Some(change) => show(context, Some(*id), change.clone()),
             None => not_found(*id),
         }),
-        ChangeCommand::Preview { .. }
-        | ChangeCommand::Advise
-        | ChangeCommand::Withdraw { .. }
-        | ChangeCommand::Propose { .. }
-        | ChangeCommand::Suggest { .. }
-        | ChangeCommand::Approve { .. }
-        | ChangeCommand::Reject { .. }
-        | ChangeCommand::Pause { .. }
-        | ChangeCommand::Resume { .. } => None,
+        _ => None,
     }
 }
 
@@ -93,7 +85,7 @@ pub(super) fn answer_repeated(context: &StepContext<'_>, request: &OperatorReque
     };
     let is_same = |change: &Change| change.by == request.by && Some(&change.plan.request) == wanted;
     match context.state.changes.iter().rev().find(|(_, change)| is_same(change)) {
-        Some((id, change)) => OperatorResponse::Change(Box::new(view(context, Some(*id), change.clone()))),
+        Some((id, change)) => show(context, Some(*id), change.clone()),
         None => OperatorResponse::Done { record: None, plan: None, copying: None },
     }
 }
@@ -121,25 +113,20 @@ fn new_change(context: &StepContext<'_>, plan: Arc<ChangePlan>, by: &Person, app
     Change::new(plan, by.clone(), context.now.wall_ms, approvals_needed.max(approvals_min), expires_at)
 }
 
-fn view(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> ChangeView {
-    let known = context.observations.tracker.readings().topology.as_ref();
+/// Returns the answer that shows a change. A preview and a change that is not recorded yet have no ID.
+fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> OperatorResponse {
     let replaces = change.replaces.and_then(|old| Some((old, Arc::clone(&context.state.changes.get(&old)?.plan))));
     let plans = replaces.iter().map(|(_, plan)| plan).chain([&change.plan]);
     let mentioned: BTreeSet<TopicId> = plans.flat_map(|plan| &plan.steps).flat_map(topics_of).collect();
-    let topic = |id: TopicId| Some((id, known?.topology.topics.get(&id)?.clone()));
+    let topic = |id: TopicId| Some((id, context.topology()?.topics.get(&id)?.clone()));
     let topics: BTreeMap<TopicId, Topic> = mentioned.into_iter().filter_map(topic).collect();
-    ChangeView {
-        summary: summary(context, id, &change),
-        replaces,
-        topics,
-        effect: change.effect,
-        plan: change.plan,
-        review: change.review,
-    }
+    let summary = summary(context, id, &change);
+    let Change { effect, plan, review, .. } = change;
+    OperatorResponse::Change(Box::new(ChangeView { summary, replaces, topics, effect, plan, review }))
 }
 
 fn summary(context: &StepContext<'_>, id: Option<ChangeId>, change: &Change) -> ChangeSummary {
-    let topology = context.observations.tracker.readings().topology.as_ref().map(|known| &known.topology);
+    let topology = context.topology();
     let is_copied = |change: &&ReplicaChange| {
         topology.and_then(|topology| topology.partitions.get(&change.partition)).is_some_and(|partition| {
             !partition.reassigning && partition.replicas == change.to && partition.isr.len() == change.to.len()
@@ -153,10 +140,8 @@ fn summary(context: &StepContext<'_>, id: Option<ChangeId>, change: &Change) -> 
     });
     let count = |number| u32::try_from(number).unwrap_or(u32::MAX);
     let state = context.state;
-    let ahead = match state.queue().first() {
-        Some((first, _)) if id.is_some_and(|id| id != *first) && 0 < change.plan.partition_count() => Some(*first),
-        _ => None,
-    };
+    let first = state.queue().first().map(|(first, _)| *first);
+    let ahead = first.filter(|first| id.is_some_and(|id| id != *first) && 0 < change.plan.partition_count());
     let waits = match change.status {
         // People can always change Tanist itself.
         _ if change.plan.tanist_setting().is_some() => None,
@@ -206,8 +191,7 @@ fn is_copying(context: &StepContext<'_>, change: &Change) -> bool {
     if !change.is_active() {
         return false;
     }
-    let readings = context.observations.tracker.readings();
-    let (listed, topology) = (readings.moving_partitions(), readings.topology.as_ref().map(|known| &known.topology));
+    let (listed, topology) = (context.observations.tracker.readings().moving_partitions(), context.topology());
     change.plan.replica_changes().any(|moved| {
         let partition = topology.and_then(|topology| topology.partitions.get(&moved.partition));
         listed.contains(&moved.partition) || partition.is_some_and(|partition| partition.reassigning)
@@ -240,7 +224,7 @@ fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
 
 /// Returns whether the cluster and Tanist's settings are still as the plan expects them.
 fn is_up_to_date(plan: &ChangePlan, context: &StepContext<'_>) -> bool {
-    let topology = context.observations.tracker.readings().topology.as_ref().map(|known| &known.topology);
+    let topology = context.topology();
     let queued = context.state.queued_plans();
     let expected = topology.map(|topology| expected_replicas(&queued, topology)).unwrap_or_default();
     plan.steps.iter().all(|step| match step {
@@ -284,7 +268,9 @@ impl RequestContext<'_, '_> {
     pub(super) fn carry_out_change(&mut self, command: &ChangeCommand) -> Option<OperatorResponse> {
         let (by, request) = (self.request.by.clone(), self.request.id);
         let (id, status) = match command {
-            ChangeCommand::Propose { request } => return self.propose_change(request, 0),
+            ChangeCommand::Propose { request } => {
+                return self.plan(request, 0).and_then(|new| self.record_new_change(new));
+            }
             ChangeCommand::Suggest { request } => return self.suggest_change(request),
             ChangeCommand::Withdraw { change: id } => {
                 let waits = |change: &Change| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
@@ -309,19 +295,9 @@ impl RequestContext<'_, '_> {
         };
         let state = self.step.state;
         let Some(change) = state.changes.get(&id) else { return Some(not_found(id)) };
-        if matches!(command, ChangeCommand::Resume { .. }) {
-            if self.step.options.policy.mode == Mode::Observe {
-                return Some(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
-            }
-            if matches!(change.status, ChangeStatus::Paused { .. }) {
-                let new = self.plan(&change.plan.request, 0)?;
-                if let Some(why) = lacks_space(&new) {
-                    return Some(refused(why));
-                }
-                if needs_more_approvals(change, &new) {
-                    return self.replace_change(id, new);
-                }
-            }
+        let is_resume = matches!(command, ChangeCommand::Resume { .. });
+        if is_resume && self.step.options.policy.mode == Mode::Observe {
+            return Some(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
         }
         let is_possible = match command {
             ChangeCommand::Pause { .. } => change.status == ChangeStatus::Running,
@@ -329,11 +305,20 @@ impl RequestContext<'_, '_> {
             _ => !change.has_ended(),
         };
         if !is_possible {
-            return Some(OperatorResponse::Change(Box::new(view(self.step, Some(id), change.clone()))));
+            return Some(show(self.step, Some(id), change.clone()));
         }
-        let answer = view(self.step, Some(id), Change { status: status.clone(), ..change.clone() });
+        if is_resume {
+            let new = self.plan(&change.plan.request, 0)?;
+            if let Some(why) = lacks_space(&new) {
+                return Some(refused(why));
+            }
+            if needs_more_approvals(change, &new) {
+                return self.replace_change(id, new);
+            }
+        }
+        let answer = show(self.step, Some(id), Change { status: status.clone(), ..change.clone() });
         let record = ChangeRecord::StatusChanged { status, by: Some(by), request: Some(request) };
-        self.record_change(id, record, answer)
+        self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
     }
 
     /// Returns what a request leads to. If its plan is not made yet, orders it: the operator's request then comes back
@@ -379,7 +364,7 @@ impl RequestContext<'_, '_> {
             matches!(change.status, ChangeStatus::AwaitingApproval { .. }) && change.plan.request == *request
         };
         if let Some((id, change)) = self.step.state.changes.iter().find(|(_, change)| is_same(change)) {
-            return Some(OperatorResponse::Change(Box::new(view(self.step, Some(*id), change.clone()))));
+            return Some(show(self.step, Some(*id), change.clone()));
         }
         if !self.step.state.may_suggest(self.step.log_time) {
             return Some(refused(ChangeRefusal::TooManySuggestions));
@@ -389,11 +374,6 @@ impl RequestContext<'_, '_> {
         let new =
             new.and_then(|new| if new.plan.is_about_person() { Err(ChangeRefusal::OnlyForAdmins) } else { Ok(new) });
         self.record_new_change(new.map(|new| Change { by_assistant: true, ..new }))
-    }
-
-    fn propose_change(&mut self, request: &ChangeRequest, approvals_min: u8) -> Option<OperatorResponse> {
-        let new = self.plan(request, approvals_min)?;
-        self.record_new_change(new)
     }
 
     fn record_new_change(&mut self, new: Result<Change, ChangeRefusal>) -> Option<OperatorResponse> {
@@ -418,8 +398,8 @@ impl RequestContext<'_, '_> {
             replaces: change.replaces,
             by_assistant: change.by_assistant,
         };
-        let answer = view(self.step, None, change);
-        self.record_and_answer(IncidentRef::New, Body::Change(record), OperatorResponse::Change(Box::new(answer)))
+        let answer = show(self.step, None, change);
+        self.record_and_answer(IncidentRef::New, Body::Change(record), answer)
     }
 
     /// Ends a change whose plan is out of date, and records the new plan for its request.
@@ -431,8 +411,7 @@ impl RequestContext<'_, '_> {
             }
             _ => ChangeStatus::OutOfDate { why: ChangeRefusal::ClusterChanged },
         };
-        let record = ChangeRecord::StatusChanged { status, by: None, request: None };
-        self.records.write(IncidentRef::Open(id.0), Body::Change(record));
+        self.records.write_status(id, status);
         // The approver has not requested the change, and may approve the new plan too.
         let by = old.map(|old| old.by.clone());
         let by_assistant = old.is_some_and(|old| old.by_assistant);
@@ -446,7 +425,7 @@ impl RequestContext<'_, '_> {
         let state = self.step.state;
         let Some(change) = state.changes.get(&id) else { return Some(not_found(id)) };
         let ChangeStatus::AwaitingApproval { expires_at } = change.status else {
-            return Some(OperatorResponse::Change(Box::new(view(self.step, Some(id), change.clone()))));
+            return Some(show(self.step, Some(id), change.clone()));
         };
         if change.approvals.contains(&by) {
             return Some(OperatorResponse::Refused(RequestRefusal::AlreadyApproved { by }));
@@ -474,15 +453,8 @@ impl RequestContext<'_, '_> {
         if usize::from(approved.approvals_needed) <= approved.approvals.len() {
             approved.start();
         }
-        let answer = view(self.step, Some(id), approved);
-        self.record_change(id, ChangeRecord::Approved { by, request: self.request.id }, answer)
-    }
-
-    fn record_change(&mut self, id: ChangeId, record: ChangeRecord, answer: ChangeView) -> Option<OperatorResponse> {
-        self.record_and_answer(
-            IncidentRef::Open(id.0),
-            Body::Change(record),
-            OperatorResponse::Change(Box::new(answer)),
-        )
+        let answer = show(self.step, Some(id), approved);
+        let record = ChangeRecord::Approved { by, request: self.request.id };
+        self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
     }
 }

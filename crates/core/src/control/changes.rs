@@ -12,9 +12,7 @@ use std::time::Duration;
 use crate::decide::change::{NextStep, ThrottleWatch, next_step, out_of_date, set_throttle};
 use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
-use tanist_model::change::{
-    Change, ChangeId, ChangeRecord, ChangeRefusal, ChangeStage, ChangeStatus, ChangeStep, ReplicaChange,
-};
+use tanist_model::change::{Change, ChangeId, ChangeRefusal, ChangeStage, ChangeStatus, ChangeStep, ReplicaChange};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, Step, StepCondition};
 use tanist_model::record::{Body, Inaction, NoPlan, StepRefusal};
@@ -41,7 +39,7 @@ pub(super) fn run_changes(round: &mut DecisionContext<'_, '_>) {
     let (state, snapshot) = (round.step.state, round.snapshot);
     for (id, change) in &state.changes {
         if matches!(change.status, ChangeStatus::AwaitingApproval { expires_at } if expires_at <= snapshot.taken_at) {
-            set_status(round, *id, ChangeStatus::Expired);
+            round.records.write_status(*id, ChangeStatus::Expired);
         } else if matches!(change.status, ChangeStatus::AwaitingApproval { .. }) {
             review_first_step(round, *id, change);
         }
@@ -96,7 +94,7 @@ fn continue_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &C
             }
         }
         NextPart::Wait => {}
-        NextPart::End => set_status(round, id, ChangeStatus::Done),
+        NextPart::End => round.records.write_status(id, ChangeStatus::Done),
     }
     Progress::Waits
 }
@@ -118,7 +116,7 @@ fn reassign(
     };
     let mut down = failures(round.step.state).filter(|incident| incident.finding.broker == broker);
     if down.any(|incident| WAIT_FOR_BROKER <= round.snapshot.taken_at.since(incident.failed_at)) {
-        set_status(round, id, ChangeStatus::OutOfDate { why: ChangeRefusal::BrokerDown { broker } });
+        round.records.write_status(id, ChangeStatus::OutOfDate { why: ChangeRefusal::BrokerDown { broker } });
     } else {
         record_waiting(round, id.0, Inaction::BrokerDown(broker));
     }
@@ -159,7 +157,7 @@ fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<Replica
         let restored = || ReplicaChange { from: current.clone(), to: change.from.clone(), partition: change.partition };
         (is_reordered && !awaits_failback).then(restored)
     };
-    // If Kafka refuses it, removing the throttle matters more.
+    // If Kafka refuses the old order, removing the throttle matters more.
     let changes = change.plan.replica_changes().filter(|_| change.failed_attempts == 0);
     changes.filter_map(restore).collect()
 }
@@ -185,14 +183,9 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
             let has_failed = replicas.is_some_and(|replicas| replicas.iter().any(|broker| dead.contains(broker)));
             stop != StopCopies::OfFailedBrokers || change.status != ChangeStatus::Running || has_failed
         };
-        let partitions: PartitionSet = change
-            .plan
-            .replica_changes()
-            .filter(|moved| {
-                is_copied(&moved.partition) && must_stop(moved) && keeps_enough_replicas(moved, topology, &dead)
-            })
-            .map(|moved| moved.partition)
-            .collect();
+        let copied = change.plan.replica_changes().filter(|moved| is_copied(&moved.partition));
+        let stopped = copied.filter(|moved| must_stop(moved) && keeps_enough_replicas(moved, topology, &dead));
+        let partitions: PartitionSet = stopped.map(|moved| moved.partition).collect();
         if !partitions.is_empty() {
             return NextPart::Send(ChangeStage::StopCopying, ChangeStep::CancelReassignments { partitions });
         }
@@ -205,10 +198,7 @@ fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies)
         if !partitions.is_empty() {
             return NextPart::Send(ChangeStage::StopCopying, ChangeStep::Reassign { partitions });
         }
-        return match cleanup() {
-            Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
-            None => NextPart::Wait,
-        };
+        return cleanup().map_or(NextPart::Wait, |step| NextPart::Send(ChangeStage::Cleanup, step));
     }
     match next_step(&change.plan, usize::from(change.steps_done), topology, reassigning) {
         NextStep::Send { index, step } => {
@@ -265,7 +255,7 @@ fn send(
     if !change.has_begun() && 0 < change.plan.partition_count() {
         let readings = round.step.observations.tracker.readings();
         if let Some(why) = out_of_date(&change.plan, readings, &round.step.state.past_changes()) {
-            set_status(round, id, ChangeStatus::OutOfDate { why });
+            round.records.write_status(id, ChangeStatus::OutOfDate { why });
             return Progress::Waits;
         }
     }
@@ -284,7 +274,7 @@ fn send(
         match stage {
             ChangeStage::Step(step) if !objections.iter().all(can_pass) => {
                 let (step, refusal) = (step.saturating_add(1), Some(StepRefusal::InvalidReplicas));
-                set_status(round, id, ChangeStatus::Failed { step, refusal, kafka_message: None });
+                round.records.write_status(id, ChangeStatus::Failed { step, refusal, kafka_message: None });
             }
             _ => record_waiting(round, id.0, Inaction::Held(objections.clone())),
         }
@@ -301,7 +291,7 @@ fn send(
             None => return Progress::Waits,
             Some(ReviewOutcome::Hold(_)) => {
                 let expires_at = snapshot.taken_at.plus(policy.act.approval_expires);
-                set_status(round, id, ChangeStatus::AwaitingApproval { expires_at });
+                round.records.write_status(id, ChangeStatus::AwaitingApproval { expires_at });
                 return Progress::Waits;
             }
             Some(ReviewOutcome::Proceed(_)) => {}
@@ -337,30 +327,21 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
     let next = next_step(&change.plan, 0, &snapshot.topology, &snapshot.reassigning);
     let NextStep::Send { index, step } = next else { return };
     let stage = ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX));
-    if let Ok(plan) = plan_of(step, Origin::Change { change: id, stage, by: change.by.clone() }, round) {
-        let digest = plan_digest(&plan);
-        let subject = PlanContext {
-            incident: Some(id.0),
-            finding: None,
-            plan: &plan,
-            digest,
-            snapshot,
-            change: Some(&change.plan),
-        };
+    if let Ok(plan) = &plan_of(step, Origin::Change { change: id, stage, by: change.by.clone() }, round) {
+        let (digest, change) = (plan_digest(plan), Some(&*change.plan));
+        let subject = PlanContext { incident: Some(id.0), finding: None, plan, digest, snapshot, change };
         request_review_once(round.step, round.incidents, subject);
     }
 }
 
 fn single_step(origin: Origin, step: ChangeStep) -> Plan {
+    let before = |change: &ReplicaChange| OriginalAssignment {
+        partitions: [change.partition].into_iter().collect(),
+        replicas: change.from.clone(),
+        leader: None,
+    };
     let undo = match &step {
-        ChangeStep::Reassign { partitions } => partitions
-            .iter()
-            .map(|change| OriginalAssignment {
-                partitions: [change.partition].into_iter().collect(),
-                replicas: change.from.clone(),
-                leader: None,
-            })
-            .collect(),
+        ChangeStep::Reassign { partitions } => partitions.iter().map(before).collect(),
         _ => Vec::new(),
     };
     let action = Action::Change(step);
@@ -373,9 +354,4 @@ fn single_step(origin: Origin, step: ChangeStep) -> Plan {
         records_at_risk: Vec::new(),
         choices: Vec::new(),
     }
-}
-
-fn set_status(round: &mut DecisionContext<'_, '_>, id: ChangeId, status: ChangeStatus) {
-    let record = ChangeRecord::StatusChanged { status, by: None, request: None };
-    round.records.write(IncidentRef::Open(id.0), Body::Change(record));
 }

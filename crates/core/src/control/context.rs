@@ -8,8 +8,9 @@ use crate::decide::policy::Policy;
 use tanist_model::ids::{BrokerId, Digest, Listener, NodeId};
 use tanist_model::observation::Report;
 use tanist_model::operator::OperatorResponse;
-use tanist_model::snapshot::{ActiveConstraints, Snapshot};
+use tanist_model::snapshot::Snapshot;
 use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::topology::Topology;
 
 use super::event::{Effect, OperationId, PauseFile};
 use super::observations::Observations;
@@ -27,16 +28,15 @@ pub struct Now {
 /// Whether a language model reviews plans.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LlmReview {
-    /// `llm.url` names a server. Plans that are not urgent wait so long for its answer.
+    /// `llm.url` names a server. Plans that are not urgent wait this long for its answer.
     On { timeout: Duration },
-    /// There are no reviews.
+    /// Plans get no reviews.
     Off,
 }
 
 /// The identity and the settings of a node.
 #[derive(Debug, Clone)]
 pub struct ControllerOptions {
-    /// This node.
     pub me: NodeId,
     /// The voters of the trio.
     pub voters: BTreeSet<NodeId>,
@@ -48,7 +48,6 @@ pub struct ControllerOptions {
     pub listener: Listener,
     /// Brokers on the same host as this node. It does not vote on them.
     pub colocated_brokers: BTreeSet<BrokerId>,
-    /// Whether a language model reviews plans.
     pub llm_review: LlmReview,
     /// The state of this node's pause file at startup.
     pub pause_file: PauseFile,
@@ -89,15 +88,16 @@ impl StepContext<'_> {
         recent.chain([self.options.me])
     }
 
-    /// Returns the pauses, cool-downs and other limits that apply now.
-    pub(super) fn active_constraints(&self) -> ActiveConstraints {
-        self.state.active_constraints(self.observations.file_pause(self.state), self.log_time)
+    /// Returns the newest topology that this node has read.
+    pub(super) fn topology(&self) -> Option<&Topology> {
+        self.observations.tracker.readings().topology.as_ref().map(|known| &*known.topology)
     }
 
     /// Combines everything that is known now into the snapshot for a decision.
     pub(super) fn assemble(&mut self) -> Snapshot {
         self.observations.update_own_report(self.now.at, self.state.head, self.policy_digest);
-        let constraints = self.active_constraints();
+        let is_paused_by_file = self.observations.paused_by_file(self.state).is_some();
+        let constraints = self.state.active_constraints(is_paused_by_file, self.log_time);
         let reports: BTreeMap<NodeId, (Timestamp, &Report)> =
             self.observations.reports.iter().map(|(node, (at, report))| (*node, (*at, &report.report))).collect();
         let inputs = SnapshotInputs {

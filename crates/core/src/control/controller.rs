@@ -109,7 +109,7 @@ impl Controller {
             }
 
             // Record: everything written above becomes one batch. A plan runs once its intent is committed.
-            leader.record(&mut context);
+            leader.records.propose(&mut context);
         }
 
         if is_tick {
@@ -153,7 +153,6 @@ impl Controller {
         std::mem::take(&mut self.effects)
     }
 
-    /// Returns this node's ID.
     pub fn me(&self) -> NodeId {
         self.options.me
     }
@@ -163,7 +162,6 @@ impl Controller {
         self.options.policy.mode
     }
 
-    /// Returns this node's role in the trio.
     pub fn role(&self) -> NodeRole {
         self.role
     }
@@ -367,11 +365,11 @@ impl Controller {
             }
             RequestBody::Change(command) => match (answer_question(&context, command), leader) {
                 (Some(answer), _) => answer,
-                (None, Some(leader)) => return leader.receive_request(ticket, request),
+                (None, Some(leader)) => return leader.receive_request(ticket, request, None),
                 (None, None) => not_leading(&context, role),
             },
             body => match (body.rule().answered_by, leader) {
-                (AnsweredBy::LeadersController, Some(leader)) => return leader.receive_request(ticket, request),
+                (AnsweredBy::LeadersController, Some(leader)) => return leader.receive_request(ticket, request, None),
                 (AnsweredBy::LeadersController, None) => not_leading(&context, role),
                 // These requests only arrive here if the part that answers them is not ready.
                 (AnsweredBy::AuditLog, _) => OperatorResponse::Refused(RequestRefusal::AuditRebuilding),
@@ -391,7 +389,7 @@ impl Controller {
             (Planned::Change(plan), _) if request.body.rule().role == UserRole::Reader => {
                 answer_with_preview(&context, &request.by, plan)
             }
-            (Planned::Change(plan), Some(leader)) => return leader.receive_planned_request(ticket, request, plan),
+            (Planned::Change(plan), Some(leader)) => return leader.receive_request(ticket, request, Some(plan)),
             (Planned::Change(_), None) => not_leading(&context, role),
         };
         context.answer(ticket, answer);

@@ -11,7 +11,7 @@ use crate::decide::policy::{Mode, PLAN_VALID_FOR, Policy};
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::observation::Reachability;
-use tanist_model::plan::{CandidateResult, Ineligible, Origin, Plan, PlanDigest, Risk};
+use tanist_model::plan::{CandidateResult, Ineligible, Origin, Plan, PlanDigest};
 use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Resolution, Withdrawal};
 use tanist_model::review::ReviewOutcome;
 use tanist_model::ruling::Ruling;
@@ -137,9 +137,9 @@ pub(super) struct DecisionContext<'a, 'b> {
     pub(super) plan_ended_at: Option<Timestamp>,
 }
 
-impl<'b> DecisionContext<'_, 'b> {
+impl DecisionContext<'_, '_> {
     /// Opens an incident for a finding, or decides what to do about the open one.
-    pub(super) fn answer(&mut self, evaluation: &Evaluation) {
+    pub(super) fn handle_finding(&mut self, evaluation: &Evaluation) {
         let (finding, state) = (&evaluation.finding, self.step.state);
         let proposal = || Proposal::FromFinding(evaluation.clone());
         let Some((id, incident)) =
@@ -151,7 +151,7 @@ impl<'b> DecisionContext<'_, 'b> {
             }
             return;
         };
-        let has_intent = state.intents.values().any(|intent| intent.incident == *id);
+        let has_intent = state.has_intent(*id);
         if has_left_cluster(finding, self.snapshot) {
             if !has_intent {
                 self.close_incident(*id, Resolution::BrokerRemoved);
@@ -241,12 +241,12 @@ impl<'b> DecisionContext<'_, 'b> {
             (Mode::Observe, Ruling::Allowed | Ruling::NeedsApproval { .. }) => {
                 let is_recorded = incident.is_some_and(|incident| incident.would_act == Some(subject.digest));
                 (!is_recorded && self.may_record_would_act(subject.incident))
-                    .then(|| (DecisionVerdict::WouldAct, Some(self.review_outcome(subject))))
+                    .then(|| (DecisionVerdict::WouldAct, Some(review_outcome(self.step, self.incidents, subject))))
             }
             (_, Ruling::NeedsApproval { .. }) if awaits_classification(subject, policy) => None,
-            (_, Ruling::NeedsApproval { .. }) => {
-                let verdict = self.approval_verdict(subject, ruling)?;
-                Some((verdict, Some(self.review_outcome(subject))))
+            (_, Ruling::NeedsApproval { approvals_needed, expires_in, .. }) => {
+                let verdict = self.approval_verdict(subject, *approvals_needed, *expires_in)?;
+                Some((verdict, Some(review_outcome(self.step, self.incidents, subject))))
             }
             (Mode::Approve | Mode::Auto, Ruling::Allowed) => {
                 let memory = subject.incident.and_then(|id| self.incidents.get(&id));
@@ -263,34 +263,30 @@ impl<'b> DecisionContext<'_, 'b> {
                 let can_wait = matches!(subject.plan.origin, Origin::Failback { .. });
                 let outcome = match can_wait {
                     true => awaited_outcome(self.step, self.incidents, subject)?,
-                    false => self.review_outcome(subject),
+                    false => review_outcome(self.step, self.incidents, subject),
                 };
                 let verdict = match outcome {
+                    // A person decides about a plan that the language model doubts.
                     ReviewOutcome::Hold(_) if can_wait => {
-                        self.approval_verdict(subject, &needs_person(&self.step.options.policy, subject.plan.risk))?
+                        self.approval_verdict(subject, 1, policy.act.approval_expires)?
                     }
-                    _ => act_verdict(&self.step.options.policy, self.snapshot.taken_at),
+                    _ => act_verdict(policy, self.snapshot.taken_at),
                 };
                 Some((verdict, Some(outcome)))
             }
         }
     }
 
-    fn review_outcome(&self, subject: PlanContext<'_>) -> ReviewOutcome {
-        review_outcome(self.step, self.incidents, subject)
-    }
-
     /// Returns the verdict that asks for approval, unless the plan already waits for it or was rejected.
-    fn approval_verdict(&self, subject: PlanContext<'_>, ruling: &Ruling) -> Option<DecisionVerdict> {
-        let Ruling::NeedsApproval { approvals_needed, expires_in, .. } = ruling else { return None };
+    fn approval_verdict(&self, subject: PlanContext<'_>, needed: u8, expires_in: Duration) -> Option<DecisionVerdict> {
         let state = self.step.state;
         let incident = subject.incident.and_then(|id| state.incidents.get(&id));
         let is_rejected = incident.is_some_and(|incident| incident.rejected_plans.contains(&subject.digest));
         if is_rejected || state.pending_approvals.contains_key(&subject.digest) {
             return None;
         }
-        let expires_at = self.snapshot.taken_at.plus(*expires_in);
-        Some(DecisionVerdict::AwaitApproval { expires_at, approvals_needed: *approvals_needed })
+        let expires_at = self.snapshot.taken_at.plus(expires_in);
+        Some(DecisionVerdict::AwaitApproval { expires_at, approvals_needed: needed })
     }
 
     fn may_record_would_act(&mut self, incident: Option<IncidentId>) -> bool {
@@ -319,8 +315,7 @@ impl<'b> DecisionContext<'_, 'b> {
         }
         let is_recorded = open.inaction.as_ref().is_some_and(|recorded| recorded.same_kind(&why));
         let log = inaction.get_or_insert_with(|| InactionLog::new(now, &why));
-        let update = log.record_round(now, &why, is_recorded);
-        match update {
+        match log.record_round(now, &why, is_recorded) {
             InactionUpdate::New => self.records.write(incident, decision()),
             InactionUpdate::Ongoing { rounds, lasted } => {
                 self.records.write(incident, Body::InactionRepeated { why: why.clone(), rounds, duration: lasted })
@@ -342,18 +337,10 @@ impl<'b> DecisionContext<'_, 'b> {
     }
 }
 
-/// Returns the ruling for a plan that the language model doubts.
-fn needs_person(policy: &Policy, risk: Risk) -> Ruling {
-    Ruling::NeedsApproval { risk, approvals_needed: 1, expires_in: policy.act.approval_expires }
-}
-
 /// Returns the verdict that lets a plan run.
 pub(super) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecisionVerdict {
-    DecisionVerdict::Act {
-        valid_for: PLAN_VALID_FOR,
-        cool_down_until: taken_at.plus(policy.cool_down()),
-        deprioritized_until: taken_at.plus(policy.cool_down()),
-    }
+    let until = taken_at.plus(policy.cool_down());
+    DecisionVerdict::Act { valid_for: PLAN_VALID_FOR, cool_down_until: until, deprioritized_until: until }
 }
 
 /// Returns the plan that a new plan of the same incident follows: the one that waits for approval, or the last that
@@ -404,11 +391,8 @@ fn awaits_classification(subject: PlanContext<'_>, policy: &Policy) -> bool {
         .is_some_and(|finding| unreachable_for(finding.broker, subject.snapshot, policy) < CLASSIFICATION_TIMEOUT)
 }
 
-fn has_ballot(finding: &Finding, ballot: Ballot) -> bool {
-    finding.votes.values().any(|vote| vote.ballot == ballot)
-}
-
 /// Returns whether nodes abstain, and no node calls the broker unreachable.
 fn has_only_abstentions(finding: &Finding) -> bool {
-    has_ballot(finding, Ballot::Abstained) && !has_ballot(finding, Ballot::Unreachable)
+    let has_ballot = |ballot| finding.votes.values().any(|vote| vote.ballot == ballot);
+    has_ballot(Ballot::Abstained) && !has_ballot(Ballot::Unreachable)
 }

@@ -34,64 +34,25 @@ pub enum Event {
     /// This node has observed something.
     Observed(Observation),
     /// Another node has sent its report.
-    Reported {
-        /// The node.
-        from: NodeId,
-        /// The report.
-        report: PeerReport,
-    },
+    Reported { from: NodeId, report: PeerReport },
     /// This node's role in the trio has changed.
     Role(NodeRole),
     /// The record that the next committed entry completes. See [`Controller::large_record`](super::Controller).
     Decoded(Box<Record>),
-    /// An entry of the Raft log is committed. Entries arrive in order, each of them once.
-    Committed {
-        /// Its index in the Raft log.
-        index: RaftIndex,
-        /// A record, or a part of a large one.
-        entry: Vec<u8>,
-    },
+    /// An entry of the Raft log is committed: a record, or a part of a large one. Entries arrive in order, each of them once.
+    Committed { index: RaftIndex, entry: Vec<u8> },
     /// Raft has dropped this node's last proposal.
     ProposalDropped,
-    /// A step has ended.
-    StepFinished {
-        /// The ID from [`Effect::Apply`].
-        operation: OperationId,
-        /// The result.
-        result: StepResult,
-    },
-    /// The result of a plan was read back.
-    ReadBack {
-        /// The ID from [`Effect::ReadBack`].
-        operation: OperationId,
-        /// The topologies, if brokers answered.
-        result: ReadBackResult,
-    },
+    /// The step of an [`Effect::Apply`] has ended.
+    StepFinished { operation: OperationId, result: StepResult },
+    /// The result of an [`Effect::ReadBack`].
+    ReadBack { operation: OperationId, result: ReadBackResult },
     /// The language model has reviewed a plan, or failed to.
-    Reviewed {
-        /// The incident of the plan.
-        incident: IncidentId,
-        /// The plan.
-        plan: PlanDigest,
-        /// The review, or why there is none.
-        review: Box<Review>,
-    },
-    /// An operator has sent a request.
-    OperatorAsked {
-        /// Identifies the operator's connection.
-        ticket: u64,
-        /// The request.
-        request: OperatorRequest,
-    },
-    /// An operator's request has its plan.
-    Planned {
-        /// The ticket from [`PlanningJob`].
-        ticket: u64,
-        /// The request.
-        request: Box<OperatorRequest>,
-        /// The result.
-        planned: Box<Planned>,
-    },
+    Reviewed { incident: IncidentId, plan: PlanDigest, review: Box<Review> },
+    /// An operator has sent a request. The ticket identifies the operator's connection.
+    OperatorAsked { ticket: u64, request: OperatorRequest },
+    /// The result of a [`PlanningJob`], with the operator's request.
+    Planned { ticket: u64, request: Box<OperatorRequest>, planned: Box<Planned> },
     /// The pause file of this node has changed.
     PauseFile(PauseFile),
     /// The audit log of this node was damaged and is being rebuilt.
@@ -127,7 +88,6 @@ pub struct PeerReport {
     /// Its problems with logins to Kafka.
     #[serde(default)]
     pub login_problems: LoginProblems,
-    /// Its pause file.
     pub pause_file: PauseFile,
     /// Its newest record. A comparison shows whether records were removed.
     pub head: ChainHead,
@@ -148,20 +108,10 @@ pub enum PeerMessage {
     Report(Box<PeerReport>),
     /// The nodes disagree about this broker. The receiver pings it at once.
     Ping(BrokerId),
-    /// An operator's request, which the sender passes on to the leader.
-    Request {
-        /// Identifies the operator's connection at the sender.
-        ticket: u64,
-        /// The request.
-        request: Box<OperatorRequest>,
-    },
-    /// The leader's answer.
-    Answer {
-        /// The ticket of the request.
-        ticket: u64,
-        /// The answer.
-        answer: Box<OperatorResponse>,
-    },
+    /// An operator's request, which the sender passes on to the leader. The ticket identifies the operator's connection.
+    Request { ticket: u64, request: Box<OperatorRequest> },
+    /// The leader's answer to the request with this ticket.
+    Answer { ticket: u64, answer: Box<OperatorResponse> },
     /// Which alerts the sender knows, and what their receivers know.
     SentAlerts(SentAlerts),
 }
@@ -212,53 +162,26 @@ pub enum Effect {
     /// Start an extra probe at once.
     Probe(ProbeRequest),
     /// Send a message to another node.
-    Send {
-        /// The node.
-        to: NodeId,
-        /// The message.
-        message: PeerMessage,
-    },
-    /// Send a step to Kafka.
+    Send { to: NodeId, message: PeerMessage },
+    /// Send a step to Kafka, and return the result as [`Event::StepFinished`].
     Apply {
-        /// Connects the step with [`Event::StepFinished`].
         operation: OperationId,
-        /// The step.
         step: Box<Step>,
         /// The term in which its intent was committed. In a later term, the step is not sent.
         term: Term,
         /// After this time, the step is not sent.
         within: Duration,
     },
-    /// Read the topology from two brokers.
-    ReadBack {
-        /// Connects the request with [`Event::ReadBack`].
-        operation: OperationId,
-        /// Brokers not to ask.
-        excluded: BTreeSet<BrokerId>,
-    },
+    /// Read the topology from two brokers that are not excluded, and return it as [`Event::ReadBack`].
+    ReadBack { operation: OperationId, excluded: BTreeSet<BrokerId> },
     /// Transfer Raft leadership.
-    TransferLeadership {
-        /// The new leader.
-        to: NodeId,
-    },
-    /// Ask the language model for a review.
-    RequestReview {
-        /// The incident of the plan.
-        incident: IncidentId,
-        /// The plan.
-        plan: PlanDigest,
-        /// What the language model learns about the plan.
-        brief: Box<ReviewBrief>,
-    },
+    TransferLeadership { to: NodeId },
+    /// Ask the language model for a review. It learns only the brief.
+    RequestReview { incident: IncidentId, plan: PlanDigest, brief: Box<ReviewBrief> },
     /// Make a plan on another thread, and return it as [`Event::Planned`].
     Plan(Box<PlanningJob>),
-    /// Answer an operator.
-    Answer {
-        /// The ticket of the request.
-        ticket: u64,
-        /// The answer.
-        answer: Box<OperatorResponse>,
-    },
+    /// Answer the request of an operator that has this ticket.
+    Answer { ticket: u64, answer: Box<OperatorResponse> },
     /// Send these alerts to people. This is the complete list of active alerts, or `None` if another node sends them.
     Notify(Option<Vec<Notification>>),
     /// Log a warning.
@@ -276,6 +199,5 @@ pub struct CommittedRecord {
     pub head: ChainHead,
     /// Its canonical bytes.
     pub bytes: Vec<u8>,
-    /// The record.
     pub record: Record,
 }

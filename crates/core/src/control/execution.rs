@@ -294,7 +294,9 @@ impl PlanExecution {
     }
 
     fn continue_or_finish(&mut self) -> Body {
-        let can_continue = self.next_step().is_some() && !self.has_failed();
+        let has_succeeded =
+            |outcome: &StepOutcome| matches!(outcome.status, StepStatus::Done { .. } | StepStatus::DryRun);
+        let can_continue = self.next_step().is_some() && self.step_outcomes.iter().all(has_succeeded);
         if can_continue { self.extend() } else { self.finish(None) }
     }
 
@@ -386,7 +388,8 @@ impl PlanExecution {
     fn stop(&mut self, context: &mut StepContext<'_>, number: u16, status: StepStatus) -> Option<Body> {
         self.finish_step(number, status);
         self.skip_remaining_steps();
-        if self.may_have_changed_kafka() { self.verify(context) } else { Some(self.finish(None)) }
+        let needs_read_back = self.step_outcomes.iter().any(|outcome| may_have_changed_kafka(&outcome.status));
+        if needs_read_back { self.verify(context) } else { Some(self.finish(None)) }
     }
 
     fn finish(&mut self, status: Option<OutcomeStatus>) -> Body {
@@ -406,11 +409,7 @@ impl PlanExecution {
     }
 
     fn next_step(&self) -> Option<&Step> {
-        self.plan.steps.iter().find(|step| !self.is_finished(step))
-    }
-
-    fn is_finished(&self, step: &Step) -> bool {
-        self.step_outcomes.iter().any(|outcome| outcome.step == step.number)
+        self.plan.steps.iter().find(|step| self.step_outcomes.iter().all(|outcome| outcome.step != step.number))
     }
 
     fn finish_step(&mut self, step: u16, status: StepStatus) {
@@ -421,19 +420,6 @@ impl PlanExecution {
         while let Some(number) = self.next_step().map(|step| step.number) {
             self.finish_step(number, StepStatus::NotSent(NotSentReason::EarlierStepFailed));
         }
-    }
-
-    fn has_failed(&self) -> bool {
-        self.step_outcomes.iter().any(|step| {
-            matches!(
-                step.status,
-                StepStatus::NotSent(_) | StepStatus::Refused(_) | StepStatus::Unanswered | StepStatus::NotConfirmed
-            )
-        })
-    }
-
-    fn may_have_changed_kafka(&self) -> bool {
-        self.step_outcomes.iter().any(|step| may_have_changed_kafka(&step.status))
     }
 
     /// Returns how long the first read-back waits: only after a failed broker was removed from the ISRs, until the
@@ -457,13 +443,9 @@ impl PlanExecution {
 
     /// Returns which effects of the unverified steps are missing in Kafka. Returns nothing if no broker answered.
     fn missing_effects(&self, topologies: &[Topology]) -> Option<MissingEffects> {
-        let mut sent: Vec<(&Step, &StepStatus)> = self
-            .unverified()
-            .filter_map(|outcome| {
-                let step = self.plan.steps.iter().find(|step| step.number == outcome.step)?;
-                Some((step, &outcome.status))
-            })
-            .collect();
+        let step_of = |outcome: &StepOutcome| self.plan.steps.iter().find(|step| step.number == outcome.step);
+        let mut sent: Vec<_> =
+            self.unverified().filter_map(|outcome| Some((step_of(outcome)?, &outcome.status))).collect();
         sent.sort_by_key(|(step, _)| step.number);
         topologies.iter().map(|topology| missing_effects(&sent, topology)).reduce(MissingEffects::merge)
     }

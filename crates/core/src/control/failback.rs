@@ -11,7 +11,7 @@ use tanist_model::record::{Body, Inaction, NoPlan, Resolution};
 use tanist_model::snapshot::Snapshot;
 
 use super::decision::{DecisionContext, Proposal};
-use super::incident::InactionLog;
+use super::incident::{InactionLog, InactionUpdate};
 use super::records::IncidentRef;
 use super::state::{Incident, Restored};
 
@@ -21,8 +21,7 @@ const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 pub(super) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
     let state = round.step.state;
     for (id, incident) in &state.incidents {
-        let has_intent = state.intents.values().any(|intent| intent.incident == *id);
-        if !found.contains(&incident.finding.broker) && !has_intent {
+        if !found.contains(&incident.finding.broker) && !state.has_intent(*id) {
             restore_or_close(round, *id, incident);
         }
     }
@@ -64,13 +63,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
             let is_failback = incident.restored == Restored::No && is_restored(&original, snapshot);
             round.close_incident(id, if is_failback { Resolution::FailedBack } else { resolution });
         }
-        Err(
-            why @ (NoPlan::NoEligibleReplica(_)
-            | NoPlan::TopologyUnknown
-            | NoPlan::BrokerNeeded(_)
-            | NoPlan::NotCopied
-            | NoPlan::NotStableYet),
-        ) => record_waiting(round, id, Inaction::NoPlan(why)),
+        Err(why) => record_waiting(round, id, Inaction::NoPlan(why)),
     }
 }
 
@@ -127,7 +120,10 @@ pub(super) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId
     let memory = round.incidents.entry(id).or_default();
     let log = memory.inaction.get_or_insert_with(|| InactionLog::new(now, &why));
     let is_recorded = log.last_wrote(&why);
-    if let Some((rounds, duration)) = log.record_round(now, &why, is_recorded).repetition() {
-        round.records.write(incident_ref, Body::InactionRepeated { why: why.clone(), rounds, duration });
-    }
+    let (rounds, duration) = match log.record_round(now, &why, is_recorded) {
+        InactionUpdate::New => (1, Duration::ZERO),
+        InactionUpdate::Ongoing { rounds, lasted } => (rounds, lasted),
+        InactionUpdate::Nothing => return,
+    };
+    round.records.write(incident_ref, Body::InactionRepeated { why, rounds, duration });
 }

@@ -120,17 +120,6 @@ pub(super) enum InactionUpdate {
     Nothing,
 }
 
-impl InactionUpdate {
-    /// Returns the number of rounds and the time that a repeated reason covers.
-    pub(super) fn repetition(self) -> Option<(u64, Duration)> {
-        match self {
-            Self::New => Some((1, Duration::ZERO)),
-            Self::Ongoing { rounds, lasted } => Some((rounds, lasted)),
-            Self::Nothing => None,
-        }
-    }
-}
-
 impl InactionLog {
     pub(super) fn new(now: Timestamp, why: &Inaction) -> Self {
         Self {
@@ -152,7 +141,7 @@ impl InactionLog {
         }
         (self.rounds_unwritten, self.last_round_at) = (self.rounds_unwritten.saturating_add(1), now);
         let was_written = self.written_reasons.iter().any(|written| written.same_kind(why));
-        if !is_recorded && (!was_written || PERSISTENT_AFTER <= self.reason_lasted(now)) {
+        if !is_recorded && (!was_written || PERSISTENT_AFTER <= now.since(self.reason_since)) {
             self.written_reasons.retain(|written| !written.same_kind(why));
             self.written_reasons.push(why.clone());
             (self.rounds_unwritten, self.written_at, self.changed_at) = (0, now, now);
@@ -177,19 +166,11 @@ impl InactionLog {
         self.written_reasons.last().is_some_and(|written| written.same_kind(why))
     }
 
-    /// Returns for how long the reason has not changed.
-    fn reason_lasted(&self, now: Timestamp) -> Duration {
-        now.since(self.reason_since)
-    }
-
     /// Returns the record for the rounds since the last one, when the incident is closed.
     pub(super) fn last_record(self) -> Option<Body> {
         let duration = self.last_round_at.since(self.written_at);
-        (1 < self.rounds_unwritten && UNWRITTEN_MIN <= duration).then_some(Body::InactionRepeated {
-            why: self.reason,
-            rounds: self.rounds_unwritten,
-            duration,
-        })
+        let record = Body::InactionRepeated { why: self.reason, rounds: self.rounds_unwritten, duration };
+        (1 < self.rounds_unwritten && UNWRITTEN_MIN <= duration).then_some(record)
     }
 }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use crate::decide::evaluate::evaluate;
 use tanist_model::chain::ChainHead;
-use tanist_model::change::{ChangeId, ChangeRecord, ChangeStatus};
+use tanist_model::change::{ChangeId, ChangeStatus};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Term};
 use tanist_model::notification::Notification;
 use tanist_model::observation::ProbeRequest;
 use tanist_model::operator::OperatorRequest;
 use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, Record, Withdrawal};
+use tanist_model::record::{Body, Decision, DecisionVerdict, OutcomeStatus, Record, Withdrawal};
 use tanist_model::review::Review;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::Timestamp;
@@ -33,7 +33,7 @@ use super::operator_requests::{RequestContext, needs_committed_records};
 use super::planning::NewPlan;
 use super::probe_requests::ProbeRequests;
 use super::records::{IncidentRef, RecordWriter};
-use super::review::{PlanContext, receive_review, request_review_once};
+use super::review::{PlanContext, request_review_once};
 use super::verification::reconciled_outcome;
 
 /// How often the leader decides if nothing changes.
@@ -124,9 +124,7 @@ impl Leader {
             }
             for (id, change) in &state.changes {
                 if matches!(change.status, ChangeStatus::AwaitingApproval { .. }) {
-                    let expired =
-                        ChangeRecord::StatusChanged { status: ChangeStatus::Expired, by: None, request: None };
-                    leader.records.write(IncidentRef::Open(id.0), Body::Change(expired));
+                    leader.records.write_status(*id, ChangeStatus::Expired);
                 }
             }
         }
@@ -186,8 +184,17 @@ impl Leader {
                     execution.extended(context.now.at, *plan, *valid_for);
                 }
             }
-            Body::Outcome(outcome) => self.outcome_committed(context, outcome),
-            Body::LeadershipTransferred { to, .. } => self.transfer_leadership(context, *to),
+            Body::Outcome(outcome) => {
+                if let Some(ended) = self.execution.take_if(|execution| execution.digest == outcome.plan) {
+                    self.plan_ended_at = Some(context.now.at);
+                    let excluded = ended.broker.into_iter().collect();
+                    context.effects.push(Effect::Probe(ProbeRequest::Topology { excluded, attempt: 0 }));
+                }
+            }
+            Body::LeadershipTransferred { to, .. } => {
+                self.decide_not_before = context.now.at.plus(TRANSFER_TIMEOUT);
+                context.effects.push(Effect::TransferLeadership { to: *to });
+            }
             _ => {}
         }
         self.records.answer_committed(context, head.index, record);
@@ -218,19 +225,6 @@ impl Leader {
         }
     }
 
-    fn outcome_committed(&mut self, context: &mut StepContext<'_>, outcome: &Outcome) {
-        if let Some(ended) = self.execution.take_if(|execution| execution.digest == outcome.plan) {
-            self.plan_ended_at = Some(context.now.at);
-            let excluded = ended.broker.into_iter().collect();
-            context.effects.push(Effect::Probe(ProbeRequest::Topology { excluded, attempt: 0 }));
-        }
-    }
-
-    fn transfer_leadership(&mut self, context: &mut StepContext<'_>, to: NodeId) {
-        self.decide_not_before = context.now.at.plus(TRANSFER_TIMEOUT);
-        context.effects.push(Effect::TransferLeadership { to });
-    }
-
     /// Continues the running plan as far as the facts allow.
     pub(super) fn execute(&mut self, context: &mut StepContext<'_>) {
         let record = self.execution.as_mut().and_then(|execution| execution.advance(context));
@@ -256,9 +250,7 @@ impl Leader {
         result: &ReadBackResult,
     ) -> Change {
         if let Some(digest) = self.reconciling.remove(&operation) {
-            let answers = result.topologies.iter().cloned().map(Arc::new);
-            let topology = Topology::merge_answers(answers).filter(|_| result.is_complete());
-            self.close_reconciled_intent(context, digest, topology.as_deref());
+            self.close_reconciled_intent(context, digest, result);
         } else if let Some(execution) = self.execution.as_mut() {
             let record = execution.receive_read_back(context, operation, result);
             self.write_for_plan(context, record);
@@ -288,15 +280,11 @@ impl Leader {
         context.effects.push(Effect::ReadBack { operation, excluded: BTreeSet::new() });
     }
 
-    fn close_reconciled_intent(
-        &mut self,
-        context: &mut StepContext<'_>,
-        digest: PlanDigest,
-        topology: Option<&Topology>,
-    ) {
+    fn close_reconciled_intent(&mut self, context: &mut StepContext<'_>, digest: PlanDigest, result: &ReadBackResult) {
         let Some(intent) = context.state.intents.get(&digest) else { return };
-        let Some(topology) = topology else { return self.reconcile(context, digest) };
-        let outcome = reconciled_outcome(&intent.plan, digest, topology);
+        let topology = Topology::merge_answers(result.topologies.iter().cloned().map(Arc::new));
+        let Some(topology) = topology.filter(|_| result.is_complete()) else { return self.reconcile(context, digest) };
+        let outcome = reconciled_outcome(&intent.plan, digest, &topology);
         self.records.write(IncidentRef::Open(intent.incident), Body::Outcome(outcome));
     }
 
@@ -304,18 +292,17 @@ impl Leader {
         self.probe_requests.awaits_topology()
     }
 
+    /// Records a review, if this leader waits for it.
     pub(super) fn receive_review(&mut self, incident: IncidentId, plan: PlanDigest, review: Review) -> Change {
-        let is_awaited = receive_review(&mut self.records, &mut self.incidents, (incident, plan), review);
-        if is_awaited { Change::Decision } else { Change::Nothing }
+        let request = self.incidents.get_mut(&incident).and_then(|memory| memory.reviews.get_mut(&plan));
+        let Some(request) = request.filter(|request| request.review.is_none()) else { return Change::Nothing };
+        request.review = Some(review.clone());
+        self.records.write(IncidentRef::Open(incident), Body::Review(Box::new(review)));
+        Change::Decision
     }
 
-    pub(super) fn receive_request(&mut self, ticket: u64, request: OperatorRequest) -> Change {
-        self.requests.push(WaitingRequest { ticket, request, plan: None });
-        Change::RunningPlan
-    }
-
-    pub(super) fn receive_planned_request(&mut self, ticket: u64, request: OperatorRequest, plan: NewPlan) -> Change {
-        self.requests.push(WaitingRequest { ticket, request, plan: Some(plan) });
+    pub(super) fn receive_request(&mut self, ticket: u64, request: OperatorRequest, plan: Option<NewPlan>) -> Change {
+        self.requests.push(WaitingRequest { ticket, request, plan });
         Change::RunningPlan
     }
 
@@ -371,7 +358,7 @@ impl Leader {
             plan_ended_at: self.plan_ended_at,
         };
         for evaluation in evaluations.iter().filter(|evaluation| !awaits_log_ends(evaluation, snapshot)) {
-            round.answer(evaluation);
+            round.handle_finding(evaluation);
         }
         fail_back(&mut round, &found);
         run_changes(&mut round);
@@ -387,10 +374,7 @@ impl Leader {
         if !self.alerts.is_check_due(context.now.at) {
             return;
         }
-        let (state, policy) = (context.state, &context.options.policy);
-        let reports = &context.observations.reports;
-        let readings = context.observations.tracker.readings();
-        let situation = Situation { snapshot, state, policy, minority: None, reports, readings };
+        let (state, situation) = (context.state, Situation::new(context, snapshot, None));
         let active = self.alerts.check(context.now, situation, &state.alerts);
         let incident = |alert: &Notification| alert.incident.map_or(IncidentRef::None, IncidentRef::Open);
         for alert in active.values().filter(|alert| state.alerts.get(&alert.key) != Some(*alert)) {
@@ -399,11 +383,6 @@ impl Leader {
         for (key, alert) in state.alerts.iter().filter(|(key, _)| !active.contains_key(*key)) {
             self.records.write(incident(alert), Body::AlertEnded { key: key.clone() });
         }
-    }
-
-    /// Proposes the records that were written.
-    pub(super) fn record(&mut self, context: &mut StepContext<'_>) {
-        self.records.propose(context);
     }
 
     /// Forgets closed incidents and findings that have passed.

@@ -9,7 +9,7 @@
 //! | `notifications` | the alerts that this node sends to people |
 //! | `leader` | what only the Raft leader does |
 //! | `operator_requests` | approve, reject, undo, pause |
-//! | `change_requests`, `changes` | requests about changes, and their next steps |
+//! | `change_requests`, `changes`, `change_effects`, `lost_replicas` | changes: requests, next steps and effects |
 //! | `planning` | plans changes on another thread |
 //! | `failback` | returns leadership and closes the incident |
 //! | `decision` | from a finding to a verdict |

@@ -64,10 +64,7 @@ impl NotificationSender {
         }
         if leaderless.tracker.is_check_due(now) {
             let snapshot = context.assemble();
-            let (state, policy) = (context.state, &context.options.policy);
-            let (minority, reports) = (Some(&reachable), &context.observations.reports);
-            let readings = context.observations.tracker.readings();
-            let situation = Situation { snapshot: &snapshot, state, policy, minority, reports, readings };
+            let situation = Situation::new(context, &snapshot, Some(&reachable));
             leaderless.alerts = leaderless.tracker.check(context.now, situation, &leaderless.alerts);
         }
         Some(leaderless.alerts.clone())

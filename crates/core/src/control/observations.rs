@@ -13,7 +13,7 @@ use tanist_model::time::Timestamp;
 use tanist_text::render::probe_error_line;
 
 use super::event::{Change, PauseFile, PeerReport};
-use super::state::{PausedByFile, State};
+use super::state::State;
 
 /// How often a node sends its report if nothing changes.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
@@ -141,10 +141,6 @@ impl Observations {
             .find(|(_, file)| file.pauses())
     }
 
-    pub(super) fn file_pause(&self, state: &State) -> PausedByFile {
-        if self.paused_by_file(state).is_some() { PausedByFile::Yes } else { PausedByFile::No }
-    }
-
     /// Returns the pause files that differ from the recorded ones.
     pub(super) fn changed_pause_files(&self, state: &State) -> Vec<(NodeId, PauseFile)> {
         let recorded = |node: &NodeId| state.pause_files.get(node).copied().unwrap_or_default();
@@ -162,7 +158,6 @@ impl Observations {
     /// Returns a log line if this node has had no metadata for `MISSING_METADATA_AFTER`, or has it again.
     pub(super) fn metadata_log_line(&mut self, now: Timestamp) -> Option<String> {
         let readings = self.tracker.readings();
-        // If the brokers send no metadata, the metadata log may still provide it.
         let topology = readings.topology.as_ref();
         if topology.is_some_and(|topology| now.since(topology.confirmed_at) < MISSING_METADATA_AFTER) {
             return std::mem::take(&mut self.missing_metadata_logged)
@@ -180,16 +175,12 @@ impl Observations {
 /// Returns whether two reports of a node differ in a field that can change a decision.
 fn can_change_decision(old: &Report, new: &Report) -> bool {
     let key = |report: &Report| {
-        let brokers: Vec<_> = report
-            .brokers
-            .iter()
-            .map(|(id, broker)| {
-                let lag = &broker.metadata_lag;
-                let since_unreachable = (lag.records_since_unreachable, lag.lagged_since_unreachable);
-                (*id, broker.reachability, lag.state, since_unreachable, broker.client_traffic)
-            })
-            .collect();
-        (report.reaches_controller, report.local_health, brokers)
+        let brokers = report.brokers.iter().map(|(id, broker)| {
+            let lag = &broker.metadata_lag;
+            let since_unreachable = (lag.records_since_unreachable, lag.lagged_since_unreachable);
+            (*id, broker.reachability, lag.state, since_unreachable, broker.client_traffic)
+        });
+        (report.reaches_controller, report.local_health, brokers.collect::<Vec<_>>())
     };
     key(old) != key(new)
 }

@@ -9,7 +9,7 @@ use crate::decide::evaluate::evaluate_broker;
 use crate::decide::plan::{plan_failback, plan_undo};
 use crate::decide::policy::Mode;
 use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::maintenance::{MAINTENANCE_MAX, Maintenance};
+use tanist_model::maintenance::MAINTENANCE_MAX;
 use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::{
     AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
@@ -26,7 +26,7 @@ use super::incident::IncidentMemories;
 use super::planning::NewPlan;
 use super::records::{IncidentRef, RecordWriter};
 use super::review::{PlanContext, review_outcome};
-use super::state::PendingApproval;
+use super::state::{PendingApproval, new_maintenance};
 use super::status::{differences, maintenance};
 
 /// An operator's request, and what it reads and changes.
@@ -47,7 +47,11 @@ pub(super) fn needs_committed_records(body: &RequestBody) -> bool {
     matches!(body, RequestBody::Approve { .. } | RequestBody::Undo { .. } | RequestBody::Change(_))
 }
 
-impl RequestContext<'_, '_> {
+fn refused(why: RequestRefusal) -> Option<OperatorResponse> {
+    Some(OperatorResponse::Refused(why))
+}
+
+impl<'b> RequestContext<'_, 'b> {
     /// Carries out the request. Returns the answer if it does not depend on the commit of a record.
     pub(super) fn carry_out(&mut self) -> Option<OperatorResponse> {
         let (by, request) = (self.request.by.clone(), self.request.id);
@@ -68,11 +72,8 @@ impl RequestContext<'_, '_> {
             RequestBody::Change(command) => self.carry_out_change(command),
             // These change nothing, and other parts of Tanist answer them.
             other => {
-                debug_assert_ne!(
-                    other.rule().answered_by,
-                    AnsweredBy::LeadersController,
-                    "{other:?} is not carried out"
-                );
+                let answered_by = other.rule().answered_by;
+                debug_assert_ne!(answered_by, AnsweredBy::LeadersController, "{other:?} is not carried out");
                 None
             }
         }
@@ -111,8 +112,7 @@ impl RequestContext<'_, '_> {
         lasts: Duration,
         reason: &str,
     ) -> Option<OperatorResponse> {
-        let topology = self.step.observations.tracker.readings().topology.as_ref();
-        let known = topology.map(|reading| reading.topology.brokers.keys().copied().collect::<BTreeSet<_>>());
+        let known = self.step.topology().map(|topology| topology.brokers.keys().copied().collect::<BTreeSet<_>>());
         // If the metadata is not known yet, trust the operator.
         let known = known.filter(|known| !known.is_empty()).unwrap_or_else(|| brokers.clone());
         if let Some(unknown) = brokers.difference(&known).next() {
@@ -121,13 +121,7 @@ impl RequestContext<'_, '_> {
             return Some(OperatorResponse::NotFound(NotFound::FailureTarget { target, known }));
         }
         let (by, reason, lasts) = (self.request.by.clone(), reason.to_owned(), lasts.min(MAINTENANCE_MAX));
-        let lasts_ms = u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX);
-        let new = Maintenance {
-            by: by.clone(),
-            reason: reason.clone(),
-            until: self.step.log_time.plus(lasts),
-            until_wall_ms: self.step.now.wall_ms.saturating_add(lasts_ms),
-        };
+        let new = new_maintenance(&by, &reason, lasts, self.step.log_time, self.step.now.wall_ms);
         let mut all = maintenance(self.step);
         all.extend(brokers.iter().map(|broker| (*broker, new.clone())));
         let body = Body::MaintenanceBegan { brokers: brokers.clone(), lasts, by, reason, request: self.request.id };
@@ -157,7 +151,6 @@ impl RequestContext<'_, '_> {
 
     /// Approves a plan. If enough people have approved it, records the intent to run it.
     fn approve(&mut self, prefix: &DigestPrefix) -> Option<OperatorResponse> {
-        let refused = |why| Some(OperatorResponse::Refused(why));
         let (policy, by) = (&self.step.options.policy, &self.request.by);
         if policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
@@ -229,7 +222,6 @@ impl RequestContext<'_, '_> {
 
     /// Restores the replica orders from before an incident, after an approval if the guard asks for one.
     fn undo(&mut self, id: IncidentId) -> Option<OperatorResponse> {
-        let refused = |why| Some(OperatorResponse::Refused(why));
         let policy = &self.step.options.policy;
         if policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
@@ -246,19 +238,16 @@ impl RequestContext<'_, '_> {
         let Ok((_, plan, ruling)) = proposal.executable_plan() else {
             return Some(OperatorResponse::NotFound(NotFound::Incident(id)));
         };
-        let (verdict, answer) = match ruling {
-            Ruling::Held(objections) => return refused(RequestRefusal::Held(objections.clone())),
+        let (verdict, answer) = match *ruling {
+            Ruling::Held(ref objections) => return refused(RequestRefusal::Held(objections.clone())),
             Ruling::Allowed => (
                 act_verdict(policy, snapshot.taken_at),
                 OperatorResponse::Done { record: None, plan: Some(plan), copying: None },
             ),
-            Ruling::NeedsApproval { approvals_needed, expires_in, .. } => {
-                let (expires_at, approvals_needed) = (snapshot.taken_at.plus(*expires_in), *approvals_needed);
-                (
-                    DecisionVerdict::AwaitApproval { expires_at, approvals_needed },
-                    OperatorResponse::PendingApproval { plan, approvals_needed },
-                )
-            }
+            Ruling::NeedsApproval { approvals_needed, expires_in, .. } => (
+                DecisionVerdict::AwaitApproval { expires_at: snapshot.taken_at.plus(expires_in), approvals_needed },
+                OperatorResponse::PendingApproval { plan, approvals_needed },
+            ),
         };
         let decision = self.decision(id, &proposal, &snapshot, verdict);
         self.record_and_answer(IncidentRef::Open(id), decision, answer)
@@ -275,9 +264,7 @@ impl RequestContext<'_, '_> {
         }
         Body::Decided(Box::new(proposal.decision(snapshot, verdict, review, parent)))
     }
-}
 
-impl<'b> RequestContext<'_, 'b> {
     /// Finds the plan that waits for approval and whose digest has this prefix.
     fn find_pending_approval(
         &self,

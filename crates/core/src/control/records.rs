@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::chunk::to_entries;
-use tanist_model::change::{ChangeId, ChangeRecord};
+use tanist_model::change::{ChangeId, ChangeRecord, ChangeStatus};
 use tanist_model::ids::{IncidentId, RecordIndex, Term};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::plan::{Origin, PlanDigest};
@@ -134,6 +134,16 @@ impl RecordWriter {
         self.queue.push_back(QueuedRecord { incident, body, ticket: Some(ticket) });
     }
 
+    /// Adds a record about a requested change to the next batch.
+    pub(super) fn write_change(&mut self, id: ChangeId, record: ChangeRecord) {
+        self.write(IncidentRef::Open(id.0), Body::Change(record));
+    }
+
+    /// Records a new status of a change that no person has requested.
+    pub(super) fn write_status(&mut self, id: ChangeId, status: ChangeStatus) {
+        self.write_change(id, ChangeRecord::StatusChanged { status, by: None, request: None });
+    }
+
     /// Withdraws the plans of an incident that wait for approval, except `by`, which replaces them.
     ///
     /// Plans that an operator asked for stay.
@@ -228,9 +238,9 @@ impl RecordWriter {
         let is_due = |operator: &mut WaitingOperator| {
             operator.last_record.as_ref().is_some_and(|(expected, _)| *expected == index)
         };
-        let due: Vec<WaitingOperator> = self.waiting_operators.extract_if(.., is_due).collect();
-        let (done, replaced): (Vec<_>, Vec<_>) = due
-            .into_iter()
+        let (done, replaced): (Vec<_>, Vec<_>) = self
+            .waiting_operators
+            .extract_if(.., is_due)
             .partition(|operator| operator.last_record.as_ref().is_some_and(|(_, expected)| expected == record));
         for WaitingOperator { ticket, mut answer, .. } in done {
             match &mut answer {

@@ -1,5 +1,5 @@
-//! Asks for reviews and records them. A failover never waits for its review. Plans that can wait do so for some seconds, and a
-//! doubt leaves them to a person.
+//! Asks the language model for reviews. A failover never waits for its review. Plans that can wait do so for some
+//! seconds, and a doubt leaves them to a person.
 
 use std::time::Duration;
 
@@ -8,14 +8,12 @@ use tanist_model::change::{ChangeId, ChangePlan};
 use tanist_model::finding::Finding;
 use tanist_model::ids::IncidentId;
 use tanist_model::plan::{Plan, PlanDigest};
-use tanist_model::record::Body;
-use tanist_model::review::{HoldReason, NoReview, ProceedReason, Review, ReviewOutcome};
+use tanist_model::review::{HoldReason, NoReview, ProceedReason, ReviewOutcome};
 use tanist_model::snapshot::Snapshot;
 
 use super::context::{LlmReview, StepContext};
 use super::event::Effect;
 use super::incident::{IncidentMemories, ReviewRequest};
-use super::records::{IncidentRef, RecordWriter};
 
 /// How many questions are remembered. In observe mode, a long incident leads to a new one every ten seconds.
 const REVIEWS_MAX: usize = 64;
@@ -38,15 +36,33 @@ pub(super) struct PlanContext<'a> {
     pub(super) change: Option<&'a ChangePlan>,
 }
 
-/// Asks for a review of a plan that does not wait for it.
+/// Asks for a review of a plan, unless this leader has asked already.
 pub(super) fn request_review_once(
     context: &mut StepContext<'_>,
     incidents: &mut IncidentMemories,
     subject: PlanContext<'_>,
 ) {
-    if context.options.llm_review != LlmReview::Off && request_for(incidents, subject).is_none() {
-        request_review(context, incidents, subject);
+    let Some(incident) = subject.incident else { return };
+    if context.options.llm_review == LlmReview::Off || request_for(incidents, subject).is_some() {
+        return;
     }
+    let brief = match subject.change {
+        Some(change) => build_change_brief(change),
+        None => build_brief(subject.finding, subject.plan, subject.snapshot),
+    };
+    // Without facts, no answer could count.
+    if brief.statements.is_empty() {
+        return;
+    }
+    let reviews = &mut incidents.entry(incident).or_default().reviews;
+    if REVIEWS_MAX <= reviews.len()
+        && let Some(oldest) =
+            reviews.iter().min_by_key(|(plan, request)| (request.requested_at, **plan)).map(|(plan, _)| *plan)
+    {
+        reviews.remove(&oldest);
+    }
+    reviews.insert(subject.digest, ReviewRequest { requested_at: context.now.at, review: None });
+    context.effects.push(Effect::RequestReview { incident, plan: subject.digest, brief: Box::new(brief) });
 }
 
 fn request_for<'a>(incidents: &'a IncidentMemories, subject: PlanContext<'_>) -> Option<&'a ReviewRequest> {
@@ -96,39 +112,4 @@ pub(super) fn awaited_outcome(
         true => Some(ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline))),
         false => Some(review_outcome(context, incidents, subject)),
     }
-}
-
-fn request_review(context: &mut StepContext<'_>, incidents: &mut IncidentMemories, subject: PlanContext<'_>) {
-    let Some(incident) = subject.incident else { return };
-    let brief = match subject.change {
-        Some(change) => build_change_brief(change),
-        None => build_brief(subject.finding, subject.plan, subject.snapshot),
-    };
-    // Without facts, no answer could count.
-    if brief.statements.is_empty() {
-        return;
-    }
-    let reviews = &mut incidents.entry(incident).or_default().reviews;
-    if REVIEWS_MAX <= reviews.len()
-        && let Some(oldest) =
-            reviews.iter().min_by_key(|(plan, request)| (request.requested_at, **plan)).map(|(plan, _)| *plan)
-    {
-        reviews.remove(&oldest);
-    }
-    reviews.insert(subject.digest, ReviewRequest { requested_at: context.now.at, review: None });
-    context.effects.push(Effect::RequestReview { incident, plan: subject.digest, brief: Box::new(brief) });
-}
-
-/// Records a review. Returns whether it was awaited.
-pub(super) fn receive_review(
-    records: &mut RecordWriter,
-    incidents: &mut IncidentMemories,
-    (incident, plan): (IncidentId, PlanDigest),
-    review: Review,
-) -> bool {
-    let request = incidents.get_mut(&incident).and_then(|memory| memory.reviews.get_mut(&plan));
-    let Some(request) = request.filter(|request| request.review.is_none()) else { return false };
-    request.review = Some(review.clone());
-    records.write(IncidentRef::Open(incident), Body::Review(Box::new(review)));
-    true
 }

@@ -4,7 +4,6 @@
 
 mod changes;
 mod parts;
-mod snapshot;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -13,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::decide::partition_health::has_only_some_of;
 use crate::decide::review::apply_review;
-use tanist_model::canonical_json::from_canonical_bytes;
+use tanist_model::canonical_json::{CanonicalError, from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::ChainHead;
 use tanist_model::chain::chunk::Assembler;
 use tanist_model::change::{Change, ChangeId};
@@ -35,10 +34,9 @@ use tanist_model::topology::Topology;
 
 use super::event::CommittedRecord;
 pub use parts::{
-    ClosedIncident, Incident, Intent, OperatorPause, OriginalPartitionOrder, PausedByFile, PendingApproval, Restored,
-    SkippedEntry, WithdrawnPlan,
+    ClosedIncident, Incident, Intent, OperatorPause, OriginalPartitionOrder, PendingApproval, Restored, SkippedEntry,
+    WithdrawnPlan,
 };
-pub use snapshot::SnapshotError;
 
 /// How many operator requests are remembered to recognise a repeated one. A request is repeated within seconds, if its
 /// answer was lost.
@@ -51,7 +49,7 @@ const SAME_ALERT_WITHIN: Duration = Duration::from_secs(30);
 const WITHDRAWN_PLANS_MAX: usize = 16;
 
 /// The state after all committed records.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct State {
     /// The index and hash of the newest record.
     pub head: ChainHead,
@@ -109,37 +107,18 @@ pub struct State {
     partial_record: Assembler,
 }
 
-impl Default for State {
-    fn default() -> Self {
-        Self {
-            head: ChainHead::GENESIS,
-            applied: RaftIndex::default(),
-            last_record_at: LogTime::default(),
-            record_version: 0,
-            cluster_id: None,
-            policy: None,
-            mode: None,
-            settings: ChangedSettings::new(),
-            operator_pause: None,
-            maintenance: Maintenances::new(),
-            pause_files: BTreeMap::new(),
-            incidents: BTreeMap::new(),
-            pending_approvals: BTreeMap::new(),
-            withdrawn_plans: VecDeque::new(),
-            intents: BTreeMap::new(),
-            original_orders: BTreeMap::new(),
-            cool_downs: BTreeMap::new(),
-            demoted: BTreeMap::new(),
-            alerts: BTreeMap::new(),
-            closed_incidents: BTreeMap::new(),
-            rebuilt_audit_logs: BTreeMap::new(),
-            changes: BTreeMap::new(),
-            suggested_at: VecDeque::new(),
-            recent_requests: VecDeque::new(),
-            partial_record: Assembler::default(),
-        }
-    }
+/// The content of a Raft snapshot.
+#[derive(Serialize, Deserialize)]
+struct StateSnapshot {
+    state: State,
+    /// The entries of a record that is not complete yet, in hex.
+    partial_record: Vec<String>,
 }
+
+/// The bytes are not a valid state.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("cannot read the state snapshot: {0}; if another node has a newer version of Tanist, upgrade this node")]
+pub struct SnapshotError(String);
 
 impl State {
     /// Applies a committed entry. Returns the record that it completes.
@@ -190,8 +169,32 @@ impl State {
         Some(move || from_canonical_bytes(&chunks.push_entry(&last).ok()??).ok())
     }
 
+    /// Encodes the state. An error is a bug: the state contains a value without a canonical form.
+    pub fn encode_snapshot(&self) -> Result<Vec<u8>, CanonicalError> {
+        let partial_record = self.partial_record.to_entries().iter().map(hex::encode).collect();
+        to_canonical_bytes(&StateSnapshot { state: self.clone(), partial_record })
+    }
+
+    /// Decodes a state from the bytes of [`State::encode_snapshot`].
+    ///
+    /// During an upgrade, another version of Tanist may have written it. Fields may then be missing or unknown. This does
+    /// no harm, because only records of a newer version change new fields.
+    pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
+        let snapshot: StateSnapshot =
+            serde_json::from_slice(bytes).map_err(|error| SnapshotError(error.to_string()))?;
+        let mut state = snapshot.state;
+        if RECORD_VERSION < state.record_version {
+            return Err(SnapshotError(format!("it contains records of version {}", state.record_version)));
+        }
+        for entry in snapshot.partial_record {
+            let entry = hex::decode(entry).map_err(|error| SnapshotError(error.to_string()))?;
+            state.partial_record.push_entry(&entry).map_err(|error| SnapshotError(error.to_string()))?;
+        }
+        Ok(state)
+    }
+
     /// Returns the pauses, cool-downs and open incidents that limit decisions.
-    pub fn active_constraints(&self, pause: PausedByFile, now: LogTime) -> ActiveConstraints {
+    pub(super) fn active_constraints(&self, is_paused_by_file: bool, now: LogTime) -> ActiveConstraints {
         let incidents = self.incidents.iter().map(|(id, incident)| {
             let open = OpenIncident {
                 id: *id,
@@ -204,7 +207,7 @@ impl State {
             (incident.finding.broker, open)
         });
         ActiveConstraints {
-            paused: self.operator_pause.is_some() || pause == PausedByFile::Yes,
+            paused: self.operator_pause.is_some() || is_paused_by_file,
             cool_downs: self.cool_downs.clone(),
             deprioritized: self.demoted.clone(),
             maintenance: self.active_maintenance(now),
@@ -241,6 +244,11 @@ impl State {
     pub(super) fn has_lost_replicas_in(&self, incident: IncidentId, topology: &Topology) -> bool {
         let mut orders = self.original_orders.iter().filter(|(_, order)| order.incident == incident);
         orders.any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
+    }
+
+    /// Returns whether a plan of this incident runs, or has no recorded outcome yet.
+    pub(super) fn has_intent(&self, incident: IncidentId) -> bool {
+        self.intents.values().any(|intent| intent.incident == incident)
     }
 
     /// Returns whether a request was already carried out.
@@ -288,12 +296,8 @@ impl State {
             }
             Body::Withdrawn { plan, why } => self.withdraw_plan(plan, why),
             Body::Paused { by, reason, request } => {
-                self.operator_pause = Some(OperatorPause {
-                    by: by.clone(),
-                    reason: reason.clone(),
-                    since: record.at,
-                    wall_ms: record.wall_ms,
-                });
+                let (since, wall_ms) = (record.at, record.wall_ms);
+                self.operator_pause = Some(OperatorPause { by: by.clone(), reason: reason.clone(), since, wall_ms });
                 self.remember_request(by, *request);
             }
             Body::Resumed { by, request } => {
@@ -301,12 +305,7 @@ impl State {
                 self.remember_request(by, *request);
             }
             Body::MaintenanceBegan { brokers, lasts, by, reason, request } => {
-                let maintenance = Maintenance {
-                    by: by.clone(),
-                    reason: reason.clone(),
-                    until: record.at.plus(*lasts),
-                    until_wall_ms: record.wall_ms.saturating_add(u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX)),
-                };
+                let maintenance = new_maintenance(by, reason, *lasts, record.at, record.wall_ms);
                 self.maintenance.extend(brokers.iter().map(|broker| (*broker, maintenance.clone())));
                 self.remember_request(by, *request);
             }
@@ -387,18 +386,17 @@ impl State {
     }
 
     fn apply_decision(&mut self, record: &Record, decision: &Decision) {
-        match (&decision.verdict, &decision.plan, decision.plan_digest, record.incident) {
-            (DecisionVerdict::Act { .. }, Some(plan), Some(digest), Some(incident)) => {
-                let (term, node) = (record.term, record.written_by);
-                let intent = Intent { incident, plan: plan.clone(), term, node, record: self.head.index };
-                self.apply_intent(intent, digest, &decision.verdict);
-            }
+        match (&decision.verdict, decision.plan.as_ref().zip(decision.plan_digest), record.incident) {
             (
-                DecisionVerdict::AwaitApproval { expires_at, approvals_needed },
-                Some(plan),
-                Some(digest),
+                DecisionVerdict::Act { cool_down_until, deprioritized_until, .. },
+                Some((plan, digest)),
                 Some(incident),
             ) => {
+                let (term, node) = (record.term, record.written_by);
+                let intent = Intent { incident, plan: plan.clone(), term, node, record: self.head.index };
+                self.apply_intent(intent, digest, *cool_down_until, *deprioritized_until);
+            }
+            (DecisionVerdict::AwaitApproval { expires_at, approvals_needed }, Some((plan, digest)), Some(incident)) => {
                 let pending = PendingApproval {
                     incident,
                     plan: plan.clone(),
@@ -410,24 +408,20 @@ impl State {
                 self.pending_approvals.insert(digest, pending);
                 self.update_incident(Some(incident), |incident| incident.inaction = None);
             }
-            (DecisionVerdict::WouldAct, _, digest, incident) => self.update_incident(incident, |incident| {
-                (incident.would_act, incident.inaction) = (digest, None);
+            (DecisionVerdict::WouldAct, _, incident) => self.update_incident(incident, |incident| {
+                (incident.would_act, incident.inaction) = (decision.plan_digest, None);
             }),
-            (DecisionVerdict::DoNothing(why), _, _, incident) => {
+            (DecisionVerdict::DoNothing(why), _, incident) => {
                 self.update_incident(incident, |incident| incident.inaction = Some(why.clone()))
             }
             // Tanist never writes these decisions without a plan and an incident.
-            (DecisionVerdict::Act { .. } | DecisionVerdict::AwaitApproval { .. }, _, _, _) => {}
+            (DecisionVerdict::Act { .. } | DecisionVerdict::AwaitApproval { .. }, _, _) => {}
         }
     }
 
-    fn apply_intent(&mut self, intent: Intent, digest: PlanDigest, verdict: &DecisionVerdict) {
-        let DecisionVerdict::Act { cool_down_until, deprioritized_until, .. } = verdict else {
-            return;
-        };
+    fn apply_intent(&mut self, intent: Intent, digest: PlanDigest, cool_down_until: LogTime, demoted_until: LogTime) {
         let incident = intent.incident;
         self.hold_change(Some(incident), None);
-        let until = |until: &LogTime| CoolDown { incident, until: *until };
         if let Origin::Finding { broker, .. } = &intent.plan.origin {
             for order in &intent.plan.undo {
                 let original =
@@ -441,8 +435,8 @@ impl State {
                     }
                 }
             }
-            self.cool_downs.insert(*broker, until(cool_down_until));
-            self.demoted.insert(*broker, until(deprioritized_until));
+            self.cool_downs.insert(*broker, CoolDown { incident, until: cool_down_until });
+            self.demoted.insert(*broker, CoolDown { incident, until: demoted_until });
         }
         self.update_incident(Some(incident), |incident| {
             incident.last_plan = Some((digest, None));
@@ -504,13 +498,8 @@ impl State {
     }
 
     fn withdraw_plan(&mut self, digest: &PlanDigest, why: &Withdrawal) {
-        let Some(pending) = self.pending_approvals.remove(digest) else { return };
-        self.withdrawn_plans.push_back(WithdrawnPlan {
-            digest: *digest,
-            plan: pending.plan,
-            incident: pending.incident,
-            reason: why.clone(),
-        });
+        let Some(PendingApproval { plan, incident, .. }) = self.pending_approvals.remove(digest) else { return };
+        self.withdrawn_plans.push_back(WithdrawnPlan { digest: *digest, plan, incident, reason: why.clone() });
         while WITHDRAWN_PLANS_MAX < self.withdrawn_plans.len() {
             self.withdrawn_plans.pop_front();
         }
@@ -522,6 +511,12 @@ impl State {
             self.recent_requests.pop_front();
         }
     }
+}
+
+/// Returns a maintenance that begins at this time.
+pub(super) fn new_maintenance(by: &Person, reason: &str, lasts: Duration, at: LogTime, wall_ms: u64) -> Maintenance {
+    let until_wall_ms = wall_ms.saturating_add(u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX));
+    Maintenance { by: by.clone(), reason: reason.to_owned(), until: at.plus(lasts), until_wall_ms }
 }
 
 /// Returns the version of a record that this build may not be able to read. 0 if there is none.
@@ -551,6 +546,7 @@ fn uncopied_partition(plan: &Plan, outcome: &Outcome) -> Option<OriginalAssignme
         leader: moved.leader,
     })
 }
+
 /// Returns when clients noticed a failure, as wall-clock time.
 fn began_wall_ms(record: &Record, finding: &Finding) -> u64 {
     record.wall_ms.saturating_sub(u64::try_from(finding.unreachable_for.as_millis()).unwrap_or_default())

@@ -30,7 +30,7 @@ use super::state::{Incident, PendingApproval};
 const FENCED_AFTER: Duration = Duration::from_secs(10);
 
 pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusView {
-    let snapshot = context.assemble();
+    let (state, snapshot) = (context.state, context.assemble());
     let (leader, term) = match role {
         NodeRole::Leader(term) => (Some(context.options.me), term),
         NodeRole::Follower { leader, term } => (Some(leader), term),
@@ -42,32 +42,31 @@ pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         impacts: Vec::new(),
         at_risk: PartitionsAtRisk::default(),
         works_again_for: None,
-        cluster: context.state.cluster_id.clone(),
+        cluster: state.cluster_id.clone(),
         leader,
         term,
         quorum: if leader.is_some() { Quorum::Present } else { Quorum::Lost },
         // The leader's settings apply. Before the first record, this node shows its own.
-        mode: context.state.mode.unwrap_or(context.options.policy.mode),
-        settings: context.state.settings.clone(),
+        mode: state.mode.unwrap_or(context.options.policy.mode),
+        settings: state.settings.clone(),
         paused: pause_view(context),
         maintenance: maintenance(context),
-        policy: context.state.policy.unwrap_or(context.policy_digest),
+        policy: state.policy.unwrap_or(context.policy_digest),
         nodes: node_views(context),
         controller: snapshot.controller,
         brokers: broker_views(context, &snapshot),
-        incidents: context
-            .state
+        incidents: state
             .incidents
             .iter()
             .map(|(id, incident)| incident_view(context, *id, incident, &snapshot))
             .collect(),
         plans: plan_summaries(context, &snapshot),
         changes: open_changes(context),
-        alerts: context.state.alerts.values().cloned().collect(),
+        alerts: state.alerts.values().cloned().collect(),
         audit: AuditHead {
-            index: context.state.head.index,
-            hash: (0 < context.state.head.index.0).then_some(context.state.head.hash),
-            at: context.state.last_record_at,
+            index: state.head.index,
+            hash: (0 < state.head.index.0).then_some(state.head.hash),
+            at: state.last_record_at,
         },
         missing: missing(context, snapshot.missing, role),
         unavailable_probes: unavailable_probes(context, snapshot.reports.get(&context.options.me)),
@@ -235,13 +234,10 @@ pub(super) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
 
 pub(super) fn show_plan(context: &mut StepContext<'_>, prefix: &DigestPrefix) -> OperatorResponse {
     let mut found: Vec<PlanView> = plans(context).into_iter().filter(|view| prefix.matches(&view.digest)).collect();
-    match (found.len(), found.pop()) {
-        (1, Some(view)) => OperatorResponse::Plan(Box::new(view)),
-        (0, _) | (_, None) => OperatorResponse::NotFound(NotFound::Plan(prefix.clone())),
-        (_, Some(last)) => {
-            let all = found.iter().map(|view| view.digest).chain([last.digest]).collect();
-            OperatorResponse::NotFound(NotFound::Ambiguous(all))
-        }
+    match found.len() {
+        0 => OperatorResponse::NotFound(NotFound::Plan(prefix.clone())),
+        1 => OperatorResponse::Plan(Box::new(found.remove(0))),
+        _ => OperatorResponse::NotFound(NotFound::Ambiguous(found.iter().map(|view| view.digest).collect())),
     }
 }
 

@@ -8,14 +8,11 @@ use tanist_model::plan::{Action, ExpectedState, Move, Plan, PlanDigest, Step, St
 use tanist_model::record::{NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus};
 use tanist_model::topology::{BrokerState, Partition, PartitionSet, Topology, has_same_brokers};
 
-/// Partitions by the step that changes them. The set is empty for a step that changes a whole broker.
-pub(super) type PartitionsByStep = BTreeMap<u16, PartitionSet>;
-
 /// The effects of sent steps that a read-back does not show.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct MissingEffects {
-    /// They may still appear.
-    pub(super) pending: PartitionsByStep,
+    /// They may still appear. By step; the set is empty for a step that changes a whole broker.
+    pub(super) pending: BTreeMap<u16, PartitionSet>,
     /// They will not appear, for these reasons.
     pub(super) refused: BTreeMap<(u16, StepRefusal), PartitionSet>,
 }
@@ -110,13 +107,13 @@ fn is_refused(id: &PartitionId, status: &StepStatus) -> bool {
 fn split_by_effect(step: &Step, topology: &Topology) -> (PartitionSet, PartitionSet) {
     let expected = step.action.expected_state();
     let (mut changed, mut unchanged) = (Vec::new(), Vec::new());
-    for one in step.action.moves() {
-        for id in one.partitions.iter() {
+    for moved in step.action.moves() {
+        for id in moved.partitions.iter() {
             // The partition may have been deleted.
             let Some(partition) = topology.partitions.get(&id) else { continue };
             let is_changed = match expected {
                 ExpectedState::ReplicaOrderAndLeader => {
-                    has_new_order(step, one, partition) && one.is_elected_in(partition)
+                    has_new_order(step, moved, partition) && moved.is_elected_in(partition)
                 }
                 ExpectedState::BrokerOutOfIsrs | ExpectedState::Accepted => true,
             };
@@ -127,19 +124,19 @@ fn split_by_effect(step: &Step, topology: &Topology) -> (PartitionSet, Partition
 }
 
 /// Returns whether a partition has the replicas of a move, as metadata shows it that is newer than the plan.
-fn has_new_order(step: &Step, one: &Move, partition: &Partition) -> bool {
+fn has_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
     let is_newer = match &step.action {
         // The request always raises the leader epoch.
-        Action::RemoveFromIsr { .. } => one.leader_epoch < partition.leader_epoch,
-        _ => one.is_not_newer_than(partition),
+        Action::RemoveFromIsr { .. } => moved.leader_epoch < partition.leader_epoch,
+        _ => moved.is_not_newer_than(partition),
     };
-    is_newer && is_in_new_order(step, one, partition)
+    is_newer && is_in_new_order(step, moved, partition)
 }
 
-fn is_in_new_order(step: &Step, one: &Move, partition: &Partition) -> bool {
+fn is_in_new_order(step: &Step, moved: &Move, partition: &Partition) -> bool {
     // If the request was repeated, its second order counts.
-    let is_second = |broker| partition.replicas == second_order(&one.new_replicas, broker);
-    partition.replicas == one.new_replicas
+    let is_second = |broker| partition.replicas == second_order(&moved.new_replicas, broker);
+    partition.replicas == moved.new_replicas
         || matches!(&step.action, Action::RemoveFromIsr { broker, .. } if is_second(*broker))
 }
 
@@ -190,17 +187,13 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
     }
 }
 
-fn broker_state(broker: BrokerId, topology: &Topology) -> Option<BrokerState> {
-    topology.brokers.get(&broker).map(|broker| broker.state)
-}
-
 /// Returns the result of a step that may have been sent, according to the topology.
 fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
     match &step.action {
         // The change itself finds out how far it got.
         Action::Change(_) => StepStatus::Unanswered,
         // A broker without partitions may only be fenced, so its registration has to show it.
-        Action::Unregister { broker } => match broker_state(*broker, topology) {
+        Action::Unregister { broker } => match topology.brokers.get(broker).map(|broker| broker.state) {
             Some(BrokerState::Unregistered) => done_status(PartitionSet::default()),
             Some(BrokerState::Active | BrokerState::Fenced | BrokerState::ShuttingDown) => {
                 StepStatus::NotSent(NotSentReason::TermChanged)
@@ -223,11 +216,11 @@ fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
     }
 }
 
-fn is_reordered(step: &Step, one: &Move, topology: &Topology) -> bool {
-    let mut partitions = one.partitions.iter().filter_map(|id| topology.partitions.get(&id));
+fn is_reordered(step: &Step, moved: &Move, topology: &Topology) -> bool {
+    let mut partitions = moved.partitions.iter().filter_map(|id| topology.partitions.get(&id));
     partitions.any(|partition| {
-        let is_new = partition.replicas != one.old_replicas && one.is_not_newer_than(partition);
-        is_new && is_in_new_order(step, one, partition)
+        let is_new = partition.replicas != moved.old_replicas && moved.is_not_newer_than(partition);
+        is_new && is_in_new_order(step, moved, partition)
     })
 }
 

@@ -150,9 +150,9 @@ impl State {
             wall_ms,
         };
         match to.as_ref().map(setting) {
-            Some(setting) => drop(self.settings.insert(name.clone(), setting)),
-            None => drop(self.settings.remove(name)),
-        }
+            Some(setting) => self.settings.insert(name.clone(), setting),
+            None => self.settings.remove(name),
+        };
     }
 
     fn update_change(&mut self, record: &Record, update: impl FnOnce(&mut Change)) {
@@ -275,8 +275,6 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use tanist_model::change::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange};
     use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
@@ -299,14 +297,20 @@ mod tests {
         Change { status, steps_done: 1, ended_at, ..change }
     }
 
+    fn state_with(changes: impl IntoIterator<Item = Change>) -> State {
+        State { changes: (1..).map(|id| ChangeId(IncidentId(id))).zip(changes).collect(), ..State::default() }
+    }
+
+    fn reassign() -> ChangeRequest {
+        ChangeRequest::Reassign { replicas: BTreeMap::new() }
+    }
+
     #[test]
     fn change_that_was_carried_out_is_kept_for_30_days() {
-        let request = || ChangeRequest::Reassign { replicas: BTreeMap::new() };
         let rejected = ChangeStatus::Rejected { by: Person("ada".to_owned()), reason: "too late".to_owned() };
-        let others = (0..100).map(|_| Change { steps_done: 0, ..change(request(), 1, rejected.clone()) });
-        let changes = std::iter::once(change(request(), 1, ChangeStatus::Done)).chain(others);
-        let mut state =
-            State { changes: (1..).map(|id| ChangeId(IncidentId(id))).zip(changes).collect(), ..State::default() };
+        let others = (0..100).map(|_| Change { steps_done: 0, ..change(reassign(), 1, rejected.clone()) });
+        let changes = std::iter::once(change(reassign(), 1, ChangeStatus::Done)).chain(others);
+        let mut state = state_with(changes);
         let mut first_after = |days: u64| {
             state.last_record_at = LogTime::default().plus(Duration::from_hours(24 * days));
             state.forget_old_changes();
@@ -317,19 +321,17 @@ mod tests {
 
     #[test]
     fn large_old_plans_are_forgotten() {
-        let balance = || ChangeRequest::Reassign { replicas: BTreeMap::new() };
         let drain = |broker| ChangeRequest::Drain { broker: BrokerId(broker) };
         let done = ChangeStatus::Done;
         let changes = [
             change(drain(1), 20_000, done.clone()),
-            change(balance(), 10, done.clone()),
-            change(balance(), 20_000, done.clone()),
+            change(reassign(), 10, done.clone()),
+            change(reassign(), 20_000, done.clone()),
             change(drain(2), 20_000, done.clone()),
-            change(balance(), 20_000, done),
-            change(balance(), 20_000, ChangeStatus::Running),
+            change(reassign(), 20_000, done),
+            change(reassign(), 20_000, ChangeStatus::Running),
         ];
-        let ids = (1..).map(|id| ChangeId(IncidentId(id)));
-        let mut state = State { changes: ids.zip(changes).collect(), ..State::default() };
+        let mut state = state_with(changes);
         state.forget_old_changes();
         let left: Vec<(u64, usize)> =
             state.changes.iter().map(|(id, change)| (id.0.0, change.plan.partition_count())).collect();
@@ -340,16 +342,11 @@ mod tests {
 
     #[test]
     fn drain_is_forgotten_after_the_broker_is_returned() {
-        let broker = BrokerId(1);
-        let requests = [
-            ChangeRequest::Drain { broker },
-            ChangeRequest::Return { broker },
-            ChangeRequest::Drain { broker: BrokerId(2) },
-        ];
-        let later = (0..CARRIED_OUT_MAX).map(|_| ChangeRequest::Reassign { replicas: BTreeMap::new() });
+        let (broker, drain) = (BrokerId(1), |broker| ChangeRequest::Drain { broker });
+        let requests = [drain(broker), ChangeRequest::Return { broker }, drain(BrokerId(2))];
+        let later = (0..CARRIED_OUT_MAX).map(|_| reassign());
         let changes = requests.into_iter().chain(later).map(|request| change(request, 1, ChangeStatus::Done));
-        let mut state =
-            State { changes: (1..).map(|id| ChangeId(IncidentId(id))).zip(changes).collect(), ..State::default() };
+        let mut state = state_with(changes);
         state.forget_old_changes();
         let left: Vec<u64> = state.changes.keys().map(|id| id.0.0).take(2).collect();
         assert_eq!(left, [3, 4]);

@@ -16,9 +16,7 @@ use tanist_model::time::{LogTime, OptionalMillis};
 /// A pause that an operator requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperatorPause {
-    /// The operator.
     pub by: Person,
-    /// The operator's reason.
     pub reason: String,
     /// When it began.
     pub since: LogTime,
@@ -33,7 +31,6 @@ pub struct Incident {
     pub finding: Finding,
     /// The incident whose alert tells people about this one too, because both began together.
     pub alert: IncidentId,
-    /// When it was opened.
     pub opened_at: LogTime,
     /// When clients noticed the last failure, as wall-clock time. This was before Tanist found it.
     pub began_wall_ms: u64,
@@ -90,7 +87,6 @@ impl Incident {
 pub enum Restored {
     /// They were not, or there were none.
     No,
-    /// By a failback.
     ByFailback,
     /// By an operator's `undo`.
     ByOperator,
@@ -99,9 +95,7 @@ pub enum Restored {
 /// A plan that waits for approval.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PendingApproval {
-    /// Its incident.
     pub incident: IncidentId,
-    /// The plan.
     pub plan: Plan,
     /// When it stops waiting.
     pub expires_at: LogTime,
@@ -116,22 +110,16 @@ pub struct PendingApproval {
 /// A plan that no longer waits for approval.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WithdrawnPlan {
-    /// Its digest.
     pub digest: PlanDigest,
-    /// The plan.
     pub plan: Plan,
-    /// Its incident.
     pub incident: IncidentId,
-    /// Why it was withdrawn.
     pub reason: Withdrawal,
 }
 
 /// A plan that runs, or whose outcome is not recorded yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Intent {
-    /// Its incident.
     pub incident: IncidentId,
-    /// The plan.
     pub plan: Plan,
     /// The term in which it was committed.
     pub term: Term,
@@ -150,15 +138,6 @@ pub struct OriginalPartitionOrder {
     pub replicas: Vec<BrokerId>,
     /// The leader at that time.
     pub leader: Option<BrokerId>,
-}
-
-/// Whether a pause file on a node pauses the trio.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PausedByFile {
-    /// A pause file exists or cannot be read.
-    Yes,
-    /// There is none.
-    No,
 }
 
 /// Why a committed entry was not applied.
