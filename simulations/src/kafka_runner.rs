@@ -158,7 +158,7 @@ impl KafkaRunner {
     }
 
     pub(crate) fn on_kafka_event(&mut self, context: &mut ProcessContext<'_>, delivery: Delivery) {
-        let (call, is_misdirected) = (delivery.call, delivery.was_misdirected());
+        let call = delivery.call;
         let answered = match delivery.event {
             ClientEvent::Opened => (Answer::ApiVersions, None),
             ClientEvent::Answered { answer, throttle_time } => (*answer, throttle_time),
@@ -170,9 +170,6 @@ impl KafkaRunner {
                 return self.run(context);
             }
         };
-        if is_misdirected {
-            context.notify_checks(CheckEvent::RequestNotProcessed(call));
-        }
         // The task may not need the answer any more.
         let _ = self.waiting.remove(&call).map(|waiting| waiting.done.send(Ok(answered)));
         self.run(context);

@@ -71,8 +71,6 @@ pub(crate) enum CheckEvent {
         call: CallId,
         request: Box<Request>,
     },
-    /// The broker or controller rejected a request without doing anything.
-    RequestNotProcessed(CallId),
     StepFinished(OperationId, Box<StepStatus>),
     /// The process tells people about these alerts, or leaves that to another node.
     Notified(Option<Vec<Notification>>),

@@ -26,11 +26,11 @@ pub(super) struct SentWrite {
     pub(super) operation: OperationId,
     pub(super) call: CallId,
     pub(super) kind: &'static str,
-    /// The broker whose settings it changes. Without controllers, each broker gets a request of its own.
+    /// The broker whose settings it changes. Each broker gets a request of its own.
     pub(super) settings_of: Option<BrokerId>,
 }
 
-/// Enough for a few operations that try every controller.
+/// Enough for a few operations that try every broker.
 const SENT_WRITES_MAX: usize = 256;
 
 impl Checks {
@@ -219,10 +219,6 @@ impl Checks {
             return scene.fail("10", Some(written.node), what);
         }
         Ok(())
-    }
-
-    pub(super) fn on_request_not_processed(&mut self, call: CallId) {
-        self.sent_writes.retain(|write| write.call != call);
     }
 
     pub(super) fn on_plan_started(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {

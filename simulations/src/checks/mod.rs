@@ -317,10 +317,6 @@ impl Checks {
             CheckEvent::ChangeRequestSent { operation: operation_id, call, request } => {
                 self.on_change_request(scene, node, *operation_id, (*call, request))
             }
-            CheckEvent::RequestNotProcessed(call) => {
-                self.on_request_not_processed(*call);
-                Ok(())
-            }
             CheckEvent::StepFinished(operation, status) => {
                 self.on_step_finished(node, *operation, status);
                 Ok(())

@@ -81,9 +81,7 @@ pub(super) struct PartitionChange<'a> {
 
 impl<'a> PartitionChange<'a> {
     pub(super) fn new(old: &'a PartitionState, rules: Rules<'a>) -> Self {
-        let mut next = old.clone();
-        next.last_known_leader = old.last_known_leader;
-        Self { old, rules, election: Election::Online, next, unclean_shutdown: None }
+        Self { old, rules, election: Election::Online, next: old.clone(), unclean_shutdown: None }
     }
 
     pub(super) fn electing(mut self, election: Election) -> Self {

@@ -233,17 +233,6 @@ pub enum ClientEvent {
     Closed,
 }
 
-impl Delivery {
-    /// Returns whether the request reached a broker or controller that is not responsible for it. Such a request
-    /// changes nothing.
-    pub fn was_misdirected(&self) -> bool {
-        let refused = |answer: &Answer| {
-            matches!(answer, Answer::Error(ResponseError::NotController | ResponseError::NotLeaderOrFollower))
-        };
-        matches!(&self.event, ClientEvent::Answered { answer, .. } if refused(answer))
-    }
-}
-
 impl ConnectionId {
     /// Returns the client's first connection to a server.
     pub fn new(from: Client, to: Endpoint) -> Self {

@@ -37,8 +37,6 @@ pub struct PartitionTruth {
     pub elr: Vec<BrokerId>,
     pub adding: Vec<BrokerId>,
     pub removing: Vec<BrokerId>,
-    /// The log end offset and high watermark of each replica.
-    pub logs: BTreeMap<BrokerId, (Offset, Offset)>,
 }
 
 /// A failure of writes to a partition, for a client that knows the leader.
@@ -60,14 +58,9 @@ impl Truth<'_> {
         self.kafka.catalogue.partitions.keys().copied()
     }
 
-    /// Returns one partition.
-    ///
-    /// Log end offsets are those of the last event that changed the partition. What clients have written since then at
-    /// their constant rate is not included.
     pub fn partition(&self, id: PartitionId) -> Option<PartitionTruth> {
         let partition = self.find(id)?;
         let state = &partition.state;
-        let log = |replica: &super::state::Replica| (Offset(replica.log.end()), Offset(replica.high_watermark));
         Some(PartitionTruth {
             leader: state.leader,
             leader_epoch: state.leader_epoch,
@@ -77,7 +70,6 @@ impl Truth<'_> {
             elr: state.elr.clone(),
             adding: state.adding.clone(),
             removing: state.removing.clone(),
-            logs: partition.replicas.iter().map(|replica| (replica.broker, log(replica))).collect(),
         })
     }
 
@@ -128,10 +120,6 @@ impl Truth<'_> {
 
     pub fn metadata_log_end(&self) -> Offset {
         Offset(self.kafka.metadata_log_end)
-    }
-
-    pub fn metadata_read_to(&self, id: BrokerId) -> Option<Offset> {
-        self.kafka.metadata_position(id).map(|position| position.log_end)
     }
 
     pub fn broker_in_process(&self, target: FaultTarget) -> Option<BrokerId> {

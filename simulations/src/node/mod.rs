@@ -58,8 +58,6 @@ pub(crate) struct Machine {
     pub(crate) pause_file: PauseFile,
     /// What the process knows about the Kafka cluster. Only set if the node answers questions.
     pub(crate) monitor: Option<SharedMonitor>,
-    /// Set if the process ended by itself.
-    pub(crate) exit_reason: Option<String>,
     /// Time that a slow process needs for each input, and until when it is busy.
     pub(crate) processing_delay: Duration,
     pub(crate) busy_until: Timestamp,
@@ -100,7 +98,6 @@ impl Machine {
             stalled_writes: Vec::new(),
             pause_file: PauseFile::Absent,
             monitor: None,
-            exit_reason: None,
             processing_delay: Duration::ZERO,
             busy_until: Timestamp(0),
         }
@@ -123,7 +120,6 @@ impl Machine {
         self.run_state = RunState::Running;
         self.pending_inputs.clear();
         self.stalled_writes.clear();
-        self.exit_reason = None;
         self.busy_until = Timestamp(0);
         let intervals = PollIntervals { ping_timeout: setup.policy.detect.timeout_max(), ..PollIntervals::default() };
         let parts = ProcessParts {

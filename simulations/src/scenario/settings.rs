@@ -197,8 +197,6 @@ impl WorldSettings {
                 }
             }
             "tuned" => self.tuned = switch(value)?,
-            // Accepted for older scenarios.
-            "fence" => drop(switch(value)?),
             "combined" => self.combined = switch(value)?,
             "elr" => self.elr = switch(value)?,
             "reviewer" => {

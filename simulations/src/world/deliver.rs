@@ -108,8 +108,8 @@ impl World {
                 }
                 ProcessOutput::CheckEvent(note) => self.on_check_event(from, note)?,
                 ProcessOutput::Exit(reason) => {
-                    self.timeline.push((self.now, TimelineEvent::ProcessExited(from, reason.clone())));
-                    self.exit_process(from, Some(reason));
+                    self.timeline.push((self.now, TimelineEvent::ProcessExited(from, reason)));
+                    self.exit_process(from);
                 }
             }
         }
@@ -163,7 +163,6 @@ impl World {
             }
             CheckEvent::RoleChanged(NodeRole::Follower { .. } | NodeRole::Leaderless(_))
             | CheckEvent::StepStarted { .. }
-            | CheckEvent::RequestNotProcessed(_)
             | CheckEvent::StepFinished(..) => {}
             CheckEvent::RecordCommitted(kept) => {
                 self.trace.fold_bytes(&kept.head.hash.0);

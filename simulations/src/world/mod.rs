@@ -11,7 +11,6 @@ pub use node_faults::NodeFaultError;
 pub use setup::WorldSetup;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use tanist_core::control::Now;
@@ -21,7 +20,6 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::operator::OperatorResponse;
 use tanist_model::record::Record;
 use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
 
 use super::checks::{Checks, DetectionStats, FaultHistory, Scene, Violation};
 use super::clock::WALL_START_MS;
@@ -292,10 +290,6 @@ impl World {
     pub fn time_of(&self, id: NodeId) -> Option<Now> {
         let clock = self.machines.get(&id)?.clock;
         Some(Now { at: clock.local(self.now), wall_ms: clock.wall_ms(self.now) })
-    }
-
-    pub fn topology(&mut self) -> Arc<Topology> {
-        self.kafka.topology()
     }
 
     /// Sets all wall clocks, so that they show `wall_ms` at the start of the simulation.

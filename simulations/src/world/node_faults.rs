@@ -62,18 +62,17 @@ impl World {
         if self.machines.get(&id).is_none_or(|machine| machine.process.is_none()) {
             return Err(NodeFaultError(format!("{id} does not run")));
         }
-        self.exit_process(id, None);
+        self.exit_process(id);
         Ok(())
     }
 
     /// Removes a process: its connections are reset, and the other nodes notice.
-    pub(super) fn exit_process(&mut self, id: NodeId, reason: Option<String>) {
+    pub(super) fn exit_process(&mut self, id: NodeId) {
         let Some(machine) = self.machines.get_mut(&id) else { return };
         machine.process = None;
         machine.incarnation = machine.incarnation.saturating_add(1);
         machine.pending_inputs.clear();
         machine.stalled_writes.clear();
-        machine.exit_reason = reason;
         machine.disk.crash(&mut self.rngs.disks);
         self.fault_history.trio_changed_at = self.now;
         self.checks.on_process_exit(id);

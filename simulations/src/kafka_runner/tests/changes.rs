@@ -1,4 +1,4 @@
-//! Steps of requested changes, on clusters with and without known controllers.
+//! Steps of requested changes.
 
 use std::collections::BTreeMap;
 
