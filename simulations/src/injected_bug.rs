@@ -5,7 +5,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::kafka::spec::{ClusterSpec, Switch};
+use super::kafka::spec::ClusterSpec;
 
 macro_rules! injected_bugs {
     ($(#[doc = $doc:literal] $name:ident = $text:literal;)*) => {
@@ -156,8 +156,8 @@ impl fmt::Display for InjectedBug {
 pub(crate) fn adjust_kafka_plan(bug: InjectedBug, mut plan: ClusterSpec) -> ClusterSpec {
     if bug == InjectedBug::UncleanKafka {
         plan.settings.min_isr = 1;
-        plan.settings.elr = Switch::Off;
-        plan.settings.unclean_election = Switch::On;
+        plan.settings.elr = false;
+        plan.settings.unclean_election = true;
     }
     plan
 }

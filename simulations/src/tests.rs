@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::kafka::fault::{Fault, Listener};
 use super::kafka::protocol::Acks;
-use super::kafka::spec::{ClusterSpec, Switch, Version, WriteRate};
+use super::kafka::spec::{ClusterSpec, Version, WriteRate};
 use super::world::{Statistics, TimelineEvent, World, WorldSetup};
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_model::ids::{BrokerId, NodeId};
@@ -122,7 +122,7 @@ fn consumers_do_not_change_the_run() {
         run(&mut world, 15);
         (world.trace(), world.statistics(), world.nothing_lost())
     };
-    let ((alone, without, _), (beside, with, whole)) = (play(Switch::Off), play(Switch::On));
+    let ((alone, without, _), (beside, with, whole)) = (play(false), play(true));
     assert_eq!(alone, beside);
     assert!(0 < with.lost_acks_one, "records that only b1 had");
     assert!(100 < with.reads && whole, "{with:?}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{ConsumerLoss, Consumers};
 use crate::kafka::Kafka;
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint};
-use crate::kafka::spec::{ClusterSpec, Settings, Switch, Version};
+use crate::kafka::spec::{ClusterSpec, Settings, Version};
 use tanist_model::ids::{BrokerId, NodeId, Offset};
 use tanist_model::time::Timestamp;
 
@@ -109,7 +109,7 @@ fn consumers_follow_new_leaders_without_losses() {
 fn unclean_election_loses_read_records() {
     let mut cluster = test_cluster(Version::V3_9, |settings| {
         settings.min_isr = 1;
-        settings.unclean_election = Switch::On;
+        settings.unclean_election = true;
     });
     cluster.run(10);
     cluster.inflict("replication-freeze b1");

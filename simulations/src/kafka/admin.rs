@@ -13,8 +13,8 @@ use super::protocol::{
     ReplicationFactorChange, Reply, Request,
 };
 use super::registry::IsrRemoval;
-use super::spec::{Switch, Version, WriteRate};
-use super::state::{BrokerRegistration, Existence, FenceState, PartitionIndex, ProcessState, Topic};
+use super::spec::{Version, WriteRate};
+use super::state::{BrokerRegistration, FenceState, PartitionIndex, ProcessState, Topic};
 use super::{Kafka, scale, timing};
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
@@ -219,7 +219,7 @@ impl Kafka {
                 return Err(ResponseError::NoReassignmentInProgress);
             }
             let left = state.isr.iter().any(|broker| !state.adding.contains(broker));
-            if !left && self.settings.unclean_election == Switch::Off {
+            if !left && !self.settings.unclean_election {
                 return Err(ResponseError::InvalidReplicaAssignment);
             }
             return Ok(change.cancel_reassignment().build().map(|state| (index, state)));
@@ -246,10 +246,8 @@ impl Kafka {
     }
 
     fn reassignments(&self) -> Answer {
-        let reassigning = self
-            .partitions
-            .iter()
-            .filter(|partition| partition.existence == Existence::Exists && partition.state.is_reassigning());
+        let reassigning =
+            self.partitions.iter().filter(|partition| partition.exists && partition.state.is_reassigning());
         let ongoing = |partition: &super::state::Partition| OngoingReassignment {
             replicas: partition.state.replicas.clone(),
             adding: partition.state.adding.clone(),
@@ -349,7 +347,7 @@ impl Kafka {
         for index in &indexes {
             self.append_writes_until_now(*index);
             if let Some(partition) = self.partitions.get_mut(index.0) {
-                partition.existence = Existence::Deleted;
+                partition.exists = false;
                 partition.write_rate = WriteRate::default();
                 self.catalogue.partitions.remove(&partition.id);
             }

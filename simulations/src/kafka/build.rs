@@ -9,11 +9,10 @@ use super::events::{BrokerTask, ControllerTask, ModelEvent, QuorumEpoch};
 use super::partition_change::PartitionState;
 use super::protocol::ReplicaAssignment;
 use super::separate_sockets::SeparateSockets;
-use super::spec::{BrokerSpec, ClusterSpec, Switch, TopicSpec};
+use super::spec::{BrokerSpec, ClusterSpec, TopicSpec};
 use super::state::{
     Broker, BrokerPhase, BrokerRegistration, Catalogue, Connectivity, ControlledShutdown, Controller, DiskState,
-    Existence, FenceState, FetchState, IncarnationId, Overdue, Partition, PartitionIndex, ProcessState, Replica,
-    Shutdown, Topic,
+    FenceState, FetchState, IncarnationId, Partition, PartitionIndex, ProcessState, Replica, Shutdown, Topic,
 };
 use super::throttle::Quotas;
 use super::{log::Log, timing};
@@ -86,7 +85,7 @@ impl Kafka {
             IncarnationId(self.last_incarnation),
             BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX)),
         );
-        let (last_heartbeat, metadata_read_to) = (Some(self.now), self.metadata_log_end);
+        let (last_heartbeat, metadata_read_to) = (self.now, self.metadata_log_end);
         let registered = BrokerRegistration {
             epoch,
             incarnation,
@@ -107,7 +106,7 @@ impl Kafka {
             replication_frozen: None,
             metadata_delay: Duration::ZERO,
             controller_link: Connectivity::Open,
-            heartbeat_overdue: Overdue::No,
+            heartbeat_overdue: false,
             reading_metadata_since: Some(self.now),
             metadata_read_to: 0,
             last_metadata_fetch: self.now,
@@ -182,7 +181,7 @@ impl Kafka {
             let index = PartitionIndex(self.partitions.len());
             self.partitions.push(Partition {
                 id,
-                existence: Existence::Exists,
+                exists: true,
                 state: Arc::new(state),
                 replicas: Vec::with_capacity(replicas.len()),
                 acknowledged_log: Log::default(),
@@ -245,7 +244,7 @@ impl Kafka {
             self.now.plus(self.session_check_interval()),
             ModelEvent::ControllerTask(epoch, ControllerTask::CheckSessions),
         );
-        if self.settings.auto_rebalance == Switch::On {
+        if self.settings.auto_rebalance {
             let first = self.now.plus(self.settings.rebalance_interval);
             self.schedule_at(first, ModelEvent::ControllerTask(epoch, ControllerTask::RebalanceLeaders));
         }

@@ -6,8 +6,8 @@ use super::events::{BrokerTask, ModelEvent};
 use super::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault, Listener};
 use super::protocol::Endpoint;
 use super::state::{
-    BrokerPhase, ConnectionLimit, Connectivity, Controller, DeniedRequests, DiskState, FetchState, IncarnationId,
-    NetworkPath, Overdue, PartitionIndex, PathState, ProcessState, Shutdown,
+    BrokerPhase, Connectivity, Controller, DeniedRequests, DiskState, FetchState, IncarnationId, NetworkPath,
+    PartitionIndex, PathState, ProcessState, Shutdown,
 };
 use super::{Kafka, scale, timing};
 use tanist_model::ids::{BrokerId, ControllerId, NodeId};
@@ -48,7 +48,7 @@ impl Kafka {
                 self.set_controller_link(id, Connectivity::Frozen(direction))
             }
             (FaultTarget::Broker(id), FaultKind::ControllerCut) => self.set_controller_link(id, Connectivity::Cut),
-            (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::apply_fault),
+            (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::start_fault),
             (FaultTarget::Controller(id), FaultKind::Kill) => {
                 self.end_controller(id, timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION);
             }
@@ -89,7 +89,7 @@ impl Kafka {
             (FaultTarget::Broker(id), FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut) => {
                 self.set_controller_link(id, Connectivity::Open);
             }
-            (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::heal_fault),
+            (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::end_fault),
             (FaultTarget::Controller(id), FaultKind::Kill | FaultKind::Terminate) => self.start_controller(id),
             (FaultTarget::Controller(id), FaultKind::Stop) => self.continue_controller(id),
             (FaultTarget::Tanist(node), FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut) => {
@@ -125,7 +125,7 @@ impl Kafka {
             broker.process = ProcessState::Dead;
             broker.phase = BrokerPhase::Starting;
             broker.last_shutdown = ended;
-            broker.heartbeat_overdue = Overdue::No;
+            broker.heartbeat_overdue = false;
             broker.unapplied_metadata.clear();
             broker.pending_isr_changes.clear();
             broker.waiting_for_disk.clear();
@@ -250,12 +250,15 @@ impl Kafka {
         }
     }
 
-    fn change_listeners(&mut self, id: BrokerId, kind: FaultKind, change: fn(&mut PathState, ListenerFault)) {
-        let Some(effect) = listener_fault(kind) else { return };
+    fn change_listeners(&mut self, id: BrokerId, kind: FaultKind, change: fn(&mut PathState, FaultKind)) {
+        if let FaultKind::ClientLimit(..) = kind {
+            // The model has no limit of the bandwidth.
+            return;
+        }
         let indexes = self.hosted(id);
         self.append_all_writes_until_now(&indexes);
         for listener in Listener::all().filter(|listener| kind.affected_listeners().includes(*listener)) {
-            self.change_path(NetworkPath::Broker(id, listener), |path_state| change(path_state, effect));
+            self.change_path(NetworkPath::Broker(id, listener), |path_state| change(path_state, kind));
         }
     }
 
@@ -303,47 +306,29 @@ impl Kafka {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
-enum ListenerFault {
-    Connectivity(Connectivity),
-    Delay(Duration),
-    Throttle(Duration),
-    Deny(DeniedRequests),
-    LimitConnections,
-}
-
 impl PathState {
-    fn apply_fault(&mut self, effect: ListenerFault) {
-        match effect {
-            ListenerFault::Connectivity(connectivity) => self.connectivity = connectivity,
-            ListenerFault::Delay(delay) => self.delay = delay,
-            ListenerFault::Throttle(span) => self.throttle = Some(span),
-            ListenerFault::Deny(what) => self.denied = Some(what),
-            ListenerFault::LimitConnections => self.connection_limit = Some(ConnectionLimit),
+    fn start_fault(&mut self, kind: FaultKind) {
+        match kind {
+            FaultKind::ClientCut(_) => self.connectivity = Connectivity::Cut,
+            FaultKind::ClientFreeze(_, direction) => self.connectivity = Connectivity::Frozen(direction),
+            FaultKind::ClientDelay(_, delay) => self.delay = delay,
+            FaultKind::ClientThrottle(_, span) => self.throttle = Some(span),
+            FaultKind::ClientDeny(_) => self.denied = Some(DeniedRequests::All),
+            FaultKind::AlterDeny(_) => self.denied = Some(DeniedRequests::Changes),
+            FaultKind::ClientCap(_) => self.closes_new_connections = true,
+            _ => {}
         }
     }
 
-    fn heal_fault(&mut self, effect: ListenerFault) {
-        match effect {
-            ListenerFault::Connectivity(_) => self.connectivity = Connectivity::Open,
-            ListenerFault::Delay(_) => self.delay = Duration::ZERO,
-            ListenerFault::Throttle(_) => self.throttle = None,
-            ListenerFault::Deny(_) => self.denied = None,
-            ListenerFault::LimitConnections => self.connection_limit = None,
+    fn end_fault(&mut self, kind: FaultKind) {
+        match kind {
+            FaultKind::ClientCut(_) | FaultKind::ClientFreeze(..) => self.connectivity = Connectivity::Open,
+            FaultKind::ClientDelay(..) => self.delay = Duration::ZERO,
+            FaultKind::ClientThrottle(..) => self.throttle = None,
+            FaultKind::ClientDeny(_) | FaultKind::AlterDeny(_) => self.denied = None,
+            FaultKind::ClientCap(_) => self.closes_new_connections = false,
+            _ => {}
         }
-    }
-}
-
-fn listener_fault(kind: FaultKind) -> Option<ListenerFault> {
-    match kind {
-        FaultKind::ClientCut(_) => Some(ListenerFault::Connectivity(Connectivity::Cut)),
-        FaultKind::ClientFreeze(_, direction) => Some(ListenerFault::Connectivity(Connectivity::Frozen(direction))),
-        FaultKind::ClientDelay(_, delay) => Some(ListenerFault::Delay(delay)),
-        FaultKind::ClientThrottle(_, span) => Some(ListenerFault::Throttle(span)),
-        FaultKind::ClientDeny(_) => Some(ListenerFault::Deny(DeniedRequests::All)),
-        FaultKind::AlterDeny(_) => Some(ListenerFault::Deny(DeniedRequests::Changes)),
-        FaultKind::ClientCap(_) => Some(ListenerFault::LimitConnections),
-        _ => None,
     }
 }
 

@@ -7,7 +7,7 @@ use super::events::BrokerTask;
 use super::partition_change::PartitionState;
 use super::protocol::FetchPosition;
 use super::spec::Version;
-use super::state::{Broker, BrokerPhase, Connectivity, Existence, MetadataBatch, PartitionIndex, ProcessState};
+use super::state::{Broker, BrokerPhase, Connectivity, MetadataBatch, PartitionIndex, ProcessState};
 use super::{Kafka, scale, timing};
 use crate::sim_rng::SimRng;
 use tanist_model::ids::{BrokerId, LeaderEpoch, Offset};
@@ -211,7 +211,7 @@ impl Kafka {
         (topology.brokers, topology.topics) = (brokers, topics);
         for index in std::mem::take(&mut self.changed_partitions) {
             let Some(partition) = self.partitions.get(index.0) else { continue };
-            if partition.existence == Existence::Exists {
+            if partition.exists {
                 topology.partitions.insert(partition.id, partition_topology(&partition.state));
             } else {
                 topology.partitions.remove(&partition.id);
@@ -237,7 +237,7 @@ impl Kafka {
             all.insert(*id, Registration { rack, state });
         }
         if self.brokers.keys().any(|id| !self.registrations.contains_key(id)) {
-            let existing = self.partitions.iter().filter(|partition| partition.existence == Existence::Exists);
+            let existing = self.partitions.iter().filter(|partition| partition.exists);
             let named: BTreeSet<BrokerId> =
                 existing.flat_map(|partition| partition.state.replicas.iter().copied()).collect();
             for id in named {

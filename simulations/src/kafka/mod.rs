@@ -46,7 +46,7 @@ use fault::{Fault, ImpossibleFault};
 use protocol::{CallId, ClusterRequest, ConnectionId, Delivery, Endpoint};
 use spec::{Settings, Version};
 use state::{
-    Broker, BrokerRegistration, Catalogue, Connection, Controller, Existence, IncarnationId, NetworkPath, Partition,
+    Broker, BrokerRegistration, Catalogue, Connection, Controller, IncarnationId, NetworkPath, Partition,
     PartitionIndex, PathState, ProcessState, Socket,
 };
 use tanist_model::change::SettingOwner;
@@ -279,7 +279,7 @@ impl Kafka {
     }
 
     fn existing_partition(&self, index: PartitionIndex) -> Option<&Partition> {
-        self.partition(index).filter(|partition| partition.existence == Existence::Exists)
+        self.partition(index).filter(|partition| partition.exists)
     }
 
     /// Finds a partition on a broker. This can be a deleted partition that the broker still hosts.

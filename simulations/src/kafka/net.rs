@@ -118,7 +118,7 @@ impl Kafka {
         if asked {
             self.deliver_event(socket, call, ClientEvent::Opened);
         }
-        if path_state.connection_limit.is_some() {
+        if path_state.closes_new_connections {
             return self.close_by_server(socket, timing::ONE_WAY);
         }
         for _ in 0..waiting {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::spec::{Switch, Version};
+use super::spec::Version;
 use tanist_model::ids::{BrokerId, LeaderEpoch};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -65,7 +65,7 @@ pub(super) enum Election {
 #[derive(Clone, Copy)]
 pub(super) struct Rules<'a> {
     pub(super) version: Version,
-    pub(super) elr: Switch,
+    pub(super) elr: bool,
     pub(super) min_isr: u16,
     /// Returns whether a broker can lead: it is registered, unfenced and not shutting down.
     pub(super) acceptable: &'a dyn Fn(BrokerId) -> bool,
@@ -139,7 +139,7 @@ impl<'a> PartitionChange<'a> {
             // The leader epoch also rises if replicas were removed, so that they notice it.
             epoch_rises = self.old.replicas.iter().any(|broker| !self.next.replicas.contains(broker));
         }
-        if self.next.isr.is_empty() && self.rules.elr == Switch::Off {
+        if self.next.isr.is_empty() && !self.rules.elr {
             self.next.isr.clone_from(&self.old.isr);
         }
         self.next.leader = elected;
@@ -181,7 +181,7 @@ impl<'a> PartitionChange<'a> {
 
     /// Updates the replicas that can still lead although they have left the ISR (KIP-966).
     fn update_elr(&mut self) {
-        if self.rules.elr == Switch::Off {
+        if !self.rules.elr {
             return;
         }
         // Kafka uses the old number of replicas here, and keeps replicas that are being removed. The recordings of
@@ -229,13 +229,11 @@ impl<'a> PartitionChange<'a> {
 
     fn last_known_leader(&self) -> Option<BrokerId> {
         let none_clean = self.next.isr.is_empty() && self.next.elr.is_empty();
-        self.old
-            .last_known_leader
-            .filter(|last| self.rules.elr == Switch::On && none_clean && (self.rules.acceptable)(*last))
+        self.old.last_known_leader.filter(|last| self.rules.elr && none_clean && (self.rules.acceptable)(*last))
     }
 
     fn update_last_known_leader(&mut self) {
-        if self.rules.elr == Switch::Off {
+        if !self.rules.elr {
             return;
         }
         match self.next.leader {

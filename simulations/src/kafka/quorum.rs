@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::events::{BrokerTask, ControllerTask, ModelEvent, QuorumEpoch};
 use super::partition_change::{Election, PartitionChange, Rules};
 use super::protocol::{Answer, Endpoint, FetchPosition, Quorum};
-use super::spec::{Switch, Version};
-use super::state::{BrokerRegistration, FenceState, Overdue, Partition, ProcessState};
+use super::spec::Version;
+use super::state::{BrokerRegistration, FenceState, Partition, ProcessState};
 use super::{Kafka, timing};
 use tanist_model::ids::{BrokerId, ControllerEpoch, ControllerId, Offset};
 
@@ -55,7 +55,7 @@ impl Kafka {
         let now = self.now;
         self.controller_active_since = now;
         // A new active controller does not know the last heartbeats, so it restarts every session.
-        self.registrations.values_mut().for_each(|registration| registration.last_heartbeat = Some(now));
+        self.registrations.values_mut().for_each(|registration| registration.last_heartbeat = now);
         self.grow_metadata_log(2);
         self.schedule_controller_tasks();
         self.update_quorum(Duration::ZERO, timing::QUORUM_ELECTION);
@@ -82,7 +82,7 @@ impl Kafka {
     /// Sends a broker's overdue heartbeat and ISR changes to the controller.
     pub(super) fn send_overdue_requests(&mut self, id: BrokerId, range: timing::Range) {
         let Some(broker) = self.brokers.get_mut(&id) else { return };
-        let heartbeat_overdue = std::mem::replace(&mut broker.heartbeat_overdue, Overdue::No) == Overdue::Yes;
+        let heartbeat_overdue = std::mem::take(&mut broker.heartbeat_overdue);
         let has_isr_changes = !broker.pending_isr_changes.is_empty();
         if heartbeat_overdue {
             let at = self.random_time(range);
@@ -115,7 +115,7 @@ impl Kafka {
         let session = self.settings.session_timeout;
         let unfenced = self.registrations.iter().filter(|(_, registration)| registration.fence == FenceState::Unfenced);
         let oldest = unfenced.map(|(id, registration)| (registration.last_heartbeat, *id)).min();
-        let expired = oldest.filter(|(contact, _)| contact.is_none_or(|at| at.plus(session) <= self.now));
+        let expired = oldest.filter(|(contact, _)| contact.plus(session) <= self.now);
         let controller_works = self.working_controller().is_some();
         let next = match (expired.filter(|_| controller_works), self.version, oldest) {
             (Some((_, id)), _, _) => {
@@ -123,7 +123,7 @@ impl Kafka {
                 timing::SESSION_RECHECK
             }
             // Kafka 3.9 checks again when the oldest session can expire.
-            (None, Version::V3_9, Some((Some(contact), _))) => {
+            (None, Version::V3_9, Some((contact, _))) => {
                 contact.plus(session).since(self.now).max(timing::SESSION_RECHECK)
             }
             (None, Version::V3_9 | Version::V4_1 | Version::V4_3, _) => self.session_check_interval(),
@@ -174,10 +174,7 @@ impl Kafka {
 
     /// Returns the kind of election that the controller starts by itself.
     pub(super) fn automatic_election(&self) -> Election {
-        match self.settings.unclean_election {
-            Switch::On => Election::Unclean,
-            Switch::Off => Election::Online,
-        }
+        if self.settings.unclean_election { Election::Unclean } else { Election::Online }
     }
 
     pub(super) fn describe_quorum(&self, leader: ControllerId) -> Answer {

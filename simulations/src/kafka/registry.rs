@@ -6,10 +6,10 @@ use super::Kafka;
 use super::events::BrokerTask;
 use super::fault::Direction;
 use super::partition_change::{PartitionChange, PartitionState};
-use super::spec::{Switch, Version};
+use super::spec::Version;
 use super::state::{
-    BrokerPhase, BrokerRegistration, Connectivity, ControlledShutdown, DiskState, Existence, FenceState, IncarnationId,
-    Overdue, PartitionIndex, Shutdown,
+    BrokerPhase, BrokerRegistration, Connectivity, ControlledShutdown, DiskState, FenceState, IncarnationId,
+    PartitionIndex, Shutdown,
 };
 use super::timing;
 use tanist_model::ids::{BrokerEpoch, BrokerId};
@@ -25,9 +25,7 @@ pub(super) enum IsrRemoval {
 
 impl Kafka {
     pub(super) fn existing_partitions(&self) -> Vec<PartitionIndex> {
-        let there = |(at, partition): (usize, &super::state::Partition)| {
-            (partition.existence == Existence::Exists).then_some(PartitionIndex(at))
-        };
+        let there = |(at, partition): (usize, &super::state::Partition)| partition.exists.then_some(PartitionIndex(at));
         self.partitions.iter().enumerate().filter_map(there).collect()
     }
 
@@ -48,7 +46,7 @@ impl Kafka {
             return self.schedule_broker_task(again, id, BrokerTask::Register(attempt.saturating_add(1)));
         }
         let unclean = last_shutdown(self, id) == Shutdown::Unclean;
-        let removes_from_elr = self.version != Version::V3_9 && self.settings.elr == Switch::On;
+        let removes_from_elr = self.version != Version::V3_9 && self.settings.elr;
         // Registration fences the broker. If its old registration was not fenced yet, this removes it from every ISR.
         let unfenced =
             self.registrations.get(&id).is_some_and(|registration| registration.fence == FenceState::Unfenced);
@@ -59,13 +57,12 @@ impl Kafka {
         };
         self.save_stale_views();
         let epoch = BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX));
-        let last_heartbeat = Some(self.now);
         let registration = BrokerRegistration {
             epoch,
             incarnation,
             fence: FenceState::Fenced,
             shutdown: ControlledShutdown::NotRequested,
-            last_heartbeat,
+            last_heartbeat: self.now,
             metadata_read_to: 0,
         };
         self.registrations.insert(id, registration);
@@ -97,8 +94,7 @@ impl Kafka {
         else {
             return false;
         };
-        let session = self.settings.session_timeout;
-        let active = registration.last_heartbeat.is_some_and(|last_heartbeat| self.now < last_heartbeat.plus(session));
+        let active = self.now < registration.last_heartbeat.plus(self.settings.session_timeout);
         match self.version {
             Version::V3_9 => active && registration.fence == FenceState::Unfenced,
             Version::V4_1 | Version::V4_3 => active,
@@ -149,7 +145,7 @@ impl Kafka {
         }
         let received = controller_works && link.delivers_requests();
         if !received || !link.delivers_answers() {
-            broker.heartbeat_overdue = Overdue::Yes;
+            broker.heartbeat_overdue = true;
         } else {
             let next = self.now.plus(interval);
             self.schedule_broker_task(next, id, BrokerTask::SendHeartbeat);
@@ -169,7 +165,7 @@ impl Kafka {
         else {
             return;
         };
-        registration.last_heartbeat = Some(now);
+        registration.last_heartbeat = now;
         registration.metadata_read_to = read_to;
         let registered_at = u64::try_from(registration.epoch.0).unwrap_or(0);
         if registration.fence == FenceState::Fenced
@@ -217,7 +213,7 @@ impl Kafka {
         self.save_stale_views();
         let now = self.now;
         let registration = self.registrations.get_mut(&id).filter(|registration| registration.epoch == epoch)?;
-        registration.last_heartbeat = Some(now);
+        registration.last_heartbeat = now;
         if registration.fence == FenceState::Fenced {
             return Some(0);
         }
@@ -283,7 +279,7 @@ impl Kafka {
             // An unregistered broker never gets permission.
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         };
-        registration.last_heartbeat = Some(now);
+        registration.last_heartbeat = now;
         if registration.shutdown == ControlledShutdown::NotRequested {
             registration.shutdown = ControlledShutdown::RequestedAt(self.metadata_log_end);
             let fenced = registration.fence == FenceState::Fenced;

@@ -83,22 +83,10 @@ pub struct Settings {
     pub replica_lag_max: Duration,
     pub min_isr: u16,
     /// The feature `eligible.leader.replicas.version`.
-    pub elr: Switch,
-    pub auto_rebalance: Switch,
+    pub elr: bool,
+    pub auto_rebalance: bool,
     pub rebalance_interval: Duration,
-    pub unclean_election: Switch,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Switch {
-    On,
-    Off,
-}
-
-impl From<bool> for Switch {
-    fn from(on: bool) -> Self {
-        if on { Self::On } else { Self::Off }
-    }
+    pub unclean_election: bool,
 }
 
 impl Settings {
@@ -109,13 +97,10 @@ impl Settings {
             session_timeout: Duration::from_secs(9),
             replica_lag_max: Duration::from_secs(30),
             min_isr: 2,
-            elr: match version {
-                Version::V3_9 => Switch::Off,
-                Version::V4_1 | Version::V4_3 => Switch::On,
-            },
-            auto_rebalance: Switch::On,
+            elr: version != Version::V3_9,
+            auto_rebalance: true,
             rebalance_interval: Duration::from_secs(300),
-            unclean_election: Switch::Off,
+            unclean_election: false,
         }
     }
 

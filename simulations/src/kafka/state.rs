@@ -45,7 +45,7 @@ pub(super) struct Broker {
     pub(super) replication_frozen: Option<Direction>,
     pub(super) controller_link: Connectivity,
     /// The last heartbeat could not be sent, because the link was cut or no controller was active.
-    pub(super) heartbeat_overdue: Overdue,
+    pub(super) heartbeat_overdue: bool,
     /// `None` while the broker cannot read the metadata log.
     pub(super) reading_metadata_since: Option<Timestamp>,
     /// The position when the broker last started or stopped reading.
@@ -71,12 +71,6 @@ pub(super) struct Broker {
 pub(super) enum Shutdown {
     Clean,
     Unclean,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Overdue {
-    Yes,
-    No,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,7 +111,8 @@ pub(super) struct PathState {
     pub(super) delay: std::time::Duration,
     pub(super) throttle: Option<std::time::Duration>,
     pub(super) denied: Option<DeniedRequests>,
-    pub(super) connection_limit: Option<ConnectionLimit>,
+    /// Every new connection is closed, as if the broker had too many.
+    pub(super) closes_new_connections: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,10 +129,6 @@ impl DeniedRequests {
         }
     }
 }
-
-/// Every new connection is closed, as if the broker had too many.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ConnectionLimit;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum NetworkPath {
@@ -160,8 +151,8 @@ pub(super) struct BrokerRegistration {
     pub(super) incarnation: IncarnationId,
     pub(super) fence: FenceState,
     pub(super) shutdown: ControlledShutdown,
-    /// On the active controller's clock. `None` counts as an expired session.
-    pub(super) last_heartbeat: Option<Timestamp>,
+    /// On the active controller's clock.
+    pub(super) last_heartbeat: Timestamp,
     /// The offset that the broker's last heartbeat reported.
     pub(super) metadata_read_to: u64,
 }
@@ -211,7 +202,7 @@ pub(super) struct Topic {
 #[derive(Debug)]
 pub(super) struct Partition {
     pub(super) id: PartitionId,
-    pub(super) existence: Existence,
+    pub(super) exists: bool,
     pub(super) state: Arc<PartitionState>,
     pub(super) replicas: Vec<Replica>,
     /// The log up to the last record that was acknowledged with `acks=all`.
@@ -223,12 +214,6 @@ pub(super) struct Partition {
     pub(super) written_until: Timestamp,
     /// Fractions of steadily written records, in millionths: `acks=all`, then `acks=1`.
     pub(super) partial_records: (u64, u64),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Existence {
-    Exists,
-    Deleted,
 }
 
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use super::partition_change::PartitionState;
 use super::protocol::{Acks, Client, RecordId};
 use super::recent_state::KEPT_FOR;
 pub use super::state::LostRange;
-use super::state::{BrokerRegistration, DiskState, Existence, Partition, ProcessState};
+use super::state::{BrokerRegistration, DiskState, Partition, ProcessState};
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tanist_model::time::Timestamp;
@@ -186,8 +186,7 @@ impl Truth<'_> {
     }
 
     pub fn leads(&self, id: BrokerId) -> bool {
-        let led =
-            |partition: &Partition| partition.existence == Existence::Exists && partition.state.leader == Some(id);
+        let led = |partition: &Partition| partition.exists && partition.state.leader == Some(id);
         self.kafka.partitions.iter().any(led)
     }
 
@@ -212,7 +211,7 @@ impl Truth<'_> {
     /// before.
     pub fn write_outages(&self, at: Timestamp) -> impl Iterator<Item = WriteOutage> {
         let kafka = self.kafka;
-        let existing = kafka.partitions.iter().filter(|partition| partition.existence == Existence::Exists);
+        let existing = kafka.partitions.iter().filter(|partition| partition.exists);
         existing.filter_map(move |partition| kafka.write_outage(partition, at))
     }
 

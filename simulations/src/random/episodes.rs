@@ -5,7 +5,6 @@ use std::time::Duration;
 use crate::disk::DiskFault;
 use crate::kafka::fault::{AffectedListeners, Direction, Fault, FaultKind, FaultTarget, Listener};
 use crate::kafka::protocol::ElectionKind;
-use crate::kafka::spec::Switch;
 use crate::net::{Cut, LinkFault};
 use crate::scenario::{Command, ExternalChange, NodeAction, OperatorAction, WorldSettings};
 use crate::sim_rng::SimRng;
@@ -189,10 +188,7 @@ fn draw_controller(rng: &mut SimRng, setting: &WorldSettings) -> FaultTarget {
     let controllers = setting.controllers();
     let [first, ..] = controllers;
     let id = rng.choose(&controllers).copied().unwrap_or(first);
-    match setting.combined {
-        Switch::On => FaultTarget::Broker(BrokerId(id.0)),
-        Switch::Off => FaultTarget::Controller(id),
-    }
+    if setting.combined { FaultTarget::Broker(BrokerId(id.0)) } else { FaultTarget::Controller(id) }
 }
 
 fn fault_episode(kind: FaultKind, target: FaultTarget, at: Duration, lasts: Duration) -> Episode {

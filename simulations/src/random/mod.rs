@@ -19,7 +19,7 @@ use tanist_model::time::Timestamp;
 
 use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;
-use super::kafka::spec::{Switch, Version};
+use super::kafka::spec::Version;
 use super::scenario::{Command, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of};
 use super::trace_hash::TraceHash;
 use super::world::{Statistics, TimelineEvent};
@@ -72,7 +72,7 @@ impl RandomWorld {
             replication: rare.replication,
             min_isr: rare.min_isr,
             version,
-            tuned: Switch::from(rng.true_with_permille(300)),
+            tuned: rng.true_with_permille(300),
             // Short enough to see failbacks in a run of ten minutes.
             failback_after: Duration::from_secs(60),
             writes: changes::draw_writes(self),
@@ -80,9 +80,7 @@ impl RandomWorld {
             combined: rare.combined,
             elr: if version == Version::V3_9 { usual.elr } else { rare.elr },
             operator_interval: rare.operator_interval,
-            consumers: Switch::from(
-                super::sim_rng::SimRng::for_purpose(self.seed, "whether anybody reads").true_with_permille(250),
-            ),
+            consumers: super::sim_rng::SimRng::for_purpose(self.seed, "whether anybody reads").true_with_permille(250),
             bug: self.bug,
             reviewer: super::reviewer::SimulatedReviewer::Random,
             mode: match self.bug {

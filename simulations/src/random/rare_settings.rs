@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use super::RandomWorld;
 use crate::injected_bug::InjectedBug;
-use crate::kafka::spec::Switch;
 use crate::net::Cut;
 use crate::scenario::NodeAction;
 use crate::sim_rng::SimRng;
@@ -16,8 +15,8 @@ use tanist_model::ids::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RareSettings {
-    pub(super) combined: Switch,
-    pub(super) elr: Switch,
+    pub(super) combined: bool,
+    pub(super) elr: bool,
     pub(super) mode: Mode,
     pub(super) operator_interval: Option<Duration>,
     pub(super) replication: u16,
@@ -51,8 +50,8 @@ impl RareSettings {
     pub(super) fn draw(plan: &RandomWorld) -> Self {
         let mut rng = SimRng::for_purpose(plan.seed, "setting-2");
         let has_operator_in_auto = rng.true_with_permille(OPERATOR_IN_MODE_AUTO_PERMILLE);
-        let combined = Switch::from(rng.true_with_permille(COMBINED_PERMILLE) && 3 <= plan.brokers);
-        let elr = Switch::from(!rng.true_with_permille(NO_ELR_PERMILLE));
+        let combined = rng.true_with_permille(COMBINED_PERMILLE) && 3 <= plan.brokers;
+        let elr = !rng.true_with_permille(NO_ELR_PERMILLE);
         let mode = match rng.below(1000) {
             0..50 => Mode::Approve,
             50..100 => Mode::Observe,
@@ -100,8 +99,8 @@ mod tests {
         let all: Vec<WorldSettings> = (1..=400).map(|seed| setting(seed, 5)).collect();
         let count = |is: fn(&WorldSettings) -> bool| all.iter().filter(|world| is(world)).count();
         let counts = [
-            count(|world| world.combined == Switch::On),
-            count(|world| world.elr == Switch::Off),
+            count(|world| world.combined),
+            count(|world| !world.elr),
             count(|world| world.mode == Mode::Approve),
             count(|world| world.mode == Mode::Observe),
             count(|world| world.operator_interval.is_some_and(|every| every < TICKET_READ_AFTER)),
@@ -113,7 +112,7 @@ mod tests {
         assert!(
             200 < count(|world| world.operator_interval == Some(TICKET_READ_AFTER)
                 && world.mode == Mode::Auto
-                && world.combined == Switch::Off)
+                && !world.combined)
         );
     }
 
@@ -128,6 +127,6 @@ mod tests {
 
     #[test]
     fn combined_mode_needs_three_brokers() {
-        assert!((1..=400).all(|seed| setting(seed, 2).combined == Switch::Off));
+        assert!((1..=400).all(|seed| !setting(seed, 2).combined));
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::injected_bug::InjectedBug;
 use crate::kafka::protocol::ReplicaAssignment;
-use crate::kafka::spec::{ClusterSpec, Settings, Switch, Version, WriteRate, isolated_controllers};
+use crate::kafka::spec::{ClusterSpec, Settings, Version, WriteRate, isolated_controllers};
 use crate::reviewer::SimulatedReviewer;
 use crate::world::WorldSetup;
 use tanist_core::decide::policy::{Mode, Policy};
@@ -32,11 +32,11 @@ pub struct WorldSettings {
     pub mode: Mode,
     pub version: Version,
     /// Whether Kafka has shorter timeouts than by default.
-    pub tuned: Switch,
+    pub tuned: bool,
     /// Whether the first three brokers are also the controllers.
-    pub combined: Switch,
+    pub combined: bool,
     /// Whether Kafka keeps eligible leader replicas (since 4.0).
-    pub elr: Switch,
+    pub elr: bool,
     pub reviewer: SimulatedReviewer,
     /// How long a broker must be healthy before it gets leadership back.
     pub failback_after: Duration,
@@ -46,7 +46,7 @@ pub struct WorldSettings {
     pub writes: u32,
     /// acks=1 records per second for each partition.
     pub writes_acks_one: u32,
-    pub consumers: Switch,
+    pub consumers: bool,
     /// The leader of all partitions. `None` spreads them.
     pub leader: Option<BrokerId>,
     /// How often an operator approves pending plans and restarts unregistered brokers. `None` means never.
@@ -65,15 +65,15 @@ impl Default for WorldSettings {
             min_isr: None,
             mode: Mode::Auto,
             version: Version::V4_3,
-            tuned: Switch::Off,
-            combined: Switch::Off,
-            elr: Switch::On,
+            tuned: false,
+            combined: false,
+            elr: true,
             reviewer: SimulatedReviewer::Off,
             failback_after: policy.act.failback_after,
             cool_down: policy.cool_down(),
             writes: 0,
             writes_acks_one: 0,
-            consumers: Switch::Off,
+            consumers: false,
             leader: None,
             operator_interval: None,
             bug: InjectedBug::None,
@@ -89,13 +89,11 @@ impl WorldSettings {
     pub fn world_setup(&self) -> WorldSetup {
         let mut kafka =
             ClusterSpec::usual(self.version, self.brokers).with_topic(TOPIC, self.partitions, self.replication);
-        if self.tuned == Switch::On {
+        if self.tuned {
             kafka.settings = Settings::tuned(self.version);
         }
-        if self.elr == Switch::Off {
-            kafka.settings.elr = Switch::Off;
-        }
-        if self.combined == Switch::On {
+        kafka.settings.elr &= self.elr;
+        if self.combined {
             kafka = kafka.with_combined_nodes();
         }
         for topic in &mut kafka.topics {
@@ -122,17 +120,14 @@ impl WorldSettings {
     }
 
     pub(crate) fn controllers(&self) -> [ControllerId; 3] {
-        match self.combined {
-            Switch::On => [1, 2, 3].map(ControllerId),
-            Switch::Off => isolated_controllers(self.brokers),
-        }
+        if self.combined { [1, 2, 3].map(ControllerId) } else { isolated_controllers(self.brokers) }
     }
 
     /// Checks that there are enough brokers for combined mode.
     ///
     /// Errors: what was expected instead.
     pub(super) fn check_controllers(&self) -> Result<(), String> {
-        if self.combined == Switch::On && self.brokers < 3 {
+        if self.combined && self.brokers < 3 {
             return Err("at least three brokers, which are also the controllers".to_owned());
         }
         Ok(())
@@ -142,7 +137,7 @@ impl WorldSettings {
     ///
     /// Errors: what was expected instead.
     pub(super) fn check_elr(&self, keys: &BTreeSet<&str>) -> Result<(), String> {
-        if self.version == Version::V3_9 && self.elr == Switch::On && keys.contains("elr") {
+        if self.version == Version::V3_9 && self.elr && keys.contains("elr") {
             return Err("no elr=on, because eligible leader replicas need Kafka 4.0".to_owned());
         }
         Ok(())
@@ -214,10 +209,10 @@ impl WorldSettings {
     }
 }
 
-fn switch(value: &str) -> Result<Switch, String> {
+fn switch(value: &str) -> Result<bool, String> {
     match value {
-        "on" => Ok(Switch::On),
-        "off" => Ok(Switch::Off),
+        "on" => Ok(true),
+        "off" => Ok(false),
         _ => Err("on or off".to_owned()),
     }
 }
@@ -246,7 +241,7 @@ impl fmt::Display for WorldSettings {
         if let Some(least) = self.min_isr {
             write!(f, " min-isr={least}")?;
         }
-        let on = |switch: Switch| if switch == Switch::On { "on" } else { "off" };
+        let on = |is_on: bool| if is_on { "on" } else { "off" };
         match self.mode {
             Mode::Auto => {}
             Mode::Approve => f.write_str(" mode=approve")?,
@@ -311,7 +306,7 @@ mod tests {
         assert_eq!(setting.to_string(), line);
         let plan = setting.world_setup();
         assert_eq!(plan.kafka.topics[0].write_rate, WriteRate { acks_all_per_s: 20, acks_one_per_s: 5 });
-        assert_eq!((plan.consumers, plan.kafka.topics[0].min_isr), (Switch::On, Some(1)));
+        assert_eq!((plan.consumers, plan.kafka.topics[0].min_isr), (true, Some(1)));
         assert_eq!(setting.set("consumers", "maybe"), Err("on or off".to_owned()));
     }
 }

@@ -11,7 +11,6 @@ use std::time::Duration;
 use crate::disk::DiskFault;
 use crate::injected_bug::InjectedBug;
 use crate::kafka::fault::{Fault, FaultKind, FaultTarget};
-use crate::kafka::spec::Switch;
 use tanist_model::ids::{BrokerId, ControllerId, NodeId};
 
 use super::command::{Command, ExternalChange, NodeAction, Span};
@@ -66,7 +65,7 @@ impl Validator {
         match command {
             Command::World(setting) => {
                 self.bug = setting.bug;
-                if setting.combined == Switch::On {
+                if setting.combined {
                     self.combined.extend(setting.controllers());
                 }
                 Ok(())

@@ -29,7 +29,6 @@ use super::event_queue::EventQueue;
 use super::inbox::{AlertMessage, Inbox};
 use super::kafka::Kafka;
 use super::kafka::protocol::Request;
-use super::kafka::spec::Switch;
 use super::net::Net;
 use super::node::{Machine, NodeSetup};
 use super::outage_meter::{OutageMeter, OutageSummary};
@@ -142,10 +141,8 @@ impl World {
         };
         let mut clocks = SimRng::for_purpose(plan.seed, "clocks");
         let kafka = Kafka::new(&super::injected_bug::adjust_kafka_plan(plan.bug, plan.kafka.clone()), plan.seed);
-        let consumers = match plan.consumers {
-            Switch::On => Consumers::new(plan.seed, &plan.kafka, &kafka),
-            Switch::Off => Consumers::default(),
-        };
+        let consumers =
+            if plan.consumers { Consumers::new(plan.seed, &plan.kafka, &kafka) } else { Consumers::default() };
         let initial_orders = {
             let truth = kafka.truth();
             truth.partitions().filter_map(|id| Some((id, truth.replicas(id)?.to_vec()))).collect()

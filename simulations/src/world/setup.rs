@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::injected_bug::InjectedBug;
-use crate::kafka::spec::{ClusterSpec, Switch};
+use crate::kafka::spec::ClusterSpec;
 use crate::reviewer::SimulatedReviewer;
 use tanist_core::decide::policy::{Mode, Policy};
 
@@ -13,7 +13,7 @@ pub struct WorldSetup {
     pub kafka: ClusterSpec,
     pub policy: Policy,
     pub reviewer: SimulatedReviewer,
-    pub consumers: Switch,
+    pub consumers: bool,
     pub bug: InjectedBug,
     /// How often an operator approves plans and restarts unregistered brokers. `None` means never.
     pub operator_interval: Option<Duration>,
@@ -26,7 +26,7 @@ impl WorldSetup {
             kafka,
             policy: Policy { mode: Mode::Auto, ..Policy::default() },
             reviewer: SimulatedReviewer::Off,
-            consumers: Switch::Off,
+            consumers: false,
             bug: InjectedBug::None,
             operator_interval: None,
         }

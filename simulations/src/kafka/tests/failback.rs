@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::lab::{Lab, secs, usual};
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{Acks, Answer, ClusterRequest, Endpoint, Reply, Request};
-use crate::kafka::spec::{Switch, Version};
+use crate::kafka::spec::Version;
 use tanist_model::ids::BrokerId;
 use tanist_model::topology::BrokerState;
 
@@ -56,9 +56,9 @@ fn fenced_broker_registers_again_at_once_on_3_9() {
 /// then.
 #[test]
 fn leadership_returns_only_with_auto_rebalance() {
-    for (switch, returns) in [(Switch::On, true), (Switch::Off, false)] {
+    for auto_rebalance in [true, false] {
         let mut spec = usual(Version::V4_3, 6);
-        spec.settings.auto_rebalance = switch;
+        spec.settings.auto_rebalance = auto_rebalance;
         let interval = spec.settings.rebalance_interval;
         let mut lab = Lab::new(&spec, 3);
         let led_by_first = |lab: &Lab| {
@@ -73,7 +73,7 @@ fn leadership_returns_only_with_auto_rebalance() {
         lab.run(secs(25.0));
         assert_eq!(led_by_first(&lab), 0, "the broker is in the ISR, but the next check is not due yet");
         lab.run(interval);
-        assert_eq!(led_by_first(&lab), if returns { 6 } else { 0 }, "{switch:?}");
+        assert_eq!(led_by_first(&lab), if auto_rebalance { 6 } else { 0 }, "{auto_rebalance}");
     }
 }
 

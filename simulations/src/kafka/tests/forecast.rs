@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::lab::{Lab, secs};
 use crate::kafka::fault::Listener;
 use crate::kafka::protocol::{Acks, ReplicaAssignment};
-use crate::kafka::spec::{ClusterSpec, Switch, TopicSpec, Version, WriteRate};
+use crate::kafka::spec::{ClusterSpec, TopicSpec, Version, WriteRate};
 use crate::sim_rng::SimRng;
 use tanist_core::decide::partition_health::FreshFailures;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
@@ -90,7 +90,7 @@ fn random_cluster(rng: &mut SimRng, brokers: u16) -> ClusterSpec {
     let version = *rng.choose(&[Version::V3_9, Version::V4_1, Version::V4_3]).unwrap();
     let mut spec = ClusterSpec::usual(version, brokers);
     if version != Version::V3_9 {
-        spec.settings.elr = Switch::from(rng.true_with_permille(700));
+        spec.settings.elr = rng.true_with_permille(700);
     }
     // Followers only count as lagging if there is something to copy.
     let write_rate = WriteRate { acks_all_per_s: 0, acks_one_per_s: 5 };

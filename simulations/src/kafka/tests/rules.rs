@@ -4,7 +4,7 @@
 use expect_test::expect;
 
 use super::script::{check, check_set};
-use crate::kafka::spec::{Switch, Version};
+use crate::kafka::spec::Version;
 
 #[test]
 fn preferred_election_needs_first_replica_in_isr() {
@@ -380,7 +380,7 @@ fn configured_unclean_election_waits_for_live_replica() {
             run 5s
             show                  b2 leads in e2 of 1,2,3, isr [2]
         "#]],
-        |settings| settings.unclean_election = Switch::On,
+        |settings| settings.unclean_election = true,
     );
 }
 
