@@ -14,7 +14,7 @@ use super::protocol::{
 };
 use super::registry::IsrRemoval;
 use super::spec::{Version, WriteRate};
-use super::state::{BrokerRegistration, FenceState, PartitionIndex, ProcessState, Topic};
+use super::state::{FenceState, PartitionIndex, ProcessState, Topic};
 use super::{Kafka, scale, timing};
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
@@ -122,13 +122,7 @@ impl Kafka {
         let mut outcomes = BTreeMap::new();
         let mut changes: Vec<(PartitionIndex, PartitionState)> = Vec::new();
         for id in partitions.iter().copied() {
-            let outcome = match self.elect_leader(kind, id) {
-                Ok(change) => {
-                    changes.push(change);
-                    None
-                }
-                Err(code) => Some(code),
-            };
+            let outcome = self.elect_leader(kind, id).map(|change| changes.push(change)).err();
             outcomes.insert(id, outcome);
         }
         if RECORDS_PER_REQUEST_MAX < changes.len() {
@@ -146,7 +140,7 @@ impl Kafka {
         kind: ElectionKind,
         id: PartitionId,
     ) -> Result<(PartitionIndex, PartitionState), ResponseError> {
-        let index = self.catalogue.partitions.get(&id).copied().ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let index = *self.catalogue.partitions.get(&id).ok_or(ResponseError::UnknownTopicOrPartition)?;
         let partition = self.partition(index).ok_or(ResponseError::UnknownTopicOrPartition)?;
         let state = &partition.state;
         let (election, needless, refusal) = match kind {
@@ -162,8 +156,7 @@ impl Kafka {
         if needless {
             return Err(ResponseError::ElectionNotNeeded);
         }
-        let acceptable = |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
-        let change = PartitionChange::new(state, self.rules(partition, &acceptable)).electing(election).build();
+        let change = PartitionChange::new(self, partition).electing(election).build();
         change.map(|state| (index, state)).ok_or(refusal)
     }
 
@@ -203,17 +196,11 @@ impl Kafka {
         reassignment: &Reassignment,
         factor_change: ReplicationFactorChange,
     ) -> Result<Option<(PartitionIndex, PartitionState)>, ResponseError> {
-        let index = self
-            .catalogue
-            .partitions
-            .get(&reassignment.partition)
-            .copied()
-            .ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let index =
+            *self.catalogue.partitions.get(&reassignment.partition).ok_or(ResponseError::UnknownTopicOrPartition)?;
         let partition = self.partition(index).ok_or(ResponseError::UnknownTopicOrPartition)?;
         let state = &partition.state;
-        let acceptable = |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
-        let change =
-            PartitionChange::new(state, self.rules(partition, &acceptable)).electing(self.automatic_election());
+        let change = PartitionChange::new(self, partition).electing(self.automatic_election());
         let Some(wanted) = &reassignment.replicas else {
             if !state.is_reassigning() {
                 return Err(ResponseError::NoReassignmentInProgress);
@@ -275,7 +262,7 @@ impl Kafka {
         if lists.is_empty() {
             return Err(ResponseError::InvalidPartitions);
         }
-        let active = |broker: &BrokerId| self.registrations.get(broker).is_some_and(BrokerRegistration::is_active);
+        let active = |broker: &BrokerId| self.is_active(*broker);
         if lists.iter().any(|list| !list.iter().any(active)) {
             return Err(match wanted.assignment {
                 ReplicaAssignment::RoundRobin { .. } => ResponseError::InvalidReplicationFactor,
@@ -298,7 +285,7 @@ impl Kafka {
             return Err(ResponseError::InvalidPartitions);
         }
         let factor = first.and_then(|index| self.partition(index)).map(|partition| partition.state.replicas.len());
-        let active = |broker: &BrokerId| self.registrations.get(broker).is_some_and(BrokerRegistration::is_active);
+        let active = |broker: &BrokerId| self.is_active(*broker);
         // Kafka compares the number of lists with the number of new partitions.
         if existing != count || lists.iter().any(|list| Some(list.len()) != factor || !list.iter().any(active)) {
             return Err(ResponseError::InvalidReplicaAssignment);
@@ -337,9 +324,7 @@ impl Kafka {
 
     fn delete_topic(&mut self, id: TopicId) -> ChangeResult {
         // Save the old metadata for outdated brokers before the topic is removed from it.
-        let Some(topic) = self.catalogue.topics.get(&id) else {
-            return Err(ResponseError::UnknownTopicId);
-        };
+        let topic = self.catalogue.topics.get(&id).ok_or(ResponseError::UnknownTopicId)?;
         let indexes = topic.partitions.clone();
         self.save_stale_views();
         self.catalogue.topics.remove(&id);
@@ -362,9 +347,7 @@ impl Kafka {
         if min_isr == Some(0) {
             return Err(ResponseError::InvalidConfig);
         }
-        let Some(topic) = self.catalogue.topics.get(&id) else {
-            return Err(ResponseError::UnknownTopicOrPartition);
-        };
+        let topic = self.catalogue.topics.get(&id).ok_or(ResponseError::UnknownTopicOrPartition)?;
         let indexes = topic.partitions.clone();
         self.append_all_writes_until_now(&indexes);
         self.save_stale_views();

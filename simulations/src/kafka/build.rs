@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Kafka;
-use super::events::{BrokerTask, ControllerTask, ModelEvent, QuorumEpoch};
+use super::events::{BrokerTask, ControllerTask, QuorumEpoch};
 use super::partition_change::PartitionState;
 use super::protocol::ReplicaAssignment;
 use super::separate_sockets::SeparateSockets;
@@ -160,7 +160,7 @@ impl Kafka {
 
     /// Adds a topic with these replica lists.
     pub(super) fn add_topic(&mut self, id: TopicId, topic: Topic, lists: &[Vec<BrokerId>]) -> Vec<PartitionIndex> {
-        self.catalogue.topics.insert(id, Topic { partitions: Vec::new(), ..topic });
+        self.catalogue.topics.insert(id, topic);
         self.add_partitions(id, lists)
     }
 
@@ -169,8 +169,7 @@ impl Kafka {
         let existing = self.catalogue.topics.get(&topic).map_or(0, |topic| topic.partitions.len());
         let mut indexes = Vec::new();
         for (number, replicas) in (existing..).zip(lists) {
-            let active = |broker: &BrokerId| self.registrations.get(broker).is_some_and(BrokerRegistration::is_active);
-            let isr: Vec<BrokerId> = replicas.iter().filter(|broker| active(broker)).copied().collect();
+            let isr: Vec<BrokerId> = replicas.iter().filter(|broker| self.is_active(**broker)).copied().collect();
             let state = PartitionState {
                 leader: isr.first().copied(),
                 replicas: replicas.clone(),
@@ -203,12 +202,9 @@ impl Kafka {
     }
 
     pub(super) fn add_replica(&mut self, index: PartitionIndex, id: BrokerId, view: &Arc<PartitionState>) {
-        if self.partition(index).is_none() {
-            return;
-        }
-        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let Some((partition, broker)) = self.partitions.get_mut(index.0).zip(self.brokers.get_mut(&id)) else { return };
         broker.hosted.insert(index);
-        let replica = Replica {
+        partition.replicas.push(Replica {
             broker: id,
             log: Log::default(),
             high_watermark: 0,
@@ -216,10 +212,7 @@ impl Kafka {
             leader_state: None,
             fetch_state: FetchState::Idle,
             caught_up_at: view.isr.contains(&id).then_some(self.now),
-        };
-        if let Some(partition) = self.partition_mut(index) {
-            partition.replicas.push(replica);
-        }
+        });
     }
 
     fn start_caught_up(&mut self, index: PartitionIndex) {
@@ -235,18 +228,10 @@ impl Kafka {
     }
 
     pub(super) fn schedule_controller_tasks(&mut self) {
-        let epoch = self.quorum_epoch;
-        self.schedule_at(
-            self.now.plus(timing::NO_OP_INTERVAL),
-            ModelEvent::ControllerTask(epoch, ControllerTask::WriteNoOpRecord),
-        );
-        self.schedule_at(
-            self.now.plus(self.session_check_interval()),
-            ModelEvent::ControllerTask(epoch, ControllerTask::CheckSessions),
-        );
+        self.schedule_controller_task(timing::NO_OP_INTERVAL, ControllerTask::WriteNoOpRecord);
+        self.schedule_controller_task(self.session_check_interval(), ControllerTask::CheckSessions);
         if self.settings.auto_rebalance {
-            let first = self.now.plus(self.settings.rebalance_interval);
-            self.schedule_at(first, ModelEvent::ControllerTask(epoch, ControllerTask::RebalanceLeaders));
+            self.schedule_controller_task(self.settings.rebalance_interval, ControllerTask::RebalanceLeaders);
         }
     }
 }

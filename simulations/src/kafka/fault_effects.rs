@@ -7,7 +7,7 @@ use super::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault, Listener};
 use super::protocol::Endpoint;
 use super::state::{
     BrokerPhase, Connectivity, Controller, DeniedRequests, DiskState, FetchState, IncarnationId, NetworkPath,
-    PartitionIndex, PathState, ProcessState, Shutdown,
+    PathState, ProcessState, Shutdown,
 };
 use super::{Kafka, scale, timing};
 use tanist_model::ids::{BrokerId, ControllerId, NodeId};
@@ -132,18 +132,13 @@ impl Kafka {
             broker.quotas.reset();
         });
         for index in self.hosted(id) {
-            self.clear_replica_roles(index, id);
+            if let Some(replica) = self.replica_mut(index, id) {
+                replica.leader_state = None;
+                replica.fetch_state = FetchState::Idle;
+            }
         }
         self.postponed.remove(&Endpoint::Broker(id));
         self.close_all_connections(Endpoint::Broker(id));
-    }
-
-    fn clear_replica_roles(&mut self, index: PartitionIndex, id: BrokerId) {
-        let replica = self.partition_mut(index).and_then(|partition| partition.replica_mut(id));
-        if let Some(replica) = replica {
-            replica.leader_state = None;
-            replica.fetch_state = FetchState::Idle;
-        }
     }
 
     fn start_broker(&mut self, id: BrokerId) {
@@ -268,8 +263,8 @@ impl Kafka {
         else {
             return;
         };
-        *controller =
-            Controller { process: ProcessState::Dead, incarnation: controller.incarnation, following_since: None };
+        controller.process = ProcessState::Dead;
+        controller.following_since = None;
         self.postponed.remove(&Endpoint::Controller(id));
         self.close_all_connections(Endpoint::Controller(id));
         self.update_quorum(delay, election);

@@ -53,8 +53,7 @@ impl Kafka {
             let micros = missing.saturating_mul(timing::MICROS_PER_S) / timing::CATCH_UP_RECORDS_PER_S;
             let done = self.random_time(range).plus(Duration::from_micros(micros));
             for index in indexes {
-                let replica = self.partition_mut(index).and_then(|partition| partition.replica_mut(id));
-                if let Some(replica) = replica {
+                if let Some(replica) = self.replica_mut(index, id) {
                     replica.fetch_state = FetchState::CatchingUp(done);
                 }
             }
@@ -75,7 +74,7 @@ impl Kafka {
             let source = partition.fetch_source(follower).filter(|_| self.can_fetch(partition, follower));
             let source = source.map(|source| source.broker);
             let Some(leader) = source else {
-                if let Some(replica) = self.partition_mut(index).and_then(|partition| partition.replica_mut(id)) {
+                if let Some(replica) = self.replica_mut(index, id) {
                     replica.fetch_state = FetchState::Idle;
                 }
                 continue;

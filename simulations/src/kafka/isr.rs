@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::events::BrokerTask;
 use super::partition_change::{PartitionChange, PartitionState};
-use super::state::{BrokerRegistration, Connectivity, DiskState, FetchState, Partition, PartitionIndex};
+use super::state::{Connectivity, DiskState, FetchState, Partition, PartitionIndex};
 use super::{Kafka, timing};
 use tanist_model::ids::BrokerId;
 use tanist_model::time::Timestamp;
@@ -74,8 +74,7 @@ impl Kafka {
         // The leader learns the result from the response, before it reads the metadata log.
         for index in indexes {
             let Some(state) = self.partition(index).map(|partition| Arc::clone(&partition.state)) else { continue };
-            let replica = self.partition_mut(index).and_then(|partition| partition.replica_mut(id));
-            let leading = replica.and_then(|replica| replica.leader_state.as_mut());
+            let leading = self.leader_state_mut(index, id);
             if let Some(leading) = leading.filter(|leading| leading.epoch == state.leader_epoch) {
                 leading.update_isr(&state);
             }
@@ -94,7 +93,7 @@ impl Kafka {
             return None;
         }
         let lagging = partition.lagging_followers(id, self.settings.replica_lag_max, self.now);
-        let eligible = |member: &BrokerId| self.registrations.get(member).is_some_and(BrokerRegistration::is_active);
+        let eligible = |member: &BrokerId| self.is_active(*member);
         let joins = |member: &BrokerId| {
             let caught_up =
                 partition.replica(*member).is_some_and(|replica| replica.is_caught_up_with(id, leader_replica));
@@ -106,8 +105,7 @@ impl Kafka {
             // INELIGIBLE_REPLICA: the leader asks again when it has newer metadata.
             return None;
         }
-        let acceptable = |member: BrokerId| eligible(&member);
-        PartitionChange::new(state, self.rules(partition, &acceptable)).with_isr(isr).build()
+        PartitionChange::new(self, partition).with_isr(isr).build()
     }
 
     /// Lets leaders know that this unfenced broker has caught up and can join their ISR.
@@ -140,8 +138,9 @@ impl Kafka {
         let (now, lag_max) = (self.now, self.settings.replica_lag_max);
         for index in self.hosted(id) {
             // The constant writes of clients only matter for partitions with lagging followers.
-            let quiet = |partition: &Partition| partition.in_sync_end(id).is_some() || partition.is_not_led_by(id);
-            if self.partition(index).is_none_or(quiet) {
+            if !self.leads(index, id)
+                || self.partition(index).is_some_and(|partition| partition.in_sync_end(id).is_some())
+            {
                 continue;
             }
             self.append_writes_until_now(index);
@@ -150,11 +149,5 @@ impl Kafka {
                 self.request_isr_change(index, id);
             }
         }
-    }
-}
-
-impl Partition {
-    fn is_not_led_by(&self, id: BrokerId) -> bool {
-        self.replica(id).is_none_or(|replica| replica.leader_state.is_none())
     }
 }

@@ -79,9 +79,7 @@ impl Log {
         }
         self.end = leader.end;
     }
-}
 
-impl Log {
     /// Copies the first `end` records of another log. Allocates memory only if the epochs differ.
     pub(super) fn copy_prefix(&mut self, other: &Self, end: u64) {
         self.copy_from(other);

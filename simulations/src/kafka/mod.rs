@@ -46,8 +46,8 @@ use fault::{Fault, ImpossibleFault};
 use protocol::{CallId, ClusterRequest, ConnectionId, Delivery, Endpoint};
 use spec::{Settings, Version};
 use state::{
-    Broker, BrokerRegistration, Catalogue, Connection, Controller, IncarnationId, NetworkPath, Partition,
-    PartitionIndex, PathState, ProcessState, Socket,
+    Broker, BrokerRegistration, Catalogue, Connection, Controller, IncarnationId, LeaderState, NetworkPath, Partition,
+    PartitionIndex, PathState, ProcessState, Replica, Socket,
 };
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
@@ -264,6 +264,10 @@ impl Kafka {
         }
     }
 
+    fn schedule_controller_task(&mut self, after: Duration, task: ControllerTask) {
+        self.schedule_at(self.now.plus(after), ModelEvent::ControllerTask(self.quorum_epoch, task));
+    }
+
     fn random_time(&mut self, range: timing::Range) -> Timestamp {
         let span = self.rng.duration_in(range);
         self.now.plus(span)
@@ -276,6 +280,19 @@ impl Kafka {
 
     fn partition_mut(&mut self, index: PartitionIndex) -> Option<&mut Partition> {
         self.partitions.get_mut(index.0)
+    }
+
+    fn replica_mut(&mut self, index: PartitionIndex, id: BrokerId) -> Option<&mut Replica> {
+        self.partition_mut(index)?.replica_mut(id)
+    }
+
+    fn leader_state_mut(&mut self, index: PartitionIndex, id: BrokerId) -> Option<&mut LeaderState> {
+        self.replica_mut(index, id)?.leader_state.as_deref_mut()
+    }
+
+    /// Returns whether a broker is registered, unfenced and not shutting down.
+    fn is_active(&self, id: BrokerId) -> bool {
+        self.registrations.get(&id).is_some_and(BrokerRegistration::is_active)
     }
 
     fn existing_partition(&self, index: PartitionIndex) -> Option<&Partition> {

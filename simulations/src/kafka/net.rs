@@ -10,7 +10,6 @@ use super::fault::{Direction, Listener};
 use super::protocol::{Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint};
 use super::state::{Connection, ConnectionState, Connectivity, NetworkPath, PathState, ProcessState, Socket};
 use super::{Kafka, timing};
-use tanist_model::time::Timestamp;
 
 impl Connectivity {
     pub(super) fn delivers_requests(self) -> bool {
@@ -83,15 +82,10 @@ impl Kafka {
         connection.received.retain(|(_, request)| request.changes_cluster());
         let busy = connection.serving.as_ref().is_some_and(|(_, request)| request.changes_cluster());
         let left = busy || !connection.in_flight.is_empty() || !connection.received.is_empty();
-        match connection.state {
-            ConnectionState::Open if left => connection.state = ConnectionState::ClosedByClient,
-            ConnectionState::Open
-            | ConnectionState::Connecting
-            | ConnectionState::ConnectingForRequest
-            | ConnectionState::ClosedByClient
-            | ConnectionState::ClosedByServer => {
-                self.connections.remove(&socket);
-            }
+        if connection.state == ConnectionState::Open && left {
+            connection.state = ConnectionState::ClosedByClient;
+        } else {
+            self.connections.remove(&socket);
         }
     }
 
@@ -102,14 +96,12 @@ impl Kafka {
         }
         let (connection_id, asked) = (connection.id, connection.state == ConnectionState::Connecting);
         let path_state = self.path_state(connection_id);
-        match path_state.connectivity {
+        if let Connectivity::Frozen(_) = path_state.connectivity {
             // The client keeps trying to connect until the path opens.
-            Connectivity::Frozen(_) => return,
-            Connectivity::Cut => return self.close_by_server(socket, timing::ONE_WAY),
-            Connectivity::Open if !self.is_listening(connection_id.endpoint) => {
-                return self.close_by_server(socket, timing::ONE_WAY);
-            }
-            Connectivity::Open => {}
+            return;
+        }
+        if path_state.connectivity == Connectivity::Cut || !self.is_listening(connection_id.endpoint) {
+            return self.close_by_server(socket, timing::ONE_WAY);
         }
         let Some(connection) = self.connections.get_mut(&socket) else { return };
         connection.state = ConnectionState::Open;
@@ -199,6 +191,7 @@ impl Kafka {
     pub(super) fn close_by_server(&mut self, socket: Socket, range: timing::Range) {
         let Some(connection) = self.connections.get(&socket) else { return };
         let (connection_id, call, state) = (connection.id, connection.opened_by, connection.state);
+        let last_delivery = connection.last_delivery;
         let event = match state {
             ConnectionState::Connecting | ConnectionState::ConnectingForRequest => ClientEvent::Refused,
             ConnectionState::Open | ConnectionState::ClosedByServer => ClientEvent::Closed,
@@ -215,7 +208,7 @@ impl Kafka {
             }
             return;
         }
-        let at = self.random_time_for(socket, range).max(last_delivery(self.connections.get(&socket), self.now));
+        let at = self.random_time_for(socket, range).max(last_delivery);
         self.connections.remove(&socket);
         if self.open_sockets.get(&connection_id) == Some(&socket) {
             self.open_sockets.remove(&connection_id);
@@ -232,12 +225,8 @@ impl Kafka {
         if connectivity == before {
             return;
         }
-        let sockets: Vec<Socket> = self
-            .connections
-            .iter()
-            .filter(|(_, connection)| network_path(connection.id) == path)
-            .map(|(socket, _)| *socket)
-            .collect();
+        let on_path = self.connections.iter().filter(|(_, connection)| network_path(connection.id) == path);
+        let sockets: Vec<Socket> = on_path.map(|(socket, _)| *socket).collect();
         for socket in sockets {
             match connectivity {
                 Connectivity::Cut => self.close_by_server(socket, timing::ONE_WAY),
@@ -283,13 +272,9 @@ impl Kafka {
     }
 
     pub(super) fn sockets_of(&self, endpoint: Endpoint) -> Vec<Socket> {
-        let of_door = self.connections.iter().filter(|(_, connection)| connection.id.endpoint == endpoint);
-        of_door.map(|(socket, _)| *socket).collect()
+        let of_endpoint = self.connections.iter().filter(|(_, connection)| connection.id.endpoint == endpoint);
+        of_endpoint.map(|(socket, _)| *socket).collect()
     }
-}
-
-fn last_delivery(connection: Option<&Connection>, now: Timestamp) -> Timestamp {
-    connection.map_or(now, |connection| connection.last_delivery)
 }
 
 pub(super) fn network_path(connection_id: ConnectionId) -> NetworkPath {

@@ -4,7 +4,9 @@
 
 use std::collections::BTreeSet;
 
+use super::Kafka;
 use super::spec::Version;
+use super::state::Partition;
 use tanist_model::ids::{BrokerId, LeaderEpoch};
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -62,26 +64,29 @@ pub(super) enum Election {
     Unclean,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Rules<'a> {
-    pub(super) version: Version,
-    pub(super) elr: bool,
-    pub(super) min_isr: u16,
-    /// Returns whether a broker can lead: it is registered, unfenced and not shutting down.
-    pub(super) acceptable: &'a dyn Fn(BrokerId) -> bool,
-}
-
 pub(super) struct PartitionChange<'a> {
     old: &'a PartitionState,
-    rules: Rules<'a>,
+    kafka: &'a Kafka,
+    min_isr: u16,
     election: Election,
     next: PartitionState,
+    /// The broker that leaves the ISR. It must not lead, although its registration may still be active.
+    leaving: Option<BrokerId>,
     unclean_shutdown: Option<BrokerId>,
 }
 
 impl<'a> PartitionChange<'a> {
-    pub(super) fn new(old: &'a PartitionState, rules: Rules<'a>) -> Self {
-        Self { old, rules, election: Election::Online, next: old.clone(), unclean_shutdown: None }
+    pub(super) fn new(kafka: &'a Kafka, partition: &'a Partition) -> Self {
+        let (old, min_isr) = (partition.state.as_ref(), kafka.min_isr(partition));
+        Self {
+            old,
+            kafka,
+            min_isr,
+            election: Election::Online,
+            next: old.clone(),
+            leaving: None,
+            unclean_shutdown: None,
+        }
     }
 
     pub(super) fn electing(mut self, election: Election) -> Self {
@@ -91,6 +96,7 @@ impl<'a> PartitionChange<'a> {
 
     pub(super) fn without(mut self, broker: BrokerId) -> Self {
         self.next.isr.retain(|member| *member != broker);
+        self.leaving = Some(broker);
         self
     }
 
@@ -134,12 +140,10 @@ impl<'a> PartitionChange<'a> {
         self.complete_reassignment();
         self.update_elr();
         let elected = self.elect();
-        let mut epoch_rises = elected != self.old.leader;
-        if !epoch_rises {
-            // The leader epoch also rises if replicas were removed, so that they notice it.
-            epoch_rises = self.old.replicas.iter().any(|broker| !self.next.replicas.contains(broker));
-        }
-        if self.next.isr.is_empty() && !self.rules.elr {
+        // The leader epoch also rises if replicas were removed, so that they notice it.
+        let epoch_rises =
+            elected != self.old.leader || self.old.replicas.iter().any(|broker| !self.next.replicas.contains(broker));
+        if self.next.isr.is_empty() && !self.kafka.settings.elr {
             self.next.isr.clone_from(&self.old.isr);
         }
         self.next.leader = elected;
@@ -164,7 +168,7 @@ impl<'a> PartitionChange<'a> {
         let (isr, replicas) = (without_removed(&self.next.isr), without_removed(&self.next.replicas));
         let all_of = |wanted: &[BrokerId]| wanted.iter().all(|broker| isr.contains(broker));
         let before = self.next.replicas.iter().filter(|broker| !self.next.adding.contains(broker)).count();
-        let complete = match self.rules.version {
+        let complete = match self.kafka.version {
             // KAFKA-15665: the ISR must contain the whole new list.
             Version::V3_9 | Version::V4_1 => all_of(&replicas),
             // KAFKA-19975: the ISR must contain all added replicas, and the whole new list only if it is shorter.
@@ -181,12 +185,12 @@ impl<'a> PartitionChange<'a> {
 
     /// Updates the replicas that can still lead although they have left the ISR (KIP-966).
     fn update_elr(&mut self) {
-        if !self.rules.elr {
+        if !self.kafka.settings.elr {
             return;
         }
         // Kafka uses the old number of replicas here, and keeps replicas that are being removed. The recordings of
         // `remove-to-one` show it.
-        if self.old.min_isr(self.rules.min_isr) <= self.next.isr.len() {
+        if self.old.min_isr(self.min_isr) <= self.next.isr.len() {
             self.next.elr.clear();
             return;
         }
@@ -197,9 +201,13 @@ impl<'a> PartitionChange<'a> {
         self.next.elr = candidates;
     }
 
+    fn is_acceptable(&self, broker: BrokerId) -> bool {
+        self.leaving != Some(broker) && self.kafka.is_active(broker)
+    }
+
     fn may_lead(&self, broker: BrokerId) -> bool {
         let clean = self.next.isr.contains(&broker) || (self.next.isr.is_empty() && self.next.elr.contains(&broker));
-        clean && (self.rules.acceptable)(broker)
+        clean && self.is_acceptable(broker)
     }
 
     /// Returns the new leader. If it was not in the ISR, it becomes the only ISR member.
@@ -219,7 +227,7 @@ impl<'a> PartitionChange<'a> {
             return Some(elected);
         }
         let unclean = self.last_known_leader().or_else(|| {
-            let mut living = self.next.replicas.iter().copied().filter(|broker| (self.rules.acceptable)(*broker));
+            let mut living = self.next.replicas.iter().copied().filter(|broker| self.is_acceptable(*broker));
             living.next().filter(|_| self.election == Election::Unclean)
         })?;
         self.next.isr = vec![unclean];
@@ -229,11 +237,11 @@ impl<'a> PartitionChange<'a> {
 
     fn last_known_leader(&self) -> Option<BrokerId> {
         let none_clean = self.next.isr.is_empty() && self.next.elr.is_empty();
-        self.old.last_known_leader.filter(|last| self.rules.elr && none_clean && (self.rules.acceptable)(*last))
+        self.old.last_known_leader.filter(|last| self.kafka.settings.elr && none_clean && self.is_acceptable(*last))
     }
 
     fn update_last_known_leader(&mut self) {
-        if !self.rules.elr {
+        if !self.kafka.settings.elr {
             return;
         }
         match self.next.leader {

@@ -30,7 +30,7 @@ impl Kafka {
             return self.wait_for_disk(socket, id);
         }
         self.append_writes_until_now(index);
-        if acks == Acks::All && !self.enough_in_sync(index, id) {
+        if acks == Acks::All && !self.partition(index).is_some_and(|partition| self.accepts_acks_all(partition, id)) {
             return self.answer(socket, Answer::Error(ResponseError::NotEnoughReplicas), timing::PING_WORK);
         }
         let Some((offset, leader_epoch)) = self.append_records(index, id, record, preceding_records) else { return };
@@ -41,7 +41,9 @@ impl Kafka {
                 self.answer(socket, Answer::Produced { offset, leader_epoch }, timing::LOCAL_WORK);
             }
             Acks::All => {
-                self.wait_for_followers(index, id, DelayedProduce { socket, call, offset });
+                if let Some(leading) = self.leader_state_mut(index, id) {
+                    leading.delayed_produces.push(DelayedProduce { socket, call, offset });
+                }
                 self.schedule_broker_task(self.now.plus(timeout), id, BrokerTask::ExpireProduce(index, call));
             }
         }
@@ -68,21 +70,6 @@ impl Kafka {
         Some((offset, epoch))
     }
 
-    fn wait_for_followers(&mut self, index: PartitionIndex, id: BrokerId, waiting: DelayedProduce) {
-        let replica = self.partition_mut(index).and_then(|partition| partition.replica_mut(id));
-        if let Some(leading) = replica.and_then(|replica| replica.leader_state.as_mut()) {
-            leading.delayed_produces.push(waiting);
-        }
-    }
-
-    /// Returns whether the ISR that the leader knows is large enough.
-    pub(super) fn enough_in_sync(&self, index: PartitionIndex, id: BrokerId) -> bool {
-        let Some(partition) = self.partition(index) else { return false };
-        let Some(replica) = partition.replica(id) else { return false };
-        let needed = replica.applied_state.min_isr(self.min_isr(partition));
-        replica.leader_state.as_ref().is_some_and(|leading| needed <= leading.isr.len())
-    }
-
     /// Returns the error for a partition that the broker does not lead. It depends on whether the broker's own metadata
     /// contains the partition.
     pub(super) fn not_leader_error(&self, id: BrokerId, partition: PartitionId) -> ResponseError {
@@ -100,8 +87,7 @@ impl Kafka {
 
     /// Answers a produce request that has timed out. The record stays in the log.
     pub(super) fn expire_produce(&mut self, id: BrokerId, index: PartitionIndex, call: CallId) {
-        let replica = self.partition_mut(index).and_then(|partition| partition.replica_mut(id));
-        let Some(leading) = replica.and_then(|replica| replica.leader_state.as_mut()) else { return };
+        let Some(leading) = self.leader_state_mut(index, id) else { return };
         let Some(at) = leading.delayed_produces.iter().position(|waiting| waiting.call == call) else { return };
         let waiting = leading.delayed_produces.remove(at);
         self.answer(waiting.socket, Answer::Error(ResponseError::RequestTimedOut), timing::PING_WORK);
@@ -109,13 +95,9 @@ impl Kafka {
 
     /// Advances the leader's high watermark to what all ISR members have, and acknowledges the records below it.
     pub(super) fn advance_high_watermark(&mut self, index: PartitionIndex, id: BrokerId) {
-        if !self.enough_in_sync(index, id) {
-            // KAFKA-15583: nothing is committed while the ISR is too small.
-            return;
-        }
-        let Some(common) = self.partition(index).and_then(|partition| self.committable_end(partition, id)) else {
-            return;
-        };
+        // KAFKA-15583: nothing is committed while the ISR is too small.
+        let partition = self.partition(index).filter(|partition| self.accepts_acks_all(partition, id));
+        let Some(common) = partition.and_then(|partition| self.committable_end(partition, id)) else { return };
         let Some(partition) = self.partition_mut(index) else { return };
         partition.advance_high_watermark(id, common);
         let Some(replica) = partition.replica_mut(id) else { return };

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::events::{BrokerTask, ControllerTask, ModelEvent, QuorumEpoch};
-use super::partition_change::{Election, PartitionChange, Rules};
+use super::partition_change::{Election, PartitionChange};
 use super::protocol::{Answer, Endpoint, FetchPosition, Quorum};
 use super::spec::Version;
-use super::state::{BrokerRegistration, FenceState, Partition, ProcessState};
+use super::state::{FenceState, ProcessState};
 use super::{Kafka, timing};
 use tanist_model::ids::{BrokerId, ControllerEpoch, ControllerId, Offset};
 
@@ -98,11 +98,7 @@ impl Kafka {
         if self.working_controller().is_some() {
             self.grow_metadata_log(1);
         }
-        let epoch = self.quorum_epoch;
-        self.schedule_at(
-            self.now.plus(timing::NO_OP_INTERVAL),
-            ModelEvent::ControllerTask(epoch, ControllerTask::WriteNoOpRecord),
-        );
+        self.schedule_controller_task(timing::NO_OP_INTERVAL, ControllerTask::WriteNoOpRecord);
     }
 
     pub(super) fn session_check_interval(&self) -> Duration {
@@ -111,7 +107,6 @@ impl Kafka {
 
     /// Fences the broker whose session expired first. Each check fences only one broker.
     pub(super) fn check_sessions(&mut self) {
-        let epoch = self.quorum_epoch;
         let session = self.settings.session_timeout;
         let unfenced = self.registrations.iter().filter(|(_, registration)| registration.fence == FenceState::Unfenced);
         let oldest = unfenced.map(|(id, registration)| (registration.last_heartbeat, *id)).min();
@@ -128,7 +123,7 @@ impl Kafka {
             }
             (None, Version::V3_9 | Version::V4_1 | Version::V4_3, _) => self.session_check_interval(),
         };
-        self.schedule_at(self.now.plus(next), ModelEvent::ControllerTask(epoch, ControllerTask::CheckSessions));
+        self.schedule_controller_task(next, ControllerTask::CheckSessions);
     }
 
     /// Returns leadership to the first replica of each partition (`auto.leader.rebalance.enable`).
@@ -136,11 +131,7 @@ impl Kafka {
     /// The times are those of 4.x. Kafka 3.9 waits for one interval after a partition has become imbalanced, so it can
     /// be up to one interval later (`QuorumController.maybeScheduleNextBalancePartitionLeaders`).
     pub(super) fn rebalance_leaders(&mut self) {
-        let epoch = self.quorum_epoch;
-        self.schedule_at(
-            self.now.plus(self.settings.rebalance_interval),
-            ModelEvent::ControllerTask(epoch, ControllerTask::RebalanceLeaders),
-        );
+        self.schedule_controller_task(self.settings.rebalance_interval, ControllerTask::RebalanceLeaders);
         if self.working_controller().is_none() {
             return;
         }
@@ -150,15 +141,8 @@ impl Kafka {
             if partition.state.leader == partition.state.replicas.first().copied() {
                 continue;
             }
-            let acceptable =
-                |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
-            let rules = self.rules(partition, &acceptable);
-            changes.extend(
-                PartitionChange::new(&partition.state, rules)
-                    .electing(Election::Preferred)
-                    .build()
-                    .map(|state| (index, state)),
-            );
+            let change = PartitionChange::new(self, partition).electing(Election::Preferred);
+            changes.extend(change.build().map(|state| (index, state)));
             if ELECTIONS_PER_PASS <= changes.len() {
                 break;
             }
@@ -166,10 +150,6 @@ impl Kafka {
         if !changes.is_empty() {
             self.append_changes(changes, 0);
         }
-    }
-
-    pub(super) fn rules<'a>(&self, partition: &Partition, acceptable: &'a dyn Fn(BrokerId) -> bool) -> Rules<'a> {
-        Rules { version: self.version, elr: self.settings.elr, min_isr: self.min_isr(partition), acceptable }
     }
 
     /// Returns the kind of election that the controller starts by itself.

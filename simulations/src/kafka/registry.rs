@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::Kafka;
 use super::events::BrokerTask;
-use super::fault::Direction;
 use super::partition_change::{PartitionChange, PartitionState};
 use super::spec::Version;
 use super::state::{
@@ -39,13 +38,12 @@ impl Kafka {
         if broker.phase != BrokerPhase::Starting {
             return;
         }
-        let incarnation = broker.incarnation;
+        let (incarnation, unclean) = (broker.incarnation, broker.last_shutdown == Shutdown::Unclean);
         let connected = self.link_to_active_controller(id) == Connectivity::Open;
         if !connected || self.working_controller().is_none() || self.has_duplicate_session(id, incarnation) {
             let again = self.now.plus(self.register_backoff(attempt));
             return self.schedule_broker_task(again, id, BrokerTask::Register(attempt.saturating_add(1)));
         }
-        let unclean = last_shutdown(self, id) == Shutdown::Unclean;
         let removes_from_elr = self.version != Version::V3_9 && self.settings.elr;
         // Registration fences the broker. If its old registration was not fenced yet, this removes it from every ISR.
         let unfenced =
@@ -186,10 +184,7 @@ impl Kafka {
             let Some(partition) = self.partition(index).filter(|partition| partition.state.leader.is_none()) else {
                 continue;
             };
-            let acceptable =
-                |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
-            let change = PartitionChange::new(&partition.state, self.rules(partition, &acceptable))
-                .electing(self.automatic_election());
+            let change = PartitionChange::new(self, partition).electing(self.automatic_election());
             changes.extend(change.build().map(|state| (index, state)));
         }
         self.append_changes(changes, 1);
@@ -197,12 +192,15 @@ impl Kafka {
         self.schedule_broker_task(shown, id, BrokerTask::AnnounceCaughtUp);
     }
 
-    pub(super) fn fence(&mut self, id: BrokerId) {
+    /// Fences a broker and returns the number of changed partitions.
+    pub(super) fn fence(&mut self, id: BrokerId) -> usize {
         self.save_stale_views();
-        let Some(registration) = self.registrations.get_mut(&id) else { return };
+        let Some(registration) = self.registrations.get_mut(&id) else { return 0 };
         registration.fence = FenceState::Fenced;
         let changes = self.changes_without(id, IsrRemoval::Fenced);
+        let records = changes.len();
         self.append_changes(changes, 1);
+        records
     }
 
     /// Executes a heartbeat with `WantFence`. Returns the number of changed partitions, or `None` if the epoch is
@@ -214,14 +212,7 @@ impl Kafka {
         let now = self.now;
         let registration = self.registrations.get_mut(&id).filter(|registration| registration.epoch == epoch)?;
         registration.last_heartbeat = now;
-        if registration.fence == FenceState::Fenced {
-            return Some(0);
-        }
-        registration.fence = FenceState::Fenced;
-        let changes = self.changes_without(id, IsrRemoval::Fenced);
-        let records = changes.len();
-        self.append_changes(changes, 1);
-        Some(records)
+        Some(if registration.fence == FenceState::Fenced { 0 } else { self.fence(id) })
     }
 
     pub(super) fn unregister(&mut self, id: BrokerId) -> Option<usize> {
@@ -245,11 +236,7 @@ impl Kafka {
             if !state.isr.contains(&id) && !eligible {
                 continue;
             }
-            let acceptable = |broker: BrokerId| {
-                broker != id && self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active)
-            };
-            let change =
-                PartitionChange::new(state, self.rules(partition, &acceptable)).electing(self.automatic_election());
+            let change = PartitionChange::new(self, partition).electing(self.automatic_election());
             let change = match reason {
                 // An unregistered broker stays in the ELR if the ISR is below its minimum, and can lead when it
                 // returns.
@@ -267,8 +254,7 @@ impl Kafka {
         let again = self.now.plus(self.settings.heartbeat_interval);
         let Some(broker) = self.brokers.get(&id) else { return };
         let (link, epoch) = (self.link_to_active_controller(id), broker.epoch);
-        let unanswered = !link.delivers_requests() || link == Connectivity::Frozen(Direction::Outbound);
-        if unanswered || self.working_controller().is_none() {
+        if link != Connectivity::Open || self.working_controller().is_none() {
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         }
         self.save_stale_views();
@@ -306,8 +292,4 @@ impl Kafka {
         let exit = self.random_time(timing::PROCESS_EXIT);
         self.schedule_broker_task(exit, id, BrokerTask::Exit);
     }
-}
-
-fn last_shutdown(kafka: &Kafka, id: BrokerId) -> Shutdown {
-    kafka.brokers.get(&id).map_or(Shutdown::Unclean, |broker| broker.last_shutdown)
 }

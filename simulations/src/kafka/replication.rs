@@ -69,8 +69,7 @@ impl Kafka {
     }
 
     pub(super) fn schedule_replication(&mut self, index: PartitionIndex, leader: BrokerId) {
-        let replica = self.partition_mut(index).and_then(|partition| partition.replica_mut(leader));
-        let Some(leading) = replica.and_then(|replica| replica.leader_state.as_mut()) else { return };
+        let Some(leading) = self.leader_state_mut(index, leader) else { return };
         if !std::mem::replace(&mut leading.replication_scheduled, true) {
             let at = self.random_time(timing::REPLICATE);
             self.schedule_broker_task(at, leader, BrokerTask::ReplicateRecords(index));
@@ -180,11 +179,11 @@ impl Kafka {
         Some(leader).filter(|_| link == Connectivity::Open)
     }
 
-    fn accepts_acks_all(&self, partition: &Partition, leader: BrokerId) -> bool {
-        partition.replica(leader).is_some_and(|replica| {
-            let members = replica.leader_state.as_ref().map_or(0, |leading| leading.isr.len());
-            replica.applied_state.min_isr(self.min_isr(partition)) <= members
-        })
+    /// Returns whether the ISR that the leader knows is large enough.
+    pub(super) fn accepts_acks_all(&self, partition: &Partition, leader: BrokerId) -> bool {
+        let Some(replica) = partition.replica(leader) else { return false };
+        let needed = replica.applied_state.min_isr(self.min_isr(partition));
+        replica.leader_state.as_ref().is_some_and(|leading| needed <= leading.isr.len())
     }
 
     pub(super) fn apply_partition_state(&mut self, index: PartitionIndex, id: BrokerId, state: &Arc<PartitionState>) {
@@ -203,7 +202,7 @@ impl Kafka {
             return self.become_leader(index, id, state);
         }
         let now = self.now;
-        let Some(replica) = self.partition_mut(index).and_then(|partition| partition.replica_mut(id)) else { return };
+        let Some(replica) = self.replica_mut(index, id) else { return };
         if replica.applied_state.leader_epoch != state.leader_epoch || replica.leader_state.is_some() {
             replica.stop_fetching(now);
         }
@@ -247,16 +246,10 @@ impl Kafka {
     /// Followers outside the ISR may have caught up before the leader heard that they had left it. Their next fetch
     /// shows this.
     fn check_isr_expansion(&mut self, index: PartitionIndex, leader: BrokerId) {
-        let outsider = self.partition(index).is_some_and(|partition| {
-            let Some((own, leading)) =
-                partition.replica(leader).and_then(|own| Some((own, own.leader_state.as_ref()?)))
-            else {
-                return false;
-            };
-            let mut level = partition.replicas.iter().filter(|replica| replica.is_caught_up_with(leader, own));
-            level.any(|replica| !leading.isr.contains(&replica.broker))
-        });
-        if outsider {
+        let Some(partition) = self.partition(index) else { return };
+        let Some(own) = partition.replica(leader) else { return };
+        let mut caught_up = partition.replicas.iter().filter(|replica| replica.is_caught_up_with(leader, own));
+        if caught_up.any(|replica| !partition.has_in_isr(leader, replica.broker)) {
             self.request_isr_change(index, leader);
         }
     }

@@ -8,7 +8,7 @@ use kafka_protocol::ResponseError;
 use super::events::{ForwardedRequest, ModelEvent};
 use super::protocol::{Answer, ClusterRequest, Endpoint, LogDirs, Reply, Request};
 use super::spec::Version;
-use super::state::{BrokerPhase, DiskState, PartitionIndex, ProcessState, Socket};
+use super::state::{Broker, DiskState, IncarnationId, PartitionIndex, ProcessState, Socket};
 use super::{Kafka, timing};
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, ControllerId, Offset, PartitionId};
@@ -27,16 +27,12 @@ impl Kafka {
 
     /// Returns whether a port is open. This includes stopped processes, because their kernel accepts connections.
     pub(super) fn is_listening(&self, endpoint: Endpoint) -> bool {
-        let listening = match endpoint {
-            Endpoint::Broker(id) => self
-                .brokers
-                .get(&id)
-                .is_some_and(|broker| matches!(broker.phase, BrokerPhase::Serving | BrokerPhase::ShuttingDown)),
+        match endpoint {
+            Endpoint::Broker(id) => self.brokers.get(&id).is_some_and(Broker::has_started),
             Endpoint::Controller(id) => {
                 self.controllers.get(&id).is_some_and(|controller| controller.following_since.is_some())
             }
-        };
-        listening && self.process(endpoint) != ProcessState::Dead
+        }
     }
 
     pub(super) fn begin_request(&mut self, socket: Socket, request: ClusterRequest) {
@@ -68,8 +64,8 @@ impl Kafka {
                 self.answer(socket, Reply::Metadata(view), timing::LOCAL_WORK);
             }
             ClusterRequest::Shared(Request::DescribeCluster) => {
-                let answer = self.broker_cluster_answer(id);
-                self.answer(socket, answer, timing::LOCAL_WORK);
+                let view = self.topology_seen_by(id);
+                self.answer(socket, self.cluster_answer(&view), timing::LOCAL_WORK);
             }
             ClusterRequest::ListOffsets(partitions) => {
                 let log_ends = self.log_ends(id, &partitions);
@@ -86,12 +82,10 @@ impl Kafka {
             }
             ClusterRequest::Produce { .. } => self.produce(socket, id),
             ClusterRequest::Fetch(fetch_request) => {
-                let answer = self.fetch(id, fetch_request);
-                self.answer(socket, answer, timing::LOCAL_WORK);
+                self.answer(socket, self.fetch(id, fetch_request), timing::LOCAL_WORK)
             }
             ClusterRequest::FindLeader(partition) => {
-                let answer = self.find_leader(id, partition);
-                self.answer(socket, answer, timing::LOCAL_WORK);
+                self.answer(socket, self.find_leader(id, partition), timing::LOCAL_WORK)
             }
             // Only controllers support this request. Brokers close the connection on an unknown request.
             ClusterRequest::FenceBroker { .. } => self.close_by_server(socket, timing::ONE_WAY),
@@ -129,8 +123,8 @@ impl Kafka {
                 self.answer(socket, Answer::Error(ResponseError::NotLeaderOrFollower), timing::PING_WORK);
             }
             ClusterRequest::Shared(Request::DescribeCluster) => {
-                let answer = self.controller_cluster_answer();
-                self.answer(socket, answer, timing::LOCAL_WORK);
+                let topology = self.topology();
+                self.answer(socket, self.cluster_answer(&topology), timing::LOCAL_WORK);
             }
             _ if !active => {
                 self.answer(socket, Answer::Error(ResponseError::NotController), timing::PING_WORK);
@@ -139,27 +133,9 @@ impl Kafka {
         }
     }
 
-    fn forward_request(
-        &mut self,
-        socket: Socket,
-        via: Option<(BrokerId, super::state::IncarnationId)>,
-        request: ClusterRequest,
-    ) {
-        let until = self.now.plus(timing::FORWARD_TIMEOUT);
-        self.schedule_after(
-            timing::TO_CONTROLLER,
-            ModelEvent::RequestForwarded(Box::new(ForwardedRequest { socket, via, request, deadline: until })),
-        );
-    }
-
-    fn broker_cluster_answer(&mut self, id: BrokerId) -> Answer {
-        let view = self.topology_seen_by(id);
-        self.cluster_answer(&view)
-    }
-
-    fn controller_cluster_answer(&mut self) -> Answer {
-        let topology = self.topology();
-        self.cluster_answer(&topology)
+    fn forward_request(&mut self, socket: Socket, via: Option<(BrokerId, IncarnationId)>, request: ClusterRequest) {
+        let forwarded = ForwardedRequest { socket, via, request, deadline: self.now.plus(timing::FORWARD_TIMEOUT) };
+        self.schedule_after(timing::TO_CONTROLLER, ModelEvent::RequestForwarded(Box::new(forwarded)));
     }
 
     fn cluster_answer(&self, view: &tanist_model::topology::Topology) -> Answer {

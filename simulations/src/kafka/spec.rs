@@ -159,9 +159,7 @@ impl ClusterSpec {
 
     fn add_topic(mut self, name: &str, layout: ReplicaAssignment, min_isr: Option<u16>) -> Self {
         let mut id = [0; 16];
-        if let Some(last) = id.last_mut() {
-            *last = u8::try_from(self.topics.len().saturating_add(1)).unwrap_or(u8::MAX);
-        }
+        id[15] = u8::try_from(self.topics.len().saturating_add(1)).unwrap_or(u8::MAX);
         self.topics.push(TopicSpec {
             id: TopicId(id),
             name: name.to_owned(),

@@ -13,7 +13,7 @@ use kafka_protocol::ResponseError;
 
 use super::admin::{ChangeResult, done};
 use super::events::BrokerTask;
-use super::state::{BrokerRegistration, FetchState, Partition, PartitionIndex, Replica};
+use super::state::{FetchState, Partition, PartitionIndex, Replica};
 use super::{Kafka, timing};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::time::Timestamp;
@@ -189,7 +189,7 @@ impl Kafka {
         let may_join = |replica: &&Replica| {
             replica.broker != leader
                 && matches!(replica.fetch_state, FetchState::Throttled(_))
-                && self.registrations.get(&replica.broker).is_some_and(BrokerRegistration::is_active)
+                && self.is_active(replica.broker)
                 && !partition.has_in_isr(leader, replica.broker)
         };
         let lag_deadline = |replica: &Replica| Some(replica.caught_up_at?.plus(self.settings.replica_lag_max));
@@ -321,10 +321,7 @@ impl Kafka {
                 );
             }
         }
-        let mut moments: Vec<Timestamp> = throttled.values().copied().collect();
-        moments.sort_unstable();
-        moments.dedup();
-        for at in moments {
+        for at in throttled.values().copied().collect::<BTreeSet<_>>() {
             self.schedule_broker_task(at, id, BrokerTask::ContinueCatchUp);
         }
     }
@@ -357,7 +354,7 @@ impl Kafka {
             }
             self.throttle_until(id, &throttled);
             for index in &unthrottled {
-                if let Some(replica) = self.partition_mut(*index).and_then(|partition| partition.replica_mut(id)) {
+                if let Some(replica) = self.replica_mut(*index, id) {
                     replica.fetch_state = FetchState::Idle;
                 }
             }
@@ -380,9 +377,7 @@ impl Kafka {
     }
 
     pub(super) fn set_throttled_replicas(&mut self, id: TopicId, throttled: &ThrottledReplicas) -> ChangeResult {
-        let Some(topic) = self.catalogue.topics.get_mut(&id) else {
-            return Err(ResponseError::UnknownTopicOrPartition);
-        };
+        let topic = self.catalogue.topics.get_mut(&id).ok_or(ResponseError::UnknownTopicOrPartition)?;
         topic.throttled_replicas.clone_from(throttled);
         self.append_changes(Vec::new(), 2);
         self.update_steady_traffic();

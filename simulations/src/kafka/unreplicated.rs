@@ -55,7 +55,7 @@ impl Kafka {
             if serving.is_none_or(|(leader, _)| leader != id) {
                 continue;
             }
-            if let Some(replica) = self.partition_mut(index).and_then(|partition| partition.replica_mut(id)) {
+            if let Some(replica) = self.replica_mut(index, id) {
                 replica.log.append(records);
             }
             self.add_unreplicated(index, id, records);
