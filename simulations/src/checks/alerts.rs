@@ -36,7 +36,7 @@ impl Checks {
         let Some((key, after)) = scene.inbox.repeated.as_ref().filter(|(_, after)| *after < REPEATED_WITHIN) else {
             return Ok(());
         };
-        scene.fail("L8", None, || format!("alert {key} began again after {after:?}"))
+        scene.fail("L8", None, format!("alert {key} began again after {after:?}"))
     }
 
     /// Checks that somebody is paged while partitions do not work.
@@ -45,11 +45,7 @@ impl Checks {
         let (alerts, maintenance) = (&mut self.alerts, &self.maintenance);
         let (mut offline, mut under_min_isr) = (BTreeMap::new(), BTreeMap::new());
         for id in truth.partitions() {
-            let is_planned = || {
-                truth
-                    .replicas(id)
-                    .is_some_and(|replicas| replicas.iter().any(|replica| maintenance.contains_key(replica)))
-            };
+            let is_planned = || truth.replicas(id).unwrap_or_default().iter().any(|id| maintenance.contains_key(id));
             if truth.leader(id).is_none() && !is_planned() {
                 offline.insert(id, alerts.offline_since.get(&id).copied().unwrap_or(now));
             }
@@ -73,8 +69,7 @@ impl Checks {
         let can_page = scene.machines.values().any(super::Machine::is_healthy);
         let is_paged = scene.inbox.active().any(|alert| alert.level == AlertLevel::Page);
         let Some((partition, since)) = late.filter(|_| can_page && !is_paged) else { return Ok(()) };
-        let what =
-            || format!("{partition} has not worked for {:?}, and no alert has the level page", now.since(*since));
+        let what = format!("{partition} has not worked for {:?}, and no alert has the level page", now.since(*since));
         scene.fail("L7", None, what)
     }
 
@@ -94,7 +89,7 @@ impl Checks {
         if scene.now.since(since) <= ALERT_LEFT_MAX {
             return Ok(());
         }
-        scene.fail("L8", None, || format!("alert {} stays although everything is healthy: {}", left.key, left.title))
+        scene.fail("L8", None, format!("alert {} stays although everything is healthy: {}", left.key, left.title))
     }
 
     /// Returns whether there is no fault, all replicas are in sync and no incident is open.
@@ -103,11 +98,7 @@ impl Checks {
         let mut partitions = truth.partitions();
         scene.fault_history.all_quiet_for(scene.now, Duration::ZERO)
             && scene.trio_healthy_for(Duration::ZERO)
-            && scene
-                .machines
-                .values()
-                .filter_map(|machine| machine.process.as_ref())
-                .all(|process| process.controller.state().incidents.is_empty())
+            && scene.machines.keys().filter_map(|id| scene.state_of(*id)).all(|state| state.incidents.is_empty())
             && partitions.all(|id| {
                 truth.isr(id).zip(truth.replicas(id)).is_some_and(|(isr, replicas)| isr.len() == replicas.len())
             })

@@ -65,13 +65,11 @@ impl Checks {
     /// Checks that a record has the next index and the hash of the record before it.
     fn check_chain(&mut self, scene: Scene<'_>, kept: &CommittedRecord) -> Result<(), Violation> {
         self.count_check("14");
-        let follows = self.head.extend(&kept.bytes);
-        let fits = follows == kept.head;
-        self.head = kept.head;
-        if fits {
+        let before = self.head.replace(kept.head).unwrap_or(ChainHead::GENESIS);
+        if before.extend(&kept.bytes) == kept.head {
             return Ok(());
         }
-        let what = || format!("record {} does not follow the one before it", kept.head.index);
+        let what = format!("record {} does not follow the one before it", kept.head.index);
         scene.fail("14", Some(kept.record.written_by), what)
     }
 
@@ -82,14 +80,17 @@ impl Checks {
         let passed = scene.now.since(began).saturating_mul(CLOCK_RATE_MAX_PERMILLE) / 1000;
         let elapsed = record.at.since(first);
         if passed.saturating_add(LOG_TIME_AHEAD_MAX) < elapsed {
-            let what = || format!("log time advanced by {elapsed:?} in {passed:?}");
+            let what = format!("log time advanced by {elapsed:?} in {passed:?}");
             scene.fail("12", Some(record.written_by), what)?;
         }
         let newest = self.newest_at.max(record.at);
         let before = std::mem::replace(&mut self.newest_at, newest);
         if record.at < before {
-            return scene
-                .fail("12", Some(record.written_by), || format!("log time goes back from {before} to {}", record.at));
+            return scene.fail(
+                "12",
+                Some(record.written_by),
+                format!("log time goes back from {before} to {}", record.at),
+            );
         }
         Ok(())
     }
@@ -136,11 +137,11 @@ impl Checks {
         let node = Some(record.written_by);
         self.open_intents.remove(&outcome.plan);
         let Some((incident, plan)) = self.plans.get(&outcome.plan).cloned() else {
-            return scene.fail("14", node, || format!("{} has an outcome but no intent", outcome.plan.short()));
+            return scene.fail("14", node, format!("{} has an outcome but no intent", outcome.plan.short()));
         };
         let reported_steps: BTreeSet<u16> = outcome.steps.iter().map(|result| result.step).collect();
         if plan.steps.iter().any(|step| !reported_steps.contains(&step.number)) {
-            scene.fail("14", node, || format!("the outcome of {} lacks the result of a step", outcome.plan.short()))?;
+            scene.fail("14", node, format!("the outcome of {} lacks the result of a step", outcome.plan.short()))?;
         }
         // A leader that takes over another leader's plan reads the state back first and has no timeline.
         let own = self.decided_by.get(&outcome.plan) == Some(&(record.written_by, record.term));
@@ -149,7 +150,7 @@ impl Checks {
             .iter()
             .any(|mark| matches!(mark.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne));
         if own && outcome.status == OutcomeStatus::Done && !verified {
-            let what = || format!("{} is recorded as done but was not verified", outcome.plan.short());
+            let what = format!("{} is recorded as done but was not verified", outcome.plan.short());
             scene.fail("14", node, what)?;
         }
         if let Origin::Change { change, .. } = &plan.origin
@@ -173,16 +174,11 @@ impl Checks {
     /// Checks that these nodes still know open plans, cool-downs and original replica orders. Nodes that lack records
     /// are skipped.
     pub(super) fn check_replicated_state(&mut self, scene: Scene<'_>, nodes: &[NodeId]) -> Result<(), Violation> {
-        let head = self.head;
-        for (id, machine) in scene.machines.iter().filter(|(id, _)| nodes.contains(id)) {
-            let Some(process) = machine.process.as_ref() else { continue };
-            let state = process.controller.state();
-            if state.head != head || head == ChainHead::GENESIS {
-                continue;
-            }
+        for id in scene.machines.keys().filter(|id| nodes.contains(id)) {
+            let Some(state) = scene.state_of(*id).filter(|state| Some(state.head) == self.head) else { continue };
             self.count_check("10");
             if let Some(what) = self.missing_state(state) {
-                return scene.fail("10", Some(*id), || what);
+                return scene.fail("10", Some(*id), what);
             }
         }
         Ok(())
@@ -213,14 +209,12 @@ impl Checks {
 
 /// Returns the partitions that were changed according to the outcome, each with the expected state of its last step.
 fn done_partitions(outcome: &Outcome, plan: &Plan) -> BTreeMap<PartitionId, ExpectedState> {
-    let partitions = outcome.steps.iter().flat_map(|result| {
+    let mut done = BTreeMap::new();
+    for result in &outcome.steps {
         let step = plan.steps.iter().find(|step| step.number == result.step);
-        let partitions = match &result.status {
-            StepStatus::Done { applied: done, .. } => Some(done),
-            _ => None,
-        };
-        let pair = partitions.zip(step);
-        pair.into_iter().flat_map(|(set, step)| set.iter().map(move |id| (id, step.action.expected_state())))
-    });
-    partitions.collect()
+        if let (StepStatus::Done { applied, .. }, Some(step)) = (&result.status, step) {
+            done.extend(applied.iter().map(|id| (id, step.action.expected_state())));
+        }
+    }
+    done
 }

@@ -41,13 +41,7 @@ impl Checks {
                     change.approvals.insert(by.clone());
                 }
             }
-            (
-                ChangeRecord::Approved { .. }
-                | ChangeRecord::StatusChanged { .. }
-                | ChangeRecord::Began { .. }
-                | ChangeRecord::Measured { .. },
-                _,
-            ) => {}
+            _ => {}
         }
     }
 
@@ -73,7 +67,7 @@ impl Checks {
             }
             _ => None,
         };
-        lost.map_or(Ok(()), |what| scene.fail("S9", Some(node), || what))
+        lost.map_or(Ok(()), |what| scene.fail("S9", Some(node), what))
     }
 
     pub(crate) fn note_reassignment_by_others(&mut self, partition: PartitionId) {
@@ -101,7 +95,7 @@ impl Checks {
         };
         let lost = new.iter().find(|broker| !is_wanted(broker));
         lost.map_or(Ok(()), |(id, broker)| {
-            scene.fail("S10", None, || format!("{id} has lost its replica on {broker}, which nobody wanted"))
+            scene.fail("S10", None, format!("{id} has lost its replica on {broker}, which nobody wanted"))
         })
     }
 
@@ -141,7 +135,7 @@ impl Checks {
     pub(super) fn unfinished_change(scene: Scene<'_>, state: &State) -> Option<Violation> {
         let running = state.changes.iter().find(|(_, change)| change.status == ChangeStatus::Running);
         if let Some((id, change)) = running {
-            return scene.violation("L9", || format!("{id} still runs after {} steps", change.steps_done));
+            return scene.violation("L9", format!("{id} still runs after {} steps", change.steps_done));
         }
         let truth = scene.kafka.truth();
         // Changes restore the throttles that somebody else has set.
@@ -150,7 +144,7 @@ impl Checks {
             name.contains(".throttled.") && !foreign().any(|setting| setting.owner == *owner && setting.name == *name)
         };
         let (owner, name) = truth.changed_settings().find(is_left)?;
-        scene.violation("L9", || format!("{name} of {owner:?} stays although no change runs"))
+        scene.violation("L9", format!("{name} of {owner:?} stays although no change runs"))
     }
 }
 
@@ -169,8 +163,7 @@ fn cancelled(request: &Request) -> impl Iterator<Item = PartitionId> {
 fn loses_last_replica(scene: Scene<'_>, node: NodeId, id: PartitionId) -> bool {
     let truth = scene.kafka.truth();
     let Some(partition) = truth.partition(id) else { return false };
-    let process = scene.machines.get(&node).and_then(|machine| machine.process.as_ref());
-    let Some(incidents) = process.map(|process| &process.controller.state().incidents) else { return false };
+    let Some(State { incidents, .. }) = scene.state_of(node) else { return false };
     let has_failed = |broker: &BrokerId| {
         !truth.is_operational(*broker) && incidents.values().any(|incident| incident.finding.broker == *broker)
     };

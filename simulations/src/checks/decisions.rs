@@ -43,9 +43,7 @@ impl Checks {
         self.count_check("13");
         let truth = scene.kafka.truth();
         let name = truth.topics().map(|(_, name)| name).find(|name| prompt.contains(name));
-        name.map_or(Ok(()), |name| {
-            scene.fail("13", Some(node), || format!("the prompt contains the topic name {name:?}"))
-        })
+        name.map_or(Ok(()), |name| scene.fail("13", Some(node), format!("the prompt contains the topic name {name:?}")))
     }
 
     /// Notes what the reviewer really answered, to compare it with recorded reviews.
@@ -69,7 +67,7 @@ impl Checks {
         if self.reviews_of(record.incident).any(|outcome| *outcome == review.answer) {
             return Ok(());
         }
-        scene.fail("4", Some(record.written_by), || "a review is recorded that no reviewer gave".to_owned())
+        scene.fail("4", Some(record.written_by), "a review is recorded that no reviewer gave".to_owned())
     }
 
     pub(super) fn check_decision(
@@ -84,10 +82,10 @@ impl Checks {
         let node = Some(record.written_by);
         self.count_check("14");
         let (Some(plan), Some(_), Some(_)) = (&decision.plan, decision.plan_digest, record.incident) else {
-            return scene.fail("14", node, || "a change to Kafka without a plan or an incident".to_owned());
+            return scene.fail("14", node, "a change to Kafka without a plan or an incident".to_owned());
         };
         if decision.snapshot.reports.is_empty() || decision.review.is_none() {
-            scene.fail("14", node, || "a change to Kafka without evidence or without a review outcome".to_owned())?;
+            scene.fail("14", node, "a change to Kafka without evidence or without a review outcome".to_owned())?;
         }
         self.check_permission(scene, record, decision, plan)?;
         self.check_new_leaders_in_sync(scene, record.written_by, &decision.snapshot, plan)?;
@@ -103,14 +101,16 @@ impl Checks {
     fn check_replay(&mut self, scene: Scene<'_>, record: &Record, decision: &Decision) -> Result<(), Violation> {
         self.count_check("1");
         let Some(policy) = self.policies.get(&record.policy) else {
-            return scene.fail("1", Some(record.written_by), || {
-                "the decision uses a policy that was never recorded".to_owned()
-            });
+            return scene.fail(
+                "1",
+                Some(record.written_by),
+                "the decision uses a policy that was never recorded".to_owned(),
+            );
         };
         match replay(decision, policy) {
             ReplayResult::Same => Ok(()),
             ReplayResult::Differs { what } => {
-                scene.fail("1", Some(record.written_by), || format!("a replay of the decision differs: {what}"))
+                scene.fail("1", Some(record.written_by), format!("a replay of the decision differs: {what}"))
             }
         }
     }
@@ -138,14 +138,14 @@ impl Checks {
         let node = Some(record.written_by);
         self.count_check("3");
         if !matches!(decision.ruling, Some(Ruling::Allowed | Ruling::NeedsApproval { .. })) {
-            scene.fail("3", node, || format!("acts although the guard answered {:?}", decision.ruling))?;
+            scene.fail("3", node, format!("acts although the guard answered {:?}", decision.ruling))?;
         }
         self.count_check("S6");
         if let Origin::Change { change, .. } = &plan.origin {
             let known = self.changes.get(change);
             let (needed, have) = known.map_or((u8::MAX, 0), |known| (known.approvals_needed, known.approvals.len()));
             if have < usize::from(needed) {
-                scene.fail("S6", node, || format!("{change} runs with {have} of {needed} approvals"))?;
+                scene.fail("S6", node, format!("{change} runs with {have} of {needed} approvals"))?;
             }
         }
         let digest = decision.plan_digest.unwrap_or_default();
@@ -158,7 +158,7 @@ impl Checks {
             Some(Ruling::Held(_)) | None => true,
         };
         if !allowed {
-            let what = || format!("{} runs with {have} approval(s), ruling {:?}", digest.short(), decision.ruling);
+            let what = format!("{} runs with {have} approval(s), ruling {:?}", digest.short(), decision.ruling);
             scene.fail("S6", node, what)?;
         }
         self.count_check("4");
@@ -176,7 +176,7 @@ impl Checks {
             Some(ReviewOutcome::Proceed(_)) | None => false,
         };
         if invalid {
-            scene.fail("4", node, || format!("acts on a review that was not given: {:?}", decision.review))?;
+            scene.fail("4", node, format!("acts on a review that was not given: {:?}", decision.review))?;
         }
         self.check_pause_and_topology_age(scene, record, &decision.snapshot)
     }
@@ -190,10 +190,10 @@ impl Checks {
         let node = Some(record.written_by);
         self.count_check("S4");
         if snapshot.constraints.paused || self.paused.is_some_and(|since| since < record.at) {
-            scene.fail("S4", node, || "an intent is decided while automation is paused".to_owned())?;
+            scene.fail("S4", node, "an intent is decided while automation is paused".to_owned())?;
         }
         if scene.policy.limits.topology_age_max < snapshot.topology_age {
-            let what = || format!("acts on a topology that is {:?} old", snapshot.topology_age);
+            let what = format!("acts on a topology that is {:?} old", snapshot.topology_age);
             scene.fail("S4", node, what)?;
         }
         Ok(())
@@ -209,10 +209,10 @@ impl Checks {
         self.count_check("S4");
         let votes = unreachable_votes(scene, snapshot, broker);
         if votes < 2 {
-            scene.fail("S4", Some(node), || format!("acts on {broker} with {votes} recent unreachable vote(s)"))?;
+            scene.fail("S4", Some(node), format!("acts on {broker} with {votes} recent unreachable vote(s)"))?;
         }
         if self.is_in_maintenance(broker, snapshot.taken_at) {
-            scene.fail("S4", Some(node), || format!("acts on {broker}, which is in maintenance"))?;
+            scene.fail("S4", Some(node), format!("acts on {broker}, which is in maintenance"))?;
         }
         // If all nodes have been healthy for long enough, each vote must match a report that its node really sent.
         if scene.machines.values().all(super::Machine::is_healthy)
@@ -223,9 +223,11 @@ impl Checks {
             };
             let reporters = scene.machines.keys().filter(|node| recent(node)).count();
             if reporters < 2 {
-                scene.fail("S4", Some(node), || {
-                    format!("acts on {broker}, which {reporters} node(s) reported as unreachable")
-                })?;
+                scene.fail(
+                    "S4",
+                    Some(node),
+                    format!("acts on {broker}, which {reporters} node(s) reported as unreachable"),
+                )?;
             }
         }
         Ok(())
@@ -260,7 +262,7 @@ impl Checks {
         // A whole rack may have slightly more brokers than the share allows.
         let limit = if racks.len() == 1 { share.div_ceil(1000) } else { share / 1000 };
         if limit.max(1) < unreachable.len() {
-            return scene.fail("5", Some(node), || format!("acts while {} brokers are unreachable", unreachable.len()));
+            return scene.fail("5", Some(node), format!("acts while {} brokers are unreachable", unreachable.len()));
         }
         Ok(())
     }
@@ -277,7 +279,7 @@ impl Checks {
         let is_healthy =
             faults.is_quiet_for(broker, now, AFTEREFFECTS_MAX) || faults.had_only_blip(broker, now, AFTEREFFECTS_MAX);
         if is_healthy && scene.kafka.truth().is_operational(broker) {
-            let what = || format!("acts on {broker}, which has been healthy for {AFTEREFFECTS_MAX:?}");
+            let what = format!("acts on {broker}, which has been healthy for {AFTEREFFECTS_MAX:?}");
             scene.fail("5", Some(node), what)?;
         }
         Ok(())
@@ -307,7 +309,7 @@ impl Checks {
                 from.sort_unstable();
                 to.sort_unstable();
                 if !is_eligible || from != to {
-                    let what = || format!("moves {id} to {target:?}, which must not become its leader");
+                    let what = format!("moves {id} to {target:?}, which must not become its leader");
                     scene.fail("7", Some(node), what)?;
                 }
             }

@@ -101,10 +101,7 @@ mod tests {
     fn killed() -> DetectionTracker {
         let mut tracker = DetectionTracker::default();
         let deadlines = finding_deadlines(FaultKind::Kill);
-        tracker.on_fault_started(
-            BROKER,
-            ExpectedFinding { started_at: Timestamp(0), deadlines, learned_timeout: Duration::ZERO, local_health: 0 },
-        );
+        tracker.on_fault_started(BROKER, ExpectedFinding::new(Timestamp(0), deadlines, Duration::ZERO));
         tracker
     }
 
@@ -155,10 +152,7 @@ mod tests {
         let mut tracker = killed();
         tracker.on_fault_ended(BROKER, after(1000));
         let deadlines = finding_deadlines(FaultKind::Stop);
-        tracker.on_fault_started(
-            BROKER,
-            ExpectedFinding { started_at: after(2000), deadlines, learned_timeout: Duration::ZERO, local_health: 0 },
-        );
+        tracker.on_fault_started(BROKER, ExpectedFinding::new(after(2000), deadlines, Duration::ZERO));
         tracker.forget(BROKER);
         tracker.on_fault_ended(BROKER, after(60_000));
         assert_eq!(tracker.stats, DetectionStats::default());
@@ -168,10 +162,7 @@ mod tests {
     fn lag_finding_is_not_expected_once_the_broker_is_fenced() {
         let mut tracker = DetectionTracker::default();
         let deadlines = finding_deadlines(FaultKind::DiskFreeze);
-        tracker.on_fault_started(
-            BROKER,
-            ExpectedFinding { started_at: Timestamp(0), deadlines, learned_timeout: Duration::ZERO, local_health: 0 },
-        );
+        tracker.on_fault_started(BROKER, ExpectedFinding::new(Timestamp(0), deadlines, Duration::ZERO));
         tracker.retain_active(|_| false);
         tracker.on_fault_ended(BROKER, after(60_000));
         assert_eq!(tracker.stats, DetectionStats::default());

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::kafka::protocol::{CallId, ElectionKind, Reassignment, ReplicationFactorChange, Request};
-use tanist_core::control::event::OperationId;
+use tanist_core::control::event::{CommittedRecord, OperationId};
 use tanist_core::decide::policy::Mode;
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, NodeId, Term};
@@ -36,12 +36,7 @@ const SENT_WRITES_MAX: usize = 256;
 impl Checks {
     /// Updates what a node may send. Only the leader that wrote a record gets its permits, at the time of its own
     /// commit.
-    pub(super) fn update_permits(
-        &mut self,
-        scene: Scene<'_>,
-        node: NodeId,
-        kept: &tanist_core::control::event::CommittedRecord,
-    ) {
+    pub(super) fn update_permits(&mut self, scene: Scene<'_>, node: NodeId, kept: &CommittedRecord) {
         let until = |span: Duration| {
             let own = scene.machines.get(&node).map_or(span, |machine| machine.clock.world_duration(span));
             scene.now.plus(own).plus(TIMER_SLACK)
@@ -83,12 +78,14 @@ impl Checks {
         &mut self,
         scene: Scene<'_>,
         node: NodeId,
-        wanted: (OperationId, &Step, Term, Duration),
+        operation: OperationId,
+        step: &Step,
+        term: Term,
+        within: Duration,
     ) -> Result<(), Violation> {
-        let (operation, step, term, within) = wanted;
         self.count_check("11");
         if self.mode(scene) == Mode::Observe {
-            scene.fail("11", Some(node), || "tries to change Kafka in observe mode".to_owned())?;
+            scene.fail("11", Some(node), "tries to change Kafka in observe mode".to_owned())?;
         }
         self.count_check("2");
         self.count_check("3");
@@ -96,21 +93,24 @@ impl Checks {
         let permits = self.permits.entry(node).or_default();
         let permit = permits.iter_mut().find(|permit| permit.term == term && permit.plan.steps.contains(step));
         let Some(permit) = permit else {
-            return scene
-                .fail("2", Some(node), || format!("{} of term {term} has no committed intent", step.action.name()));
+            return scene.fail(
+                "2",
+                Some(node),
+                format!("{} of term {term} has no committed intent", step.action.name()),
+            );
         };
         let left = scene.machines.get(&node).map_or(within, |machine| machine.clock.world_duration(within));
         if permit.until < scene.now.plus(left) {
-            scene.fail("2", Some(node), || format!("a step may be sent for {within:?}, longer than its lease"))?;
+            scene.fail("2", Some(node), format!("a step may be sent for {within:?}, longer than its lease"))?;
         }
-        step_order_violation(permit, step).map_or(Ok(()), |(number, what)| scene.fail(number, Some(node), || what))?;
+        step_order_violation(permit, step).map_or(Ok(()), |(number, what)| scene.fail(number, Some(node), what))?;
         let again = !permit.applied.insert(step.number);
         permit.confirmed = false;
         let (record, short) = (permit.record, permit.digest.short());
         self.operations.insert((node, operation), (record, step.number, scene.now));
         self.count_check("S2");
         if again {
-            scene.fail("S2", Some(node), || format!("step {} of {short} is sent a second time", step.number))?;
+            scene.fail("S2", Some(node), format!("step {} of {short} is sent a second time", step.number))?;
         }
         self.check_not_paused(scene, node)
     }
@@ -138,13 +138,8 @@ impl Checks {
     /// `PAUSE_FILE_DELAY_MAX` after it was created.
     fn check_not_paused(&mut self, scene: Scene<'_>, node: NodeId) -> Result<(), Violation> {
         self.count_check("S4");
-        let state = scene
-            .machines
-            .get(&node)
-            .and_then(|machine| machine.process.as_ref())
-            .map(|process| process.controller.state());
-        if state.is_some_and(|state| state.operator_pause.is_some()) {
-            scene.fail("S4", Some(node), || "acts while automation is paused".to_owned())?;
+        if scene.state_of(node).is_some_and(|state| state.operator_pause.is_some()) {
+            scene.fail("S4", Some(node), "acts while automation is paused".to_owned())?;
         }
         self.count_check("6");
         for (at, since) in &scene.fault_history.pause_files {
@@ -154,7 +149,7 @@ impl Checks {
                     && scene.machines.get(at).is_some_and(Machine::is_healthy)
                     && PAUSE_FILE_DELAY_MAX <= scene.now.since(scene.fault_history.trio_changed_at));
             if known && has_received {
-                scene.fail("6", Some(node), || format!("acts although {at} has a pause file"))?;
+                scene.fail("6", Some(node), format!("acts although {at} has a pause file"))?;
             }
         }
         Ok(())
@@ -169,7 +164,7 @@ impl Checks {
     ) -> Result<(), Violation> {
         self.count_check("11");
         if self.mode(scene) == Mode::Observe {
-            scene.fail("11", Some(node), || "changes Kafka in observe mode".to_owned())?;
+            scene.fail("11", Some(node), "changes Kafka in observe mode".to_owned())?;
         }
         let settings_of = match request {
             Request::AlterSettings(settings) => settings.keys().find_map(|owner| match owner {
@@ -182,23 +177,23 @@ impl Checks {
         self.check_not_resent(scene, written)?;
         self.count_check("7");
         if let Request::ElectLeaders { kind: ElectionKind::Unclean, .. } = request {
-            scene.fail("7", Some(node), || "asks for an unclean election".to_owned())?;
+            scene.fail("7", Some(node), "asks for an unclean election".to_owned())?;
         }
         let known = self.operations.get(&(node, operation_id)).copied();
         let permits = self.permits.get(&node);
         let permit = known.and_then(|(record, ..)| permits?.iter().find(|permit| permit.record == record)).cloned();
         self.count_check("S2");
         let Some((permit, (_, step, since))) = permit.zip(known) else {
-            return scene.fail("S2", Some(node), || "changes Kafka without a committed intent".to_owned());
+            return scene.fail("S2", Some(node), "changes Kafka without a committed intent".to_owned());
         };
         self.count_check("S1");
         if permit.until < scene.now {
             let late = scene.now.since(permit.until);
-            scene.fail("S1", Some(node), || format!("sends {late:?} after its lease expired"))?;
+            scene.fail("S1", Some(node), format!("sends {late:?} after its lease expired"))?;
         }
         let newer = self.leading.iter().find(|(other, term)| **other != node && permit.term < **term);
         if let Some((other, term)) = newer {
-            let what = || format!("sends in term {} while {other} leads term {term}", permit.term);
+            let what = format!("sends in term {} while {other} leads term {term}", permit.term);
             scene.fail("S1", Some(node), what)?;
         }
         self.check_request(scene, node, SentRequest { request, permit: &permit, step, step_started_at: since })
@@ -215,7 +210,7 @@ impl Checks {
             self.sent_writes.pop_front();
         }
         if again {
-            let what = || format!("repeats a {} that may already have changed Kafka", written.kind);
+            let what = format!("repeats a {} that may already have changed Kafka", written.kind);
             return scene.fail("10", Some(written.node), what);
         }
         Ok(())
@@ -230,7 +225,7 @@ impl Checks {
         };
         self.count_check("9");
         if let Some(other) = self.open_intents.keys().next() {
-            let what = || format!("{} starts while {} is running", digest.short(), other.short());
+            let what = format!("{} starts while {} is running", digest.short(), other.short());
             scene.fail("9", Some(record.written_by), what)?;
         }
         self.open_intents.insert(digest, scene.now);

@@ -10,6 +10,7 @@ use crate::kafka::fault::{AffectedListeners, FaultKind, Listener};
 use crate::node::Machine;
 use tanist_model::finding::FindingKind;
 use tanist_model::finding::FindingKind as K;
+use tanist_model::time::Timestamp;
 
 use super::{ExpectedFinding, Scene};
 
@@ -20,9 +21,6 @@ pub(crate) struct FindingDeadline {
     pub(crate) within: Duration,
     pub(crate) detected_by: DetectedBy,
 }
-
-/// The expected findings, and how much the broker's own pauses have extended its timeout.
-pub(crate) type FindingDeadlines = (&'static [FindingDeadline], Duration);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DetectedBy {
@@ -51,6 +49,10 @@ impl FindingDeadline {
 }
 
 impl ExpectedFinding {
+    pub(crate) fn new(started_at: Timestamp, deadlines: &'static [FindingDeadline], learned_timeout: Duration) -> Self {
+        Self { started_at, deadlines, learned_timeout, local_health: 0 }
+    }
+
     pub(super) fn update_local_health(&mut self, local_health: TrioLocalHealth) {
         self.local_health = self.local_health.max(local_health.highest);
     }

@@ -10,7 +10,7 @@ use tanist_model::time::Timestamp;
 use tanist_model::topology::BrokerState;
 
 use super::expected_findings::TrioLocalHealth;
-use super::{AFTEREFFECTS_MAX, Checks, ExpectedFinding, FindingDeadlines, Scene, Violation};
+use super::{AFTEREFFECTS_MAX, Checks, ExpectedFinding, Scene, Violation};
 
 /// An open plan must have an outcome after this time.
 const INTENT_OPEN_MAX: Duration = Duration::from_secs(60);
@@ -46,24 +46,14 @@ fn is_broker_healthy(scene: Scene<'_>, broker: BrokerId) -> bool {
 }
 
 impl Checks {
-    /// Starts to expect a finding. `learned_timeout` is how much the broker's own pauses have extended its timeout.
-    pub(crate) fn expect_finding(
-        &mut self,
-        broker: BrokerId,
-        began: Timestamp,
-        (deadlines, learned_timeout): FindingDeadlines,
-    ) {
-        self.expected_findings
-            .insert(broker, ExpectedFinding { started_at: began, deadlines, learned_timeout, local_health: 0 });
+    pub(crate) fn expect_finding(&mut self, broker: BrokerId, expected: ExpectedFinding) {
+        self.expected_findings.insert(broker, expected);
     }
 
-    /// Notes the start of a fault for the statistics. `deadlines` is `None` if the fault cannot be detected.
-    pub(crate) fn on_fault_started(&mut self, broker: BrokerId, began: Timestamp, deadlines: Option<FindingDeadlines>) {
-        match deadlines {
-            Some((deadlines, learned_timeout)) => self.detection.on_fault_started(
-                broker,
-                ExpectedFinding { started_at: began, deadlines, learned_timeout, local_health: 0 },
-            ),
+    /// Notes the start of a fault for the statistics. `expected` is `None` if the fault cannot be detected.
+    pub(crate) fn on_fault_started(&mut self, broker: BrokerId, expected: Option<ExpectedFinding>) {
+        match expected {
+            Some(expected) => self.detection.on_fault_started(broker, expected),
             None => self.detection.forget(broker),
         }
     }
@@ -123,7 +113,7 @@ impl Checks {
         });
         let Some((broker, deadline, within)) = late else { return Ok(()) };
         let names = || deadline.kinds.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or ");
-        scene.fail("L2", None, || format!("{broker} was not reported as {} within {:?}", names(), within))
+        scene.fail("L2", None, format!("{broker} was not reported as {} within {:?}", names(), within))
     }
 
     /// Updates the local health scores, and drops findings that have no deadline any more.
@@ -159,7 +149,7 @@ impl Checks {
         if !self.quorum_healthy_for(scene, open_max(digest)) {
             return Ok(());
         }
-        let what = || format!("{} has been open for {:?}", digest.short(), scene.now.since(*since));
+        let what = format!("{} has been open for {:?}", digest.short(), scene.now.since(*since));
         scene.fail("L4", None, what)
     }
 
@@ -171,7 +161,7 @@ impl Checks {
             self.losses_reported = found;
             let newest = lost.last().map(|loss| format!("acknowledged acks=all records are lost: {loss:?}"));
             let newest = newest.or_else(|| unread.last().map(ToString::to_string));
-            return scene.fail("S3", None, || newest.unwrap_or_default());
+            return scene.fail("S3", None, newest.unwrap_or_default());
         }
         Ok(())
     }
@@ -195,9 +185,11 @@ impl Checks {
         *count = count.saturating_add(1);
         let (count, most) = (*count, most.saturating_mul(faults));
         if most < count {
-            return scene.fail("L6", None, || {
-                format!("incident {incident} moved {partition} {count} times, but at most {most} are allowed")
-            });
+            return scene.fail(
+                "L6",
+                None,
+                format!("incident {incident} moved {partition} {count} times, but at most {most} are allowed"),
+            );
         }
         Ok(())
     }
@@ -212,7 +204,7 @@ impl Checks {
     /// Returns a plan, incident or change that is still open although everything has been healthy for a while.
     pub(crate) fn unfinished(&self, scene: Scene<'_>) -> Option<Violation> {
         let open = self.open_intents.iter().next().and_then(|(digest, since)| {
-            scene.violation("L4", || format!("{} has been open for {:?}", digest.short(), scene.now.since(*since)))
+            scene.violation("L4", format!("{} has been open for {:?}", digest.short(), scene.now.since(*since)))
         });
         if open.is_some() {
             return open;
@@ -220,12 +212,11 @@ impl Checks {
         let core = scene.reachable_nodes();
         let leader =
             self.leading.iter().filter(|(id, _)| core.contains(id)).max_by_key(|(_, term)| **term).map(|(id, _)| id);
-        let process = leader.and_then(|id| scene.machines.get(id)).and_then(|machine| machine.process.as_ref());
-        let Some(process) = process else { return scene.violation("L1", || "no Tanist node leads".to_owned()) };
-        let state = process.controller.state();
+        let Some(state) = leader.and_then(|id| scene.state_of(*id)) else {
+            return scene.violation("L1", "no Tanist node leads".to_owned());
+        };
         let incident = state.incidents.iter().next().and_then(|(id, incident)| {
-            let what =
-                || format!("incident {id} ({} of {}) stays open", incident.finding.kind, incident.finding.broker);
+            let what = format!("incident {id} ({} of {}) stays open", incident.finding.kind, incident.finding.broker);
             scene.violation("L3", what)
         });
         incident.or_else(|| Self::unfinished_change(scene, state))

@@ -51,7 +51,7 @@ impl Checks {
                 self.check_leaders_follow_metadata(scene, node, sent)
             }
             Request::AlterSettings(_) | Request::CreatePartitions { .. } | Request::CreateTopic { .. } => {
-                scene.fail("S2", Some(node), || "changes a topic or settings, which nobody has requested".to_owned())
+                scene.fail("S2", Some(node), "changes a topic or settings, which nobody has requested".to_owned())
             }
             _ => Ok(()),
         }
@@ -70,7 +70,7 @@ impl Checks {
             return self.check_replicas_kept(scene, node, sent, change);
         }
         let short = sent.permit.digest.short();
-        scene.fail("S2", Some(node), || format!("sends a request that step {} of {short} does not name", sent.step))
+        scene.fail("S2", Some(node), format!("sends a request that step {} of {short} does not name", sent.step))
     }
 
     /// Checks that new leaders are in sync. The actuator checks this again before the write. If the ISR is empty,
@@ -87,7 +87,7 @@ impl Checks {
         let all = new_leaders(sent.request, step);
         let lagging = all.into_iter().find(|(id, target)| !truth.was_in_sync(*id, *target, sent.step_started_at));
         lagging.map_or(Ok(()), |(id, target)| {
-            scene.fail("7", Some(node), || format!("makes {target} the leader of {id}, but it is not in sync"))
+            scene.fail("7", Some(node), format!("makes {target} the leader of {id}, but it is not in sync"))
         })
     }
 
@@ -127,9 +127,8 @@ impl Checks {
         let bad =
             new_leaders(sent.request, step).into_iter().find(|(_, target)| is_lagging(*target) && was_known(*target));
         bad.map_or(Ok(()), |(id, target)| {
-            let what = || {
-                format!("makes {target} the leader of {id}, but it has not read the metadata log for {data_age_max:?}")
-            };
+            let what =
+                format!("makes {target} the leader of {id}, but it has not read the metadata log for {data_age_max:?}");
             scene.fail("7", Some(node), what)
         })
     }
@@ -162,11 +161,11 @@ impl Checks {
                 _ => false,
             };
             if !is_right {
-                scene.fail("8", Some(node), || format!("may drop {broker} from the replicas of {id}: {lists:?}"))?;
+                scene.fail("8", Some(node), format!("may drop {broker} from the replicas of {id}: {lists:?}"))?;
             }
             let needs_broker = truth.isr(id).zip(truth.min_isr(id)).is_some_and(|(isr, min_isr)| isr.len() <= min_isr);
             if truth.leader(id) != Some(broker) && needs_broker && would_stay_active(scene, broker) {
-                let what = || format!("takes {broker}, which is healthy, out of the ISR of {id}, which needs it");
+                let what = format!("takes {broker}, which is healthy, out of the ISR of {id}, which needs it");
                 scene.fail("8", Some(node), what)?;
             }
         }
@@ -185,7 +184,7 @@ impl Checks {
         self.count_check("8");
         if !permit.plan.steps.iter().any(|step| step.action == Action::Unregister { broker }) {
             let short = permit.digest.short();
-            scene.fail("8", Some(node), || format!("unregisters {broker}, which plan {short} does not name"))?;
+            scene.fail("8", Some(node), format!("unregisters {broker}, which plan {short} does not name"))?;
         }
         check_min_isr_kept(scene, node, broker, "unregisters")
     }
@@ -203,7 +202,7 @@ fn check_min_isr_kept(scene: Scene<'_>, node: NodeId, broker: BrokerId, does: &s
         isr.contains(&broker) && isr.len() <= min_isr
     });
     let what = |id| format!("{does} {broker}, which is healthy; {id} then has too few in-sync replicas");
-    short.map_or(Ok(()), |id| scene.fail("8", Some(node), || what(id)))
+    short.map_or(Ok(()), |id| scene.fail("8", Some(node), what(id)))
 }
 
 /// Returns whether Kafka would keep the broker active: it runs, and it has read the metadata log for so long that
@@ -351,11 +350,6 @@ mod tests {
             self.denied(Action::Unregister { broker: planned }, &Request::UnregisterBroker(ONE), self.now)
         }
 
-        /// Returns the invariant that the unregistration of broker 1 violates.
-        fn taken_out(&self) -> Option<&'static str> {
-            self.unregistered(ONE)
-        }
-
         /// Returns the invariant that a request violates if it takes broker 1 out of the ISR with these lists.
         fn removed(&self, lists: &[&[i32]]) -> Option<&'static str> {
             let partition = self.kafka.truth().partitions().next().unwrap();
@@ -395,24 +389,24 @@ mod tests {
     fn unregistering_a_healthy_broker_that_min_isr_needs_is_a_violation() {
         let (fine, wrong) = (None, Some("8"));
         let mut cluster = TestCluster::new();
-        assert_eq!(cluster.taken_out(), fine, "three replicas are in sync");
+        assert_eq!(cluster.unregistered(ONE), fine, "three replicas are in sync");
         cluster.strike("kill b3", 15);
-        assert_eq!(cluster.taken_out(), wrong, "one in-sync replica would be left, two are required");
+        assert_eq!(cluster.unregistered(ONE), wrong, "one in-sync replica would be left, two are required");
         cluster.strike("kill b2", 15);
-        assert_eq!(cluster.taken_out(), wrong, "too few replicas are in sync already");
+        assert_eq!(cluster.unregistered(ONE), wrong, "too few replicas are in sync already");
         cluster.strike("client-cut b1", 1);
-        assert_eq!(cluster.taken_out(), wrong, "only clients cannot reach it");
+        assert_eq!(cluster.unregistered(ONE), wrong, "only clients cannot reach it");
         cluster.strike("stop b1", 1);
-        assert_eq!(cluster.taken_out(), fine, "Kafka would fence it too");
+        assert_eq!(cluster.unregistered(ONE), fine, "Kafka would fence it too");
         cluster.heal("stop b1", 5);
-        assert_eq!(cluster.taken_out(), fine, "a node may still think that it lags");
+        assert_eq!(cluster.unregistered(ONE), fine, "a node may still think that it lags");
         cluster.run(10);
-        assert_eq!(cluster.taken_out(), wrong, "all data about it must be new by now");
+        assert_eq!(cluster.unregistered(ONE), wrong, "all data about it must be new by now");
         cluster.troubles.trio_changed_at = cluster.now;
-        assert_eq!(cluster.taken_out(), fine, "a slow node may still act on old data");
+        assert_eq!(cluster.unregistered(ONE), fine, "a slow node may still act on old data");
         cluster.run(12);
         cluster.troubles.trio_changed_at = cluster.now;
-        assert_eq!(cluster.taken_out(), wrong, "old data is no excuse after a while");
+        assert_eq!(cluster.unregistered(ONE), wrong, "old data is no excuse after a while");
     }
 
     #[test]

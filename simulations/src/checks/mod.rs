@@ -21,6 +21,7 @@ use std::fmt;
 use std::time::Duration;
 
 use tanist_core::control::event::OperationId;
+use tanist_core::control::state::State;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_model::chain::ChainHead;
 use tanist_model::change::ChangeId;
@@ -37,7 +38,7 @@ use super::node::Machine;
 use super::process_input::CheckEvent;
 pub use detection::DetectionStats;
 use detection::DetectionTracker;
-pub(crate) use expected_findings::{FindingDeadline, FindingDeadlines, finding_deadlines};
+pub(crate) use expected_findings::{FindingDeadline, finding_deadlines};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
@@ -117,13 +118,22 @@ pub(crate) struct Scene<'a> {
     pub(crate) muted: Option<&'a str>,
 }
 
-impl Scene<'_> {
+impl<'a> Scene<'a> {
     pub(crate) fn trio_healthy_for(&self, span: Duration) -> bool {
         self.is_trio_healthy() && span <= self.now.since(self.fault_history.trio_changed_at)
     }
 
     fn is_trio_healthy(&self) -> bool {
         self.net.all_healthy() && self.machines.values().all(Machine::is_healthy)
+    }
+
+    /// Returns the replicated state of a node whose process runs.
+    fn state_of(&self, node: NodeId) -> Option<&'a State> {
+        Some(self.machines.get(&node)?.process.as_ref()?.controller.state())
+    }
+
+    pub(crate) fn node_ids(&self) -> Vec<NodeId> {
+        self.machines.keys().copied().collect()
     }
 }
 
@@ -199,7 +209,7 @@ impl SendPermit {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Checks {
     leader_of_term: BTreeMap<Term, NodeId>,
     leading: BTreeMap<NodeId, Term>,
@@ -209,7 +219,7 @@ pub(crate) struct Checks {
     sent_writes: VecDeque<execution::SentWrite>,
     /// Hashes of all records. The fields below hold the state that follows from them.
     chain: BTreeMap<RecordIndex, Digest>,
-    head: ChainHead,
+    head: Option<ChainHead>,
     log_started: Option<(Timestamp, LogTime)>,
     newest_at: LogTime,
     policies: BTreeMap<Digest, Policy>,
@@ -244,53 +254,13 @@ pub(crate) struct Checks {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct ExpectedFinding {
+pub(crate) struct ExpectedFinding {
     started_at: Timestamp,
     deadlines: &'static [FindingDeadline],
     /// How much the broker's own pauses had extended its timeout.
     learned_timeout: Duration,
     /// The worst local health score in the trio since the fault began.
     local_health: u8,
-}
-
-impl Default for Checks {
-    fn default() -> Self {
-        Self {
-            leader_of_term: BTreeMap::new(),
-            leading: BTreeMap::new(),
-            permits: BTreeMap::new(),
-            operations: BTreeMap::new(),
-            sent_writes: VecDeque::new(),
-            chain: BTreeMap::new(),
-            head: ChainHead::GENESIS,
-            log_started: None,
-            newest_at: LogTime(0),
-            policies: BTreeMap::new(),
-            mode: None,
-            paused: None,
-            maintenance: BTreeMap::new(),
-            cool_downs: BTreeMap::new(),
-            pending_undos: BTreeMap::new(),
-            decided_by: BTreeMap::new(),
-            alerts: alerts::AlertChecks::default(),
-            unreachable_reports: BTreeMap::new(),
-            reviews: BTreeMap::new(),
-            open_intents: BTreeMap::new(),
-            approvals: BTreeMap::new(),
-            changes: BTreeMap::new(),
-            plans: BTreeMap::new(),
-            move_counts: BTreeMap::new(),
-            incident_faults: BTreeMap::new(),
-            expected_findings: BTreeMap::new(),
-            detection: DetectionTracker::default(),
-            trio_health: TrioHealth::default(),
-            schedule: schedule::CheckSchedule::default(),
-            losses_reported: 0,
-            removed_replicas_checked: 0,
-            reassigned_by_others: BTreeSet::new(),
-            check_counts: BTreeMap::new(),
-        }
-    }
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -312,7 +282,7 @@ impl Checks {
                 self.on_record(scene, node, kept)
             }
             CheckEvent::StepStarted { operation, step, term, within } => {
-                self.on_step_started(scene, node, (*operation, step, *term, *within))
+                self.on_step_started(scene, node, *operation, step, *term, *within)
             }
             CheckEvent::ChangeRequestSent { operation: operation_id, call, request } => {
                 self.on_change_request(scene, node, *operation_id, (*call, request))
@@ -353,20 +323,15 @@ const BLIP_MAX: Duration = Duration::from_millis(8);
 
 impl Scene<'_> {
     /// Reports a violation unless the check is muted.
-    pub(super) fn fail(
-        self,
-        number: &'static str,
-        node: Option<NodeId>,
-        what: impl FnOnce() -> String,
-    ) -> Result<(), Violation> {
+    pub(super) fn fail(self, number: &'static str, node: Option<NodeId>, description: String) -> Result<(), Violation> {
         if self.muted == Some(number) {
             return Ok(());
         }
-        Err(Violation { invariant: number, at: self.now, node, description: what() })
+        Err(Violation { invariant: number, at: self.now, node, description })
     }
 
     /// Like [`Scene::fail`], for checks at the end of a simulation.
-    pub(crate) fn violation(self, number: &'static str, what: impl FnOnce() -> String) -> Option<Violation> {
-        self.fail(number, None, what).err()
+    pub(crate) fn violation(self, number: &'static str, description: String) -> Option<Violation> {
+        self.fail(number, None, description).err()
     }
 }

@@ -44,10 +44,7 @@ impl CheckSchedule {
     }
 
     fn has_applied_more(&mut self, scene: Scene<'_>, node: NodeId) -> bool {
-        let Some(process) = scene.machines.get(&node).and_then(|machine| machine.process.as_ref()) else {
-            return false;
-        };
-        let applied = process.controller.state().applied;
+        let Some(applied) = scene.state_of(node).map(|state| state.applied) else { return false };
         self.applied.insert(node, applied) != Some(applied)
     }
 }
@@ -88,12 +85,6 @@ impl Checks {
         self.count_check("S10");
         self.forget_fenced_brokers(scene);
         Ok(())
-    }
-}
-
-impl Scene<'_> {
-    pub(crate) fn node_ids(&self) -> Vec<NodeId> {
-        self.machines.keys().copied().collect()
     }
 }
 

@@ -60,7 +60,7 @@ impl Checks {
                 let first = *self.leader_of_term.entry(term).or_insert(node);
                 self.leading.insert(node, term);
                 if first != node {
-                    return scene.fail("S1", Some(node), || format!("leads term {term}, but {first} already leads it"));
+                    return scene.fail("S1", Some(node), format!("leads term {term}, but {first} already leads it"));
                 }
             }
             NodeRole::Follower { .. } | NodeRole::Leaderless(_) => {
@@ -81,7 +81,7 @@ impl Checks {
         let known = self.chain.get(&kept.head.index).copied();
         match known {
             Some(hash) if hash != kept.head.hash => {
-                let what = || format!("record {} differs from the same record on another node", kept.head.index);
+                let what = format!("record {} differs from the same record on another node", kept.head.index);
                 scene.fail("S7", Some(node), what).map(|()| false)
             }
             Some(_) => Ok(false),
@@ -94,11 +94,7 @@ impl Checks {
 
     /// Compares the replicated state of these nodes with all nodes that have applied equally much.
     pub(super) fn compare_states(&mut self, scene: Scene<'_>, nodes: &[NodeId]) -> Result<(), Violation> {
-        let running: Vec<_> = scene
-            .machines
-            .iter()
-            .filter_map(|(id, machine)| Some((*id, machine.process.as_ref()?.controller.state())))
-            .collect();
+        let running: Vec<_> = scene.machines.keys().filter_map(|id| Some((*id, scene.state_of(*id)?))).collect();
         for (place, (one, this)) in running.iter().enumerate() {
             for (other, that) in running.iter().skip(place.saturating_add(1)) {
                 let asked = nodes.contains(one) || nodes.contains(other);
@@ -108,7 +104,7 @@ impl Checks {
                 self.count_check("S7");
                 if this != that {
                     let what =
-                        || format!("{one} and {other} have both applied {} but have different states", this.applied);
+                        format!("{one} and {other} have both applied {} but have different states", this.applied);
                     return scene.fail("S7", Some(*other), what);
                 }
             }
@@ -133,7 +129,7 @@ impl Checks {
                 ("waiting inputs", machine.pending_inputs.len(), self.pending_inputs_max(scene, machine, brokers)),
             ]);
             if let Some((what, count, most)) = sizes.into_iter().find(|(_, count, most)| most < count) {
-                return scene.fail("S8", Some(*id), || format!("{count} {what}, but at most {most} are allowed"));
+                return scene.fail("S8", Some(*id), format!("{count} {what}, but at most {most} are allowed"));
             }
         }
         Ok(())
@@ -162,23 +158,21 @@ impl Checks {
             let core = scene.reachable_nodes();
             (scene.is_quorum_healthy(&core), self.leading.keys().filter(|id| core.contains(id)).count())
         };
-        self.trio_health.healthy_since =
-            if healthy { Some(self.trio_health.healthy_since.unwrap_or(now)) } else { None };
-        let led = 0 < leaders;
-        self.trio_health.leaderless_since =
-            if led { None } else { Some(self.trio_health.leaderless_since.unwrap_or(now)) };
-        self.trio_health.led_twice_since =
-            if healthy && 1 < leaders { Some(self.trio_health.led_twice_since.unwrap_or(now)) } else { None };
-        if self.trio_health.led_twice_since.is_some_and(|since| TWO_LEADERS_MAX < now.since(since)) {
-            scene.fail("S1", None, || format!("two nodes have acted as leader for more than {TWO_LEADERS_MAX:?}"))?;
+        let health = &mut self.trio_health;
+        health.healthy_since = healthy.then_some(health.healthy_since.unwrap_or(now));
+        health.leaderless_since = (leaders == 0).then_some(health.leaderless_since.unwrap_or(now));
+        health.led_twice_since = (healthy && 1 < leaders).then_some(health.led_twice_since.unwrap_or(now));
+        if health.led_twice_since.is_some_and(|since| TWO_LEADERS_MAX < now.since(since)) {
+            scene.fail("S1", None, format!("two nodes have acted as leader for more than {TWO_LEADERS_MAX:?}"))?;
         }
-        if let (Some(healthy_since), Some(leaderless_since)) =
-            (self.trio_health.healthy_since, self.trio_health.leaderless_since)
-        {
+        if let (Some(healthy_since), Some(leaderless_since)) = (health.healthy_since, health.leaderless_since) {
             self.count_check("L1");
             if ELECTION_TIME_MAX < now.since(healthy_since.max(leaderless_since)) {
-                return scene
-                    .fail("L1", None, || format!("the trio has had no leader for more than {ELECTION_TIME_MAX:?}"));
+                return scene.fail(
+                    "L1",
+                    None,
+                    format!("the trio has had no leader for more than {ELECTION_TIME_MAX:?}"),
+                );
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::checks::{AFTEREFFECTS_MAX, FindingDeadlines, finding_deadlines};
+use crate::checks::{AFTEREFFECTS_MAX, ExpectedFinding, finding_deadlines};
 use crate::kafka::fault::{Fault, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
 use crate::node::Machine;
@@ -24,8 +24,8 @@ impl World {
     pub fn inflict(&mut self, fault: &Fault) -> Result<(), ImpossibleFault> {
         let affected = self.affected_brokers(fault);
         let expected = match affected.as_slice() {
-            [(broker, Some(deadlines))] if fault.targets.len() == 1 && self.has_detection_deadline(*broker) => {
-                Some((*broker, *deadlines))
+            [(broker, Some(finding))] if fault.targets.len() == 1 && self.has_detection_deadline(*broker) => {
+                Some((*broker, *finding))
             }
             _ => None,
         };
@@ -41,10 +41,10 @@ impl World {
             self.fault_history.last_durations.remove(&key);
         }
         if let Some((broker, expected)) = expected {
-            self.checks.expect_finding(broker, self.now, expected);
+            self.checks.expect_finding(broker, expected);
         }
-        for (broker, deadlines) in affected {
-            self.checks.on_fault_started(broker, self.now, deadlines);
+        for (broker, expected) in affected {
+            self.checks.on_fault_started(broker, expected);
         }
         Ok(())
     }
@@ -110,7 +110,7 @@ impl World {
     /// Returns the brokers that a fault affects, each with the findings that must follow. There are none if the broker
     /// led nothing or was already faulty, or if the active controller is affected too: its metadata log is needed for
     /// the finding.
-    fn affected_brokers(&self, fault: &Fault) -> Vec<(BrokerId, Option<FindingDeadlines>)> {
+    fn affected_brokers(&self, fault: &Fault) -> Vec<(BrokerId, Option<ExpectedFinding>)> {
         let deadlines = finding_deadlines(fault.kind);
         let of = |broker: BrokerId| {
             let (has_fault, truth) = (self.fault_history.is_active(Some(broker)), self.kafka.truth());
@@ -121,7 +121,7 @@ impl World {
                 && !hits_active_controller
                 && truth.is_operational(broker)
                 && truth.leads(broker);
-            (broker, is_detectable.then(|| (deadlines, self.learned_timeout(broker))))
+            (broker, is_detectable.then(|| ExpectedFinding::new(self.now, deadlines, self.learned_timeout(broker))))
         };
         self.fault_keys(fault).into_iter().flatten().map(of).collect()
     }

@@ -386,6 +386,6 @@ impl World {
             (!self.checks.has_wanted_replicas(*id, order, replicas))
                 .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
         });
-        wrong.and_then(|what| scene.violation("L5", || what))
+        wrong.and_then(|what| scene.violation("L5", what))
     }
 }
