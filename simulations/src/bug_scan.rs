@@ -124,16 +124,11 @@ impl BugScan {
         };
         let mut player = Player::default();
         muted.into_iter().for_each(|number| player.mute(number));
-        for command in commands {
-            match command {
-                Command::World(setting) => {
-                    let setting = WorldSettings { bug: injected, ..settings_for(*setting, stage) };
-                    let _ = player.run(&Command::World(Box::new(setting)));
-                }
-                other => {
-                    let _ = player.run(&other);
-                }
+        for mut command in commands {
+            if let Command::World(setting) = &mut command {
+                **setting = WorldSettings { bug: injected, ..settings_for((**setting).clone(), stage) };
             }
+            let _ = player.run(&command);
             if player.violation().is_some() {
                 break;
             }

@@ -17,8 +17,7 @@ use super::executor::Executor;
 use super::injected_bug::InjectedBug;
 use super::kafka::protocol::{Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint};
 use super::network::{Answered, Call, SimulatedNetwork};
-use super::process_context::ProcessContext;
-use super::process_input::{CheckEvent, ProcessInput};
+use super::process_io::{CheckEvent, ProcessContext, ProcessInput};
 use tanist_core::control::event::{Event, NodeRole, OperationId, StepResult};
 use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::kafka::{CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender};
@@ -217,7 +216,7 @@ impl KafkaRunner {
                 let id = self.new_id();
                 self.tasks.spawn(id, task.map(|()| None));
             }
-            Call::Report(fact) => context.report_fact(fact),
+            Call::Report(fact) => context.facts.push(fact),
             Call::Open { purpose: Purpose::SignOfLife, .. } if self.bug == InjectedBug::SkipsPreflight => {}
             Call::Open { connection, broker, purpose, usable } => {
                 let is_free = |id: &ConnectionId| self.connections.values().all(|open| open.id != *id);

@@ -7,21 +7,21 @@ use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVe
 
 use super::sim_rng::SimRng;
 
-/// How the simulated language model behaves.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+/// How the simulated language model behaves. Scenario files use the names of the variants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "kebab-case")]
 pub enum SimulatedReviewer {
     /// It is not configured.
     #[default]
     Off,
-    /// It approves.
     Approves,
-    /// It vetoes.
     Vetoes,
     /// It asks for a person.
     Escalates,
     /// It never answers.
     Hangs,
     /// It answers with random characters.
+    #[strum(serialize = "garbage")]
     AnswersGarbage,
     /// It behaves differently each time.
     Random,
@@ -32,26 +32,6 @@ const ANSWER_TIME: (Duration, Duration) = (Duration::from_millis(300), Duration:
 const DEADLINE: Duration = Duration::from_secs(30);
 
 impl SimulatedReviewer {
-    /// Returns the name in scenario files.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Off => "off",
-            Self::Approves => "approves",
-            Self::Vetoes => "vetoes",
-            Self::Escalates => "escalates",
-            Self::Hangs => "hangs",
-            Self::AnswersGarbage => "garbage",
-            Self::Random => "random",
-        }
-    }
-
-    /// Returns the behaviour with this name.
-    pub fn from_name(name: &str) -> Option<Self> {
-        let all =
-            [Self::Off, Self::Approves, Self::Vetoes, Self::Escalates, Self::Hangs, Self::AnswersGarbage, Self::Random];
-        all.into_iter().find(|reviewer| reviewer.name() == name)
-    }
-
     /// Returns the review and the time that it takes.
     pub(crate) fn review(self, brief: &ReviewBrief, rng: &mut SimRng) -> (Duration, Review) {
         let mood = match self {

@@ -35,7 +35,7 @@ use super::inbox::Inbox;
 use super::kafka::Kafka;
 use super::net::Net;
 use super::node::Machine;
-use super::process_input::CheckEvent;
+use super::process_io::CheckEvent;
 pub use detection::DetectionStats;
 use detection::DetectionTracker;
 pub(crate) use expected_findings::{FindingDeadline, finding_deadlines};

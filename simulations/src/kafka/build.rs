@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::Kafka;
 use super::events::{BrokerTask, ControllerTask, QuorumEpoch};
+use super::net::SeparateSockets;
 use super::partition_change::PartitionState;
 use super::protocol::ReplicaAssignment;
-use super::separate_sockets::SeparateSockets;
 use super::spec::{BrokerSpec, ClusterSpec, TopicSpec};
 use super::state::{
     Broker, BrokerPhase, BrokerRegistration, Catalogue, Connectivity, ControlledShutdown, Controller, DiskState,

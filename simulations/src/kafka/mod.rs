@@ -23,7 +23,6 @@ mod quorum;
 mod recent_state;
 mod registry;
 mod replication;
-mod separate_sockets;
 mod serve;
 mod settings;
 pub mod spec;
@@ -98,7 +97,7 @@ pub struct Kafka {
     connections: BTreeMap<Socket, Connection>,
     open_sockets: BTreeMap<ConnectionId, Socket>,
     last_socket: u64,
-    consumers: separate_sockets::SeparateSockets,
+    consumers: net::SeparateSockets,
     network_paths: BTreeMap<NetworkPath, PathState>,
     /// Events that were due while their process was stopped. They happen when the process continues.
     postponed: BTreeMap<Endpoint, Vec<ModelEvent>>,

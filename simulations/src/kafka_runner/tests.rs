@@ -14,8 +14,7 @@ use crate::kafka::protocol::{
     Client, ConnectionId, Delivery, Endpoint, Reassignment, ReplicationFactorChange, Request,
 };
 use crate::kafka::spec::{ClusterSpec, Version};
-use crate::process_context::ProcessContext;
-use crate::process_input::{CheckEvent, ProcessInput, ProcessOutput};
+use crate::process_io::{CheckEvent, ProcessContext, ProcessInput, ProcessOutput};
 use tanist_core::control::event::{Event, NodeRole, OperationId};
 use tanist_core::kafka::preflight::step_status;
 use tanist_core::kafka::timing::{PollIntervals, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT};
@@ -63,17 +62,8 @@ impl ActuatorTest {
 
     fn give(&mut self, action: impl FnOnce(&mut KafkaRunner, &mut ProcessContext<'_>)) {
         let mut out = Vec::new();
-        {
-            let mut context = ProcessContext {
-                me: NodeId(1),
-                world_time: self.now,
-                clock: Clock::new(0),
-                kafka: &mut self.kafka,
-                outputs: &mut out,
-                facts: Vec::new(),
-            };
-            action(&mut self.actuator, &mut context);
-        }
+        let mut context = ProcessContext::new(NodeId(1), self.now, Clock::new(0), &mut self.kafka, &mut out);
+        action(&mut self.actuator, &mut context);
         for one in out {
             match one {
                 ProcessOutput::Schedule(at, ProcessInput::KafkaTimer(call)) => self.timers.push((at, call)),
@@ -309,7 +299,7 @@ fn step_of_an_old_term_sends_no_request() {
 #[test]
 fn removed_broker_leaves_the_isr_but_stays_a_replica() {
     for version in [Version::V3_9, Version::V4_1, Version::V4_3] {
-        let mut bench = ActuatorTest::with(version, InjectedBug::None);
+        let mut bench = ActuatorTest::new(version);
         bench.kafka.inject(bench.now, &"kill b1".parse().unwrap()).unwrap();
         let action = bench.remove();
         let changed: Vec<PartitionId> = action.moves().iter().flat_map(|moved| moved.partitions.iter()).collect();
@@ -338,7 +328,7 @@ fn assert_replicas_kept(bench: &ActuatorTest, action: &Action) {
 #[test]
 fn removal_repeated_with_outdated_metadata_keeps_all_replicas() {
     for version in [Version::V3_9, Version::V4_3] {
-        let mut bench = ActuatorTest::with(version, InjectedBug::None);
+        let mut bench = ActuatorTest::new(version);
         for fault in ["metadata-delay b2,b3,b4 20s", "kill b1"] {
             bench.kafka.inject(bench.now, &fault.parse().unwrap()).unwrap();
         }
@@ -420,7 +410,7 @@ fn urgent_step_is_sent_without_a_check_for_reassignments() {
 
 #[test]
 fn responsive_broker_is_asked_first() {
-    let mut bench = ActuatorTest::with(Version::V4_3, InjectedBug::None);
+    let mut bench = ActuatorTest::new(Version::V4_3);
     // b1 is first in the list of brokers. It accepts connections but answers nothing.
     bench.strike("stop b1");
     let id = bench.partitions()[0];

@@ -6,12 +6,11 @@ mod process;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use tanist_core::consensus::{Members, Peer, PeerOptions, Persist, PersistToken, RecoveredState};
+use tanist_core::consensus::{Members, Peer, PeerOptions, PersistToken, RecoveredState};
 use tanist_core::control::event::PauseFile;
 use tanist_core::control::state::State;
 use tanist_core::control::{Controller, ControllerOptions, LlmReview};
 use tanist_core::decide::policy::Policy;
-use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::monitor::{Monitor, SharedMonitor};
 use tanist_model::ids::{BrokerId, Listener, NodeId};
 use tanist_model::time::Timestamp;
@@ -19,14 +18,10 @@ use tanist_model::time::Timestamp;
 use super::clock::Clock;
 use super::disk::{Disk, SyncDurability};
 use super::injected_bug::InjectedBug;
-use super::kafka_runner::KafkaRunner;
-use super::process_context::ProcessContext;
-use super::process_input::ProcessInput;
+use super::process_io::{ProcessContext, ProcessInput};
 use super::reviewer::SimulatedReviewer;
 use super::sim_rng::SimRng;
-use bug_injector::BugInjector;
 pub(crate) use process::Process;
-use process::ProcessParts;
 
 /// Election timeout of the bug `SlowElections`, in Raft ticks.
 const SLOW_ELECTION_TICKS: usize = 80;
@@ -121,16 +116,8 @@ impl Machine {
         self.pending_inputs.clear();
         self.stalled_writes.clear();
         self.busy_until = Timestamp(0);
-        let intervals = PollIntervals { ping_timeout: setup.policy.detect.timeout_max(), ..PollIntervals::default() };
-        let parts = ProcessParts {
-            peer,
-            raft_tick,
-            controller: Controller::new(self.controller_options(setup), State::default()),
-            kafka: KafkaRunner::new(setup.brokers.clone(), intervals, setup.injected),
-            voters: setup.voters.clone(),
-            bug_injector: BugInjector::new(setup.injected, self.id, setup.voters.clone()),
-        };
-        let mut process = Process::start(parts, first, context);
+        let controller = Controller::new(self.controller_options(setup), State::default());
+        let mut process = Process::start(setup, controller, peer, raft_tick, first, context);
         if let Some(monitor) = &self.monitor {
             monitor.with(|monitor| *monitor = Monitor::default());
             process.answer_questions(monitor.clone());
@@ -153,10 +140,6 @@ impl Machine {
             },
             pause_file: self.pause_file,
         }
-    }
-
-    pub(crate) fn write(&mut self, now: Timestamp, persist: Persist, rng: &mut SimRng) -> super::disk::WriteCompletion {
-        self.disk.write(now, persist, rng)
     }
 
     pub(crate) fn is_running(&self) -> bool {

@@ -7,8 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::kafka_runner::KafkaRunner;
-use crate::process_context::ProcessContext;
-use crate::process_input::{CheckEvent, Frame, ProcessInput, ProcessOutput};
+use crate::process_io::{CheckEvent, Frame, ProcessContext, ProcessInput, ProcessOutput};
 use tanist_core::consensus::{Input, Output, Peer, RaftProposal, next_change};
 use tanist_core::control::Controller;
 use tanist_core::control::event::{Effect, Event, NodeRole, PeerMessage};
@@ -16,6 +15,7 @@ use tanist_core::control::router::{Routed, Router};
 use tanist_core::control::state::State;
 use tanist_core::control::timing::{LocalTimings, TICK_INTERVAL};
 use tanist_core::decide::review::user_message;
+use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::monitor::{AnswerSettings, SharedMonitor};
 use tanist_model::ids::{NodeId, Person, RaftIndex, RequestId};
 use tanist_model::observation::{Fact, Observation, ProbeRequest};
@@ -23,6 +23,7 @@ use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use tanist_model::time::Timestamp;
 
+use super::NodeSetup;
 use super::bug_injector::BugInjector;
 
 /// How often a leader compares the Raft members with the settings, in Raft ticks. Equals one second.
@@ -33,15 +34,6 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The defaults of the settings that answers depend on.
 const ANSWER_SETTINGS: AnswerSettings = AnswerSettings { log_end_age_max: Duration::from_secs(12), replicas_min: 3 };
-
-pub(crate) struct ProcessParts {
-    pub(crate) peer: Peer,
-    pub(crate) raft_tick: Duration,
-    pub(crate) controller: Controller,
-    pub(crate) kafka: KafkaRunner,
-    pub(crate) voters: BTreeSet<NodeId>,
-    pub(super) bug_injector: BugInjector,
-}
 
 pub(crate) struct Process {
     pub(crate) peer: Peer,
@@ -77,20 +69,28 @@ enum QueuedInput {
 
 impl Process {
     /// Starts a process. `first` contains the first outputs of the Raft code.
-    pub(crate) fn start(parts: ProcessParts, first: Vec<Output>, context: &mut ProcessContext<'_>) -> Self {
+    pub(crate) fn start(
+        setup: &NodeSetup,
+        controller: Controller,
+        peer: Peer,
+        raft_tick: Duration,
+        first: Vec<Output>,
+        context: &mut ProcessContext<'_>,
+    ) -> Self {
+        let intervals = PollIntervals { ping_timeout: setup.policy.detect.timeout_max(), ..PollIntervals::default() };
         let mut process = Self {
-            peer: parts.peer,
-            controller: parts.controller,
-            kafka: parts.kafka,
-            bug_injector: parts.bug_injector,
+            peer,
+            controller,
+            kafka: KafkaRunner::new(setup.brokers.clone(), intervals, setup.injected),
+            bug_injector: BugInjector::new(setup.injected, context.me, setup.voters.clone()),
             queue: VecDeque::new(),
             router: Router::default(),
             last_token: 0,
             member_change: None,
             local_timing: LocalTimings::starting_at(context.now()),
-            raft_tick: parts.raft_tick,
+            raft_tick,
             raft_ticks: 0,
-            voters: parts.voters,
+            voters: setup.voters.clone(),
             recorded_index: RaftIndex(0),
             exit_reason: None,
             monitor: None,
@@ -167,10 +167,8 @@ impl Process {
         let timings = self.local_timing.record_tick(now);
         context.schedule(TICK_INTERVAL, ProcessInput::ControllerTick);
         self.kafka.expire_calls(context);
-        self.queue.push_back(QueuedInput::Controller(Event::Observed(Observation {
-            at: now,
-            fact: Fact::LocalHealth(timings),
-        })));
+        let observation = Observation { at: now, fact: Fact::LocalHealth(timings) };
+        self.queue.push_back(QueuedInput::Controller(Event::Observed(observation)));
         self.queue.push_back(QueuedInput::Controller(Event::Tick));
     }
 

@@ -21,6 +21,7 @@ use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;
 use super::kafka::spec::Version;
 use super::scenario::{Command, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of};
+use super::sim_rng::SimRng;
 use super::trace_hash::TraceHash;
 use super::world::{Statistics, TimelineEvent};
 pub use episodes::Episode;
@@ -37,7 +38,7 @@ pub struct RandomWorld {
     pub bug: InjectedBug,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RandomRun {
     pub violation: Option<Violation>,
     pub span: Duration,
@@ -61,7 +62,7 @@ const CONTROLLER_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl RandomWorld {
     pub fn settings(&self) -> WorldSettings {
-        let mut rng = super::sim_rng::SimRng::for_purpose(self.seed, "setting");
+        let mut rng = SimRng::for_purpose(self.seed, "setting");
         let versions = [Version::V4_3, Version::V4_3, Version::V4_1, Version::V3_9];
         let (usual, rare) = (WorldSettings::default(), RareSettings::draw(self));
         let version = rng.choose(&versions).copied().unwrap_or(Version::V4_3);
@@ -80,7 +81,7 @@ impl RandomWorld {
             combined: rare.combined,
             elr: if version == Version::V3_9 { usual.elr } else { rare.elr },
             operator_interval: rare.operator_interval,
-            consumers: super::sim_rng::SimRng::for_purpose(self.seed, "whether anybody reads").true_with_permille(250),
+            consumers: SimRng::for_purpose(self.seed, "whether anybody reads").true_with_permille(250),
             bug: self.bug,
             reviewer: super::reviewer::SimulatedReviewer::Random,
             mode: match self.bug {
@@ -103,21 +104,9 @@ impl RandomWorld {
     /// Plays these episodes. Calls `on_progress` after each command with the simulated time.
     pub fn play_with_progress(&self, episodes: &[Episode], on_progress: &mut dyn FnMut(Duration)) -> RandomRun {
         let mut player = Player::default();
-        let mut run = RandomRun {
-            violation: None,
-            span: Duration::ZERO,
-            trace: TraceHash::default(),
-            statistics: Statistics::default(),
-            faults: BTreeMap::new(),
-            records: BTreeMap::new(),
-            detection: DetectionStats::default(),
-            check_counts: BTreeMap::new(),
-        };
+        let mut run = RandomRun::default();
         for command in self.commands(episodes) {
-            if let Command::Inflict(fault) = &command {
-                let kind = fault.to_string().split(' ').next().unwrap_or_default().to_owned();
-                count(&mut run.faults, kind);
-            } else if let Command::Node(..) | Command::Link(..) = &command {
+            if let Command::Inflict(_) | Command::Node(..) | Command::Link(..) = &command {
                 let kind = command.to_string().split(' ').next().unwrap_or_default().to_owned();
                 count(&mut run.faults, kind);
             }

@@ -27,13 +27,8 @@ pub fn shrink(plan: &RandomWorld, episodes: Vec<Episode>, violation: Violation) 
         let mut start = 0;
         while start < shrunk.episodes.len() && shrunk.runs < RUNS_MAX {
             let end = start.saturating_add(size);
-            let without = shrunk
-                .episodes
-                .iter()
-                .enumerate()
-                .filter(|(place, _)| *place < start || end <= *place)
-                .map(|(_, episode)| episode);
-            let fewer: Vec<Episode> = without.cloned().collect();
+            let mut fewer = shrunk.episodes.clone();
+            fewer.drain(start..end.min(fewer.len()));
             if !shrunk.keep_if_failing(plan, fewer) {
                 start = end;
             }

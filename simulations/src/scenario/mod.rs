@@ -60,11 +60,7 @@ fn play_script(script: &parse::Script, player: &mut Player) -> ScenarioResult {
     let mut expected = false;
     for block in &script.blocks {
         let before = player.failures().len();
-        played.push_str(&block.comments);
-        played.push_str(&block.text);
-        played.push('\n');
-        played.push_str(parse::ANSWER_SEPARATOR);
-        played.push('\n');
+        played.push_str(&format!("{}{}\n{}\n", block.comments, block.text, parse::ANSWER_SEPARATOR));
         for line in player.play(&block.command) {
             played.push_str(&line);
             played.push('\n');
@@ -92,13 +88,6 @@ pub fn commands_of(text: &str) -> Result<Vec<Command>, ScenarioError> {
 }
 
 pub fn text_of(title: &str, commands: &[Command]) -> String {
-    let mut text = format!("# {title}\n");
-    for (place, command) in commands.iter().enumerate() {
-        if 0 < place {
-            text.push('\n');
-        }
-        text.push_str(&command.to_string());
-        text.push('\n');
-    }
-    text
+    let lines: Vec<String> = commands.iter().map(|command| format!("{command}\n")).collect();
+    format!("# {title}\n{}", lines.join("\n"))
 }

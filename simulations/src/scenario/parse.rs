@@ -46,9 +46,9 @@ pub(super) struct Script {
     pub(super) trailing_text: String,
 }
 
-/// What the parser needs to know from earlier commands.
+/// Parses commands, and remembers what it needs to know from earlier ones.
 #[derive(Debug, Clone, Default)]
-struct ParserState {
+pub struct CommandParser {
     settings: Option<WorldSettings>,
     /// Simulated time. `None` after `must converge`, whose duration is unknown.
     now: Option<Duration>,
@@ -57,7 +57,7 @@ struct ParserState {
 /// Parses a whole scenario without its output.
 pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
     let (mut blocks, mut comments) = (Vec::new(), String::new());
-    let (mut parser, mut validator) = (ParserState::default(), Validator::default());
+    let (mut parser, mut validator) = (CommandParser::default(), Validator::default());
     let mut lines = text.lines().enumerate().peekable();
     while let Some((place, line)) = lines.next() {
         if line.trim().is_empty() || line.starts_with('#') {
@@ -70,18 +70,11 @@ pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
         }
         let command = parser.read(at, line)?;
         validator.check(at, line, &command)?;
-        blocks.push(Block {
-            comments: std::mem::take(&mut comments),
-            line: at,
-            command,
-            text: line.trim_end().to_owned(),
-        });
-        if lines.peek().is_some_and(|(_, next)| *next == ANSWER_SEPARATOR) {
-            lines.next();
+        let text = line.trim_end().to_owned();
+        blocks.push(Block { comments: std::mem::take(&mut comments), line: at, command, text });
+        if lines.next_if(|(_, next)| *next == ANSWER_SEPARATOR).is_some() {
             // The output ends at the first blank line.
-            while lines.peek().is_some_and(|(_, next)| !next.trim().is_empty()) {
-                lines.next();
-            }
+            while lines.next_if(|(_, next)| !next.trim().is_empty()).is_some() {}
         }
     }
     if blocks.is_empty() {
@@ -90,28 +83,17 @@ pub(super) fn parse(text: &str) -> Result<Script, ScenarioError> {
     Ok(Script { blocks, trailing_text: comments })
 }
 
-#[derive(Debug, Clone)]
-pub struct CommandParser(ParserState);
-
-impl CommandParser {
-    pub fn for_world(setting: &WorldSettings) -> Self {
-        Self(ParserState { settings: Some(setting.clone()), now: None })
-    }
-
-    /// Parses the command in line `at`.
-    ///
-    /// Errors: [`ScenarioError`] if the command is invalid.
-    pub fn read(&mut self, at: usize, line: &str) -> Result<Command, ScenarioError> {
-        self.0.read(at, line)
-    }
-}
-
 pub(super) fn parse_error(line: usize, word: &str, expected: impl Into<String>) -> ScenarioError {
     ScenarioError { line, word: word.to_owned(), expected: expected.into() }
 }
 
-impl ParserState {
-    fn read(&mut self, at: usize, line: &str) -> Result<Command, ScenarioError> {
+impl CommandParser {
+    pub fn for_world(setting: &WorldSettings) -> Self {
+        Self { settings: Some(setting.clone()), now: None }
+    }
+
+    /// Parses the command in line `at`.
+    pub fn read(&mut self, at: usize, line: &str) -> Result<Command, ScenarioError> {
         let mut words = line.split_whitespace();
         let verb = words.next().unwrap_or_default();
         let rest: Vec<&str> = words.collect();
@@ -178,14 +160,10 @@ impl ParserState {
         }
         setting.check_elr(&keys).map_err(|expected| parse_error(at, "elr=on", expected))?;
         setting.check_controllers().map_err(|expected| parse_error(at, "combined=on", expected))?;
-        if let Some(unknown) = setting.leader.filter(|id| i32::from(setting.brokers) < id.0) {
-            return Err(parse_error(
-                at,
-                &unknown.to_string(),
-                format!("a broker of this world: b1 to b{}", setting.brokers),
-            ));
-        }
         self.settings = Some(setting.clone());
+        if let Some(leader) = setting.leader {
+            self.broker(at, &leader.to_string())?;
+        }
         self.now = Some(Duration::ZERO);
         Ok(Command::World(Box::new(setting)))
     }

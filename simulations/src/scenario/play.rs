@@ -13,7 +13,7 @@ use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_core::control::event::PauseFile;
 use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
-use tanist_model::ids::{ControllerId, NodeId, PartitionId, RecordIndex, TopicId};
+use tanist_model::ids::{NodeId, PartitionId, RecordIndex, TopicId};
 use tanist_model::operator::{DigestPrefix, OperatorResponse, Reason, RequestBody, TopicName};
 use tanist_model::record::Record;
 use tanist_model::time::Timestamp;
@@ -29,6 +29,7 @@ const CONVERGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long to wait for the effect of a request before the next command.
 const REQUEST_TIME: Duration = Duration::from_millis(200);
 
+#[derive(Default)]
 pub struct Player {
     world: Option<World>,
     start: Timestamp,
@@ -40,21 +41,6 @@ pub struct Player {
     timeline: Timeline,
     /// For questions about the past.
     records: Vec<(RecordIndex, Record)>,
-}
-
-impl Default for Player {
-    fn default() -> Self {
-        Self {
-            world: None,
-            start: Timestamp(0),
-            violation: None,
-            failures: Vec::new(),
-            muted: None,
-            history: None,
-            timeline: Timeline::default(),
-            records: Vec::new(),
-        }
-    }
 }
 
 impl Player {
@@ -165,22 +151,14 @@ impl Player {
             return;
         }
         let Some(mut world) = self.world.take() else { return };
-        match command {
-            Command::Inflict(_)
-            | Command::Heal(_)
-            | Command::Node(..)
-            | Command::Link(..)
-            | Command::ExternalChange(_) => {
-                // Impossible commands were reported when the scenario was played first.
-                let _ = self.execute(&mut world, command);
-            }
-            Command::World(_)
-            | Command::Run(_)
-            | Command::Until(_)
-            | Command::Operator { .. }
-            | Command::Ask(_)
-            | Command::Expect(_)
-            | Command::Converge(_) => {}
+        if let Command::Inflict(_)
+        | Command::Heal(_)
+        | Command::Node(..)
+        | Command::Link(..)
+        | Command::ExternalChange(_) = command
+        {
+            // Impossible commands were reported when the scenario was played first.
+            let _ = self.execute(&mut world, command);
         }
         while world.now() < until {
             // Continue even if a check reports a violation: only the simulated Kafka matters here.
@@ -362,10 +340,10 @@ impl Player {
             ExternalChange::Unregister(broker) => vec![Request::UnregisterBroker(*broker).into()],
             ExternalChange::MinIsr(min_isr) => vec![ClusterRequest::SetMinIsr { topic, min_isr: *min_isr }],
         };
-        let Some(ControllerId(active)) = world.kafka().truth().active_controller() else {
+        let Some(active) = world.kafka().truth().active_controller() else {
             return Some(self.note_failure("no controller is active".to_owned()));
         };
-        world.send_external_requests(ControllerId(active), requests);
+        world.send_external_requests(active, requests);
         self.note_violation(world.run_for(REQUEST_TIME))
     }
 

@@ -196,7 +196,7 @@ impl WorldSettings {
             "elr" => self.elr = switch(value)?,
             "reviewer" => {
                 let names = "off, approves, vetoes, escalates, hangs, garbage or random";
-                self.reviewer = SimulatedReviewer::from_name(value).ok_or_else(|| names.to_owned())?;
+                self.reviewer = value.parse().map_err(|_| names.to_owned())?;
             }
             "failback-after" => self.failback_after = span(value)?,
             "cool-down" => self.cool_down = span(value)?,
@@ -262,7 +262,7 @@ impl fmt::Display for WorldSettings {
             }
         }
         if self.reviewer != usual.reviewer {
-            write!(f, " reviewer={}", self.reviewer.name())?;
+            write!(f, " reviewer={}", self.reviewer)?;
         }
         if self.failback_after != usual.failback_after {
             write!(f, " failback-after={}", Span(self.failback_after))?;

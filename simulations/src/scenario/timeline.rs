@@ -12,7 +12,7 @@ use tanist_model::finding::{Ballot, Finding};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::observation::Reachability;
-use tanist_model::plan::{Action, Plan, Step};
+use tanist_model::plan::{Action, Plan, Step, StepCondition};
 use tanist_model::record::{
     Body, Decision, DecisionVerdict, NotSentReason, Outcome, OutcomeStatus, Record, StepStatus, Withdrawal,
 };
@@ -37,24 +37,20 @@ impl Timeline {
         {
             self.changes.insert(id);
         }
-        format_event(at, event, &self.changes)
+        let (kind, text) = match event {
+            TimelineEvent::RecordCommitted(_, record) => record_text(record, &self.changes)?,
+            TimelineEvent::BecameLeader(node, term) => ("trio", format!("{node} leads term {term}")),
+            TimelineEvent::ProcessExited(node, reason) => ("trio", format!("{node} exits: {reason}")),
+            TimelineEvent::ChangeRequestSent(node, request) => ("sent", format!("{node}: {}", request_text(request))),
+            TimelineEvent::OperatorAnswered(_, answer) if is_about_the_cluster(answer) => return None,
+            TimelineEvent::OperatorAnswered(_, answer) => ("answer", answer_text(answer)),
+            TimelineEvent::ClusterChanged(change) => ("kafka", change_text(change)),
+            TimelineEvent::Alert(message) => alert_text(message)?,
+            TimelineEvent::Warning(..) => return None,
+        };
+        let ms = at.0 / 1000;
+        Some(format!("{:>4}.{:03}s {kind:<9} {text}", ms / 1000, ms % 1000))
     }
-}
-
-fn format_event(at: Timestamp, event: &TimelineEvent, changes: &BTreeSet<IncidentId>) -> Option<String> {
-    let (kind, text) = match event {
-        TimelineEvent::RecordCommitted(_, record) => record_text(record, changes)?,
-        TimelineEvent::BecameLeader(node, term) => ("trio", format!("{node} leads term {term}")),
-        TimelineEvent::ProcessExited(node, reason) => ("trio", format!("{node} exits: {reason}")),
-        TimelineEvent::ChangeRequestSent(node, request) => ("sent", format!("{node}: {}", request_text(request))),
-        TimelineEvent::OperatorAnswered(_, answer) if is_about_the_cluster(answer) => return None,
-        TimelineEvent::OperatorAnswered(_, answer) => ("answer", answer_text(answer)),
-        TimelineEvent::ClusterChanged(change) => ("kafka", change_text(change)),
-        TimelineEvent::Alert(message) => alert_text(message)?,
-        TimelineEvent::Warning(..) => return None,
-    };
-    let ms = at.0 / 1000;
-    Some(format!("{:>4}.{:03}s {kind:<9} {text}", ms / 1000, ms % 1000))
 }
 
 fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'static str, String)> {
@@ -172,14 +168,9 @@ fn step_text(step: &Step) -> String {
         }
         Action::ElectPreferred { .. } | Action::ReorderAndElect { .. } => format!("elect {leaders} for {partitions}"),
     };
-    format!("{action}{}", condition_text(step.when))
-}
-
-fn condition_text(when: tanist_model::plan::StepCondition) -> &'static str {
-    use tanist_model::plan::StepCondition as W;
-    match when {
-        W::Immediately => "",
-        W::AfterPreviousStep => " after the previous step",
+    match step.when {
+        StepCondition::Immediately => action,
+        StepCondition::AfterPreviousStep => format!("{action} after the previous step"),
     }
 }
 

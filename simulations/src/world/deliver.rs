@@ -4,8 +4,7 @@ use crate::checks::Violation;
 use crate::disk::WriteCompletion;
 use crate::kafka::protocol::Client;
 use crate::node::RunState;
-use crate::process_context::ProcessContext;
-use crate::process_input::{CheckEvent, Frame, ProcessInput, ProcessOutput};
+use crate::process_io::{CheckEvent, Frame, ProcessContext, ProcessInput, ProcessOutput};
 use tanist_core::control::event::{NodeRole, PeerMessage};
 use tanist_model::ids::NodeId;
 use tanist_model::time::Timestamp;
@@ -69,14 +68,7 @@ impl World {
         self.statistics.node_steps = self.statistics.node_steps.saturating_add(1);
         self.trace.fold(self.now.0);
         self.trace.fold(to.0 << 8 | input_kind(&what));
-        let mut context = ProcessContext {
-            me: to,
-            world_time: self.now,
-            clock,
-            kafka: &mut self.kafka,
-            outputs: &mut out,
-            facts: Vec::new(),
-        };
+        let mut context = ProcessContext::new(to, self.now, clock, &mut self.kafka, &mut out);
         process.handle(&mut context, what);
         self.apply_outputs(to, out)?;
         self.deliver_kafka_events();
@@ -129,7 +121,7 @@ impl World {
         {
             self.checks.on_report(scene!(self), from, report);
         }
-        if self.machines.get(&to).is_none_or(|machine| machine.process.is_none()) {
+        if !self.has_process(to) {
             return;
         }
         let [first, second] = self.net.send(self.now, from, to);
@@ -145,7 +137,7 @@ impl World {
         let (token, synced) = (persist.token, persist.must_sync);
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };
-        match machine.write(now, persist, &mut self.rngs.disks) {
+        match machine.disk.write(now, persist, &mut self.rngs.disks) {
             WriteCompletion::At(at) => {
                 let took = if synced { at.since(now) } else { std::time::Duration::ZERO };
                 self.schedule_input(node, at, ProcessInput::DiskDone(token, took));

@@ -5,15 +5,14 @@ mod deliver;
 mod kafka_faults;
 mod node_faults;
 mod operator;
-mod setup;
 
 pub use node_faults::NodeFaultError;
-pub use setup::WorldSetup;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tanist_core::control::Now;
+use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::monitor::SharedMonitor;
 use tanist_model::ids::{BrokerId, NodeId, PartitionId, RecordIndex, Term};
 use tanist_model::notification::AlertLevel;
@@ -27,12 +26,15 @@ use super::cluster_watcher::{ClusterChange, ClusterWatcher};
 use super::consumers::Consumers;
 use super::event_queue::EventQueue;
 use super::inbox::{AlertMessage, Inbox};
+use super::injected_bug::{InjectedBug, adjust_kafka_plan};
 use super::kafka::Kafka;
 use super::kafka::protocol::Request;
+use super::kafka::spec::ClusterSpec;
 use super::net::Net;
 use super::node::{Machine, NodeSetup};
 use super::outage_meter::{OutageMeter, OutageSummary};
-use super::process_input::{ProcessInput, ProcessOutput};
+use super::process_io::{ProcessInput, ProcessOutput};
+use super::reviewer::SimulatedReviewer;
 use super::sim_rng::SimRng;
 use super::trace_hash::TraceHash;
 use operator::SimulatedOperator;
@@ -54,6 +56,33 @@ macro_rules! scene {
     };
 }
 use scene;
+
+/// The initial settings of a world.
+#[derive(Debug, Clone)]
+pub struct WorldSetup {
+    pub seed: u64,
+    pub kafka: ClusterSpec,
+    pub policy: Policy,
+    pub reviewer: SimulatedReviewer,
+    pub consumers: bool,
+    pub bug: InjectedBug,
+    /// How often an operator approves plans and restarts unregistered brokers. `None` means never.
+    pub operator_interval: Option<Duration>,
+}
+
+impl WorldSetup {
+    pub fn new(seed: u64, kafka: ClusterSpec) -> Self {
+        Self {
+            seed,
+            kafka,
+            policy: Policy { mode: Mode::Auto, ..Policy::default() },
+            reviewer: SimulatedReviewer::Off,
+            consumers: false,
+            bug: InjectedBug::None,
+            operator_interval: None,
+        }
+    }
+}
 
 pub struct World {
     now: Timestamp,
@@ -140,13 +169,11 @@ impl World {
             injected: plan.bug,
         };
         let mut clocks = SimRng::for_purpose(plan.seed, "clocks");
-        let kafka = Kafka::new(&super::injected_bug::adjust_kafka_plan(plan.bug, plan.kafka.clone()), plan.seed);
+        let kafka = Kafka::new(&adjust_kafka_plan(plan.bug, plan.kafka.clone()), plan.seed);
         let consumers =
             if plan.consumers { Consumers::new(plan.seed, &plan.kafka, &kafka) } else { Consumers::default() };
-        let initial_orders = {
-            let truth = kafka.truth();
-            truth.partitions().filter_map(|id| Some((id, truth.replicas(id)?.to_vec()))).collect()
-        };
+        let truth = kafka.truth();
+        let initial_orders = truth.partitions().filter_map(|id| Some((id, truth.replicas(id)?.to_vec()))).collect();
         let mut world = Self {
             now: plan.kafka.start,
             wall_start_ms: WALL_START_MS,
@@ -209,11 +236,7 @@ impl World {
                 self.consumers.run_next(&mut self.kafka);
                 continue;
             }
-            let kafka_first = match (node_due, kafka_due) {
-                (Some(node_due), Some(kafka_due)) => kafka_due <= node_due,
-                (None, Some(_)) => true,
-                (Some(_) | None, None) => false,
-            };
+            let kafka_first = kafka_due.is_some_and(|kafka_due| node_due.is_none_or(|node_due| kafka_due <= node_due));
             let Some(at) = (if kafka_first { kafka_due } else { node_due }).filter(|at| *at <= end) else { break };
             self.measure_until(at);
             self.now = self.now.max(at);

@@ -7,8 +7,7 @@ use crate::disk::DiskFault;
 use crate::kafka::protocol::{Client, ConnectionId, Endpoint};
 use crate::net::{Cut, LinkFault};
 use crate::node::{RunState, StartError};
-use crate::process_context::ProcessContext;
-use crate::process_input::ProcessInput;
+use crate::process_io::{ProcessContext, ProcessInput};
 use tanist_core::control::event::PauseFile;
 use tanist_model::ids::{NodeId, Person, RequestId};
 use tanist_model::operator::{OperatorRequest, RequestBody};
@@ -37,14 +36,7 @@ impl World {
             return Err(NodeFaultError(format!("{id} runs already")));
         }
         let clock = machine.clock;
-        let mut context = ProcessContext {
-            me: id,
-            world_time: self.now,
-            clock,
-            kafka: &mut self.kafka,
-            outputs: &mut out,
-            facts: Vec::new(),
-        };
+        let mut context = ProcessContext::new(id, self.now, clock, &mut self.kafka, &mut out);
         let started = machine.start(&self.setup, seed, &mut context);
         self.fault_history.trio_changed_at = self.now;
         self.statistics.restarts = self.statistics.restarts.saturating_add(1);
@@ -59,7 +51,7 @@ impl World {
     ///
     /// Errors: the node is not running.
     pub fn crash(&mut self, id: NodeId) -> Result<(), NodeFaultError> {
-        if self.machines.get(&id).is_none_or(|machine| machine.process.is_none()) {
+        if !self.has_process(id) {
             return Err(NodeFaultError(format!("{id} does not run")));
         }
         self.exit_process(id);
@@ -83,12 +75,7 @@ impl World {
                 self.kafka.close(self.now, ConnectionId { client: Client::Node(id), endpoint: to, index: connection });
             }
         }
-        let others: Vec<NodeId> = self
-            .machines
-            .iter()
-            .filter(|(other, machine)| **other != id && machine.process.is_some())
-            .map(|(other, _)| *other)
-            .collect();
+        let others: Vec<NodeId> = self.machines.keys().copied().filter(|other| self.has_process(*other)).collect();
         for to in others {
             if self.net.fault(id, to).cut == Cut::No {
                 self.schedule_input(to, self.now.plus(RESET_DELAY), ProcessInput::LinkDown(id));
@@ -101,13 +88,9 @@ impl World {
     /// Errors: the node is not running.
     pub fn suspend_process(&mut self, id: NodeId) -> Result<(), NodeFaultError> {
         self.fault_history.trio_changed_at = self.now;
-        match self.machines.get_mut(&id).filter(|machine| machine.process.is_some()) {
-            Some(machine) => {
-                machine.run_state = RunState::Suspended;
-                Ok(())
-            }
-            None => Err(NodeFaultError(format!("{id} does not run"))),
-        }
+        let machine = self.machines.get_mut(&id).filter(|machine| machine.process.is_some());
+        machine.ok_or_else(|| NodeFaultError(format!("{id} does not run")))?.run_state = RunState::Suspended;
+        Ok(())
     }
 
     /// Continues a suspended process. It receives all waiting inputs at once.

@@ -23,7 +23,7 @@ impl ActuatorTest {
 #[test]
 fn replication_factor_is_raised_and_lowered() {
     for version in VERSIONS {
-        let mut bench = ActuatorTest::with(version, InjectedBug::None);
+        let mut bench = ActuatorTest::new(version);
         let partition = bench.partitions()[0];
         let three = bench.kafka.truth().replicas(partition).unwrap().to_vec();
         let fourth = (1..=4).map(BrokerId).find(|broker| !three.contains(broker)).unwrap();
@@ -60,7 +60,7 @@ fn cancelled_reassignment_leaves_the_old_replicas() {
 #[test]
 fn partitions_are_added_once() {
     for version in VERSIONS {
-        let mut bench = ActuatorTest::with(version, InjectedBug::None);
+        let mut bench = ActuatorTest::new(version);
         let topic = bench.topic();
         let replicas = vec![[2, 3, 4].map(BrokerId).to_vec(), [3, 4, 1].map(BrokerId).to_vec()];
         let step = |existing| ChangeStep::AddPartitions { topic, existing, replicas: replicas.clone() };
@@ -94,7 +94,7 @@ fn existing_topic_is_not_created_again() {
 fn settings_of_topics_and_brokers_are_changed_and_reset() {
     const RATE: &str = "follower.replication.throttled.rate";
     for version in VERSIONS {
-        let mut bench = ActuatorTest::with(version, InjectedBug::None);
+        let mut bench = ActuatorTest::new(version);
         let partition = bench.partitions()[0];
         let topic = SettingOwner::Topic(partition.topic);
         let default = bench.kafka.truth().min_isr(partition);

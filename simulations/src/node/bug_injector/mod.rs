@@ -30,7 +30,7 @@ const OUTCOME_DELAY: Duration = Duration::from_secs(150);
 
 const REPEATS_MAX: u32 = 2;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct BugInjector {
     bug: InjectedBug,
     me: NodeId,
@@ -58,22 +58,8 @@ struct EarlyStep {
 }
 
 impl BugInjector {
-    pub(super) fn new(injected: InjectedBug, me: NodeId, voters: BTreeSet<NodeId>) -> Self {
-        Self {
-            bug: injected,
-            me,
-            voters,
-            leading_term: None,
-            events_seen: 0,
-            refusing_broker: None,
-            injected_operations: 0,
-            topic_names: String::new(),
-            last_intent: None,
-            repeats: 0,
-            delayed_proposals: VecDeque::new(),
-            early_step: None,
-            injected_events: Vec::new(),
-        }
+    pub(super) fn new(bug: InjectedBug, me: NodeId, voters: BTreeSet<NodeId>) -> Self {
+        Self { bug, me, voters, ..Self::default() }
     }
 
     pub(super) fn is_disabled(&self) -> bool {
@@ -120,8 +106,8 @@ impl BugInjector {
         for effect in effects {
             match effect {
                 Effect::Propose(entries) => self.alter_proposal(entries, term, now, &mut altered),
-                Effect::Apply { operation: operation_id, step, term, within } => {
-                    self.alter_apply((operation_id, *step), term, within, &mut altered);
+                Effect::Apply { operation, step, term, within } => {
+                    self.alter_apply(operation, *step, term, within, &mut altered);
                 }
                 Effect::StoreRecord(kept) => {
                     self.on_record(&kept.record, term, &mut altered);
@@ -167,7 +153,8 @@ impl BugInjector {
 
     fn alter_apply(
         &mut self,
-        (operation, step): (OperationId, Step),
+        operation: OperationId,
+        step: Step,
         term: Term,
         within: Duration,
         altered: &mut Vec<Effect>,
@@ -232,13 +219,8 @@ impl BugInjector {
 
     fn inject_steps(&mut self, plan: &Plan, term: Term, altered: &mut Vec<Effect>) {
         for step in plan.steps.iter().filter(|step| step.when == StepCondition::Immediately) {
-            let operation_id = self.next_operation_id();
-            altered.push(Effect::Apply {
-                operation: operation_id,
-                step: Box::new(step.clone()),
-                term,
-                within: INJECTED_LEASE,
-            });
+            let (operation, step) = (self.next_operation_id(), Box::new(step.clone()));
+            altered.push(Effect::Apply { operation, step, term, within: INJECTED_LEASE });
         }
     }
 

@@ -1,19 +1,23 @@
-//! Inputs and outputs of a simulated process: network, disk, timers and operators.
+//! Inputs and outputs of a simulated process: network, disk, timers and operators. The process only sees its own clock.
 
 use std::time::Duration;
 
 use tanist_core::consensus::wire::RaftPeerMessage;
 use tanist_core::consensus::{Persist, PersistToken};
+use tanist_core::control::Now;
 use tanist_core::control::event::{CommittedRecord, NodeRole, OperationId, PauseFile, PeerMessage};
 use tanist_model::ids::{IncidentId, NodeId, Term};
 use tanist_model::notification::Notification;
+use tanist_model::observation::Fact;
 use tanist_model::operator::{OperatorRequest, OperatorResponse};
 use tanist_model::plan::{PlanDigest, Step};
 use tanist_model::record::StepStatus;
 use tanist_model::review::{Review, ReviewBrief};
 use tanist_model::time::Timestamp;
 
-use super::kafka::protocol::{CallId, Delivery, Request};
+use super::clock::Clock;
+use super::kafka::Kafka;
+use super::kafka::protocol::{CallId, Client, ClusterRequest, ConnectionId, Delivery, Endpoint, Request};
 
 #[derive(Debug, Clone)]
 pub(crate) enum ProcessInput {
@@ -75,4 +79,64 @@ pub(crate) enum CheckEvent {
     /// The process tells people about these alerts, or leaves that to another node.
     Notified(Option<Vec<Notification>>),
     Warning(String),
+}
+
+#[derive(Debug)]
+pub(crate) struct ProcessContext<'a> {
+    pub(crate) me: NodeId,
+    /// Simulated time, which the process does not know.
+    pub(crate) world_time: Timestamp,
+    pub(crate) clock: Clock,
+    pub(crate) kafka: &'a mut Kafka,
+    pub(crate) outputs: &'a mut Vec<ProcessOutput>,
+    /// New facts from the probe.
+    pub(crate) facts: Vec<Fact>,
+}
+
+impl<'a> ProcessContext<'a> {
+    pub(crate) fn new(
+        me: NodeId,
+        world_time: Timestamp,
+        clock: Clock,
+        kafka: &'a mut Kafka,
+        outputs: &'a mut Vec<ProcessOutput>,
+    ) -> Self {
+        Self { me, world_time, clock, kafka, outputs, facts: Vec::new() }
+    }
+
+    /// Returns the time on the process's own monotonic clock.
+    pub(crate) fn now(&self) -> Timestamp {
+        self.clock.local(self.world_time)
+    }
+
+    pub(crate) fn controller_time(&self) -> Now {
+        Now { at: self.now(), wall_ms: self.clock.wall_ms(self.world_time) }
+    }
+
+    pub(crate) fn connection(&self, to: Endpoint, connection: u8) -> ConnectionId {
+        ConnectionId { client: Client::Node(self.me), endpoint: to, index: connection }
+    }
+
+    /// Sends a request. Opens the connection if necessary.
+    pub(crate) fn request(&mut self, line: ConnectionId, request: impl Into<ClusterRequest>) -> CallId {
+        self.kafka.send_request(self.world_time, line, request)
+    }
+
+    pub(crate) fn connect(&mut self, line: ConnectionId) -> CallId {
+        self.kafka.connect(self.world_time, line)
+    }
+
+    pub(crate) fn close(&mut self, line: ConnectionId) {
+        self.kafka.close(self.world_time, line);
+    }
+
+    /// Sets a timer on the process's own clock.
+    pub(crate) fn schedule(&mut self, after: Duration, what: ProcessInput) {
+        let at = self.world_time.plus(self.clock.world_duration(after));
+        self.outputs.push(ProcessOutput::Schedule(at, what));
+    }
+
+    pub(crate) fn notify_checks(&mut self, note: CheckEvent) {
+        self.outputs.push(ProcessOutput::CheckEvent(note));
+    }
 }
