@@ -113,24 +113,7 @@ impl Action {
             Self::Unregister | Self::ReorderUnregister => ActionGroup::Unregisters,
             Self::Restart => ActionGroup::Restarts,
             Self::RemoveFromIsr | Self::RemoveFromIsrAgain | Self::RemoveFromIsrCancel => ActionGroup::Removals,
-            Self::None
-            | Self::Preferred
-            | Self::Unclean
-            | Self::Reorder
-            | Self::Move
-            | Self::ReorderUnclean
-            | Self::RemoveOnly
-            | Self::RemoveToOne
-            | Self::RemoveGuarded
-            | Self::AddReplica
-            | Self::Replace
-            | Self::UnknownTarget
-            | Self::Cancel
-            | Self::CreateTopic
-            | Self::DeleteTopic
-            | Self::FenceStale
-            | Self::FenceFuture
-            | Self::UnregisterUnknown => ActionGroup::Topics,
+            _ => ActionGroup::Topics,
         }
     }
 
@@ -176,12 +159,7 @@ impl Action {
             Self::AddReplica => vec![resize(&[1, 2, 3])],
             Self::Replace if state == InitialState::SoleReplica => vec![reorder(&[2])],
             Self::Replace => vec![reorder(&[3, 2])],
-            Self::UnknownTarget => {
-                vec![ScriptRequest::Reassign {
-                    replicas: Some(vec![BrokerId(2), BrokerId(3), UNKNOWN_BROKER]),
-                    factor_change: ReplicationFactorChange::Allowed,
-                }]
-            }
+            Self::UnknownTarget => vec![resize(&[2, 3, UNKNOWN_BROKER.0])],
             Self::Cancel => vec![cancel],
             Self::CreateTopic => vec![ScriptRequest::CreateTopic(ids(&[2, 3, 1]))],
             Self::DeleteTopic => vec![ScriptRequest::DeleteTopic],

@@ -23,26 +23,7 @@ impl ControllerLocation {
             | InitialState::CombinedDiskStalled
             | InitialState::CombinedCut => Some(Self::OnFaultyBroker),
             InitialState::CombinedStandbyKilled => Some(Self::Elsewhere),
-            InitialState::Healthy
-            | InitialState::Killed
-            | InitialState::Stopped
-            | InitialState::Terminated
-            | InitialState::ClientCut
-            | InitialState::ClientFrozen
-            | InitialState::ReplicationFrozen
-            | InitialState::Shrunk
-            | InitialState::DiskStalled
-            | InitialState::DeviceStalled
-            | InitialState::ControllerCut
-            | InitialState::Fenced
-            | InitialState::Unregistered
-            | InitialState::Leaderless
-            | InitialState::Reassigning
-            | InitialState::UnderMinIsr
-            | InitialState::SoleReplica
-            | InitialState::Deleted
-            | InitialState::Throttled
-            | InitialState::Imbalanced => None,
+            _ => None,
         }
     }
 

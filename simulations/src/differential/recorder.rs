@@ -13,7 +13,7 @@ use tanist_model::ids::BrokerId;
 use tanist_model::topology::BrokerState;
 
 /// Collects the results of one batch.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Recorder {
     lines: BTreeMap<Action, CellRecord>,
     answers: BTreeMap<Action, Vec<String>>,
@@ -25,13 +25,7 @@ pub struct Recorder {
 impl Recorder {
     pub fn begin(batch: &CellBatch) -> Self {
         let line = |action: Action| (action, CellRecord { state: batch.state, action, stages: Vec::new() });
-        Self {
-            lines: batch.cells.iter().copied().map(line).collect(),
-            answers: BTreeMap::new(),
-            took: Vec::new(),
-            last_partitions: BTreeMap::new(),
-            last_registrations: BTreeMap::new(),
-        }
+        Self { lines: batch.cells.iter().copied().map(line).collect(), ..Self::default() }
     }
 
     /// Sets the state after the topics were created. The first reading is compared with it.
@@ -54,21 +48,9 @@ impl Recorder {
     }
 
     pub fn add_reading(&mut self, stage: ReadingStage, reading: &Reading) {
-        let brokers = reading
-            .registrations
-            .iter()
-            .map(|(id, changes)| (broker_key(*id), self.registration_text(*id, changes)))
-            .collect();
-        let metadata_lag: BTreeMap<String, String> = reading
-            .metadata_lag
-            .iter()
-            .map(|(id, lag)| (broker_key(*id), metadata_lag_text(*lag).to_owned()))
-            .collect();
-        let listed_brokers: BTreeMap<String, String> = reading
-            .listed_brokers
-            .iter()
-            .map(|(id, list)| (broker_key(*id), list.as_ref().map_or_else(error_text, ids_of_set)))
-            .collect();
+        let brokers = by_broker(&reading.registrations, |id, changes| self.registration_text(id, changes));
+        let metadata_lag = by_broker(&reading.metadata_lag, |_, lag| metadata_lag_text(*lag).to_owned());
+        let listed_brokers = results_text(&reading.listed_brokers, ids_of_set);
         let empty = CellReading::default();
         for (action, line) in &mut self.lines {
             let cell = reading.cells.get(action).unwrap_or(&empty);
@@ -79,12 +61,12 @@ impl Recorder {
                 waits: self.took.clone(),
                 states: path_text(before, &cell.states),
                 reassignment: cell.reassignment.as_ref().map(reassignment_text),
-                brokers: BTreeMap::clone(&brokers),
+                brokers: brokers.clone(),
                 metadata_lag: metadata_lag.clone(),
                 listed_brokers: listed_brokers.clone(),
                 views: views_text(cell, before),
-                acks_one: produce_text(&cell.acks_one),
-                acks_all: produce_text(&cell.acks_all),
+                acks_one: results_text(&cell.acks_one, |()| "ok".to_owned()),
+                acks_all: results_text(&cell.acks_all, |()| "ok".to_owned()),
                 log_ends: ends_text(cell, before),
             };
             line.stages.push(stage_record);
@@ -128,8 +110,15 @@ impl Recorder {
     }
 }
 
-fn broker_key(id: BrokerId) -> String {
-    id.0.to_string()
+fn by_broker<T>(values: &BTreeMap<BrokerId, T>, text: impl Fn(BrokerId, &T) -> String) -> BTreeMap<String, String> {
+    values.iter().map(|(id, value)| (id.0.to_string(), text(*id, value))).collect()
+}
+
+fn results_text<T>(
+    results: &BTreeMap<BrokerId, Result<T, ReadError>>,
+    text: impl Fn(&T) -> String,
+) -> BTreeMap<String, String> {
+    by_broker(results, |_, result| result.as_ref().map_or_else(error_text, &text))
 }
 
 fn broker_state_text(state: BrokerState) -> &'static str {
@@ -207,11 +196,6 @@ fn reassignment_text(reassignment: &ReassignmentProgress) -> String {
     format!("adding {}, removing {}", ids_of_set(&reassignment.adding), ids_of_set(&reassignment.removing))
 }
 
-fn produce_text(results: &BTreeMap<BrokerId, Result<(), ReadError>>) -> BTreeMap<String, String> {
-    let text = |results: &Result<(), ReadError>| results.as_ref().map_or_else(error_text, |()| "ok".to_owned());
-    results.iter().map(|(id, results)| (broker_key(*id), text(results))).collect()
-}
-
 /// Returns the current state of a cell's partition, if it exists.
 fn present<'a>(cell: &'a CellReading, before: Option<&'a ObservedPartition>) -> Option<&'a PartitionMetadata> {
     match cell.states.last().or(before) {
@@ -230,7 +214,7 @@ fn views_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMa
         let leader = leader_text(view.leader);
         format!("leader {leader}{}, isr {}, offline {}", age(view), ids_of_set(&view.isr), ids_of_set(&view.offline))
     };
-    cell.views.iter().map(|(id, view)| (broker_key(*id), view.as_ref().map_or_else(error_text, text))).collect()
+    results_text(&cell.views, text)
 }
 
 /// Compares each log end offset with the leader's, or with the highest one if the leader does not answer. The result is
@@ -239,17 +223,10 @@ fn ends_text(cell: &CellReading, before: Option<&ObservedPartition>) -> BTreeMap
     let leader = present(cell, before).and_then(|truth| truth.leader);
     let leader_end = leader.and_then(|leader| cell.log_ends.get(&leader)?.as_ref().ok());
     let longest = cell.log_ends.values().filter_map(|end| end.as_ref().ok()).max();
-    let Some(reference) = leader_end.or(longest) else {
-        return cell
-            .log_ends
-            .iter()
-            .map(|(id, end)| (broker_key(*id), end.as_ref().err().map_or_else(String::new, error_text)))
-            .collect();
-    };
-    let text = |end: &i64| match end.cmp(reference) {
+    let text = |end: &i64| match Some(end).cmp(&leader_end.or(longest)) {
         std::cmp::Ordering::Less => "behind".to_owned(),
         std::cmp::Ordering::Equal => "level".to_owned(),
         std::cmp::Ordering::Greater => "ahead".to_owned(),
     };
-    cell.log_ends.iter().map(|(id, end)| (broker_key(*id), end.as_ref().map_or_else(error_text, text))).collect()
+    results_text(&cell.log_ends, text)
 }

@@ -34,13 +34,7 @@ impl ScriptRequest {
         match self {
             Self::Fence(_, epoch) => *epoch == HeartbeatEpoch::Current,
             Self::Unregister(broker) => *broker == FAULTY_BROKER,
-            Self::Elect(_)
-            | Self::Reassign { .. }
-            | Self::ReassignTogether(_)
-            | Self::CreateTopic(_)
-            | Self::DeleteTopic
-            | Self::ThrottleAllReplicas
-            | Self::SetLeaderThrottleRate(..) => false,
+            _ => false,
         }
     }
 }

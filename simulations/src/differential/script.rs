@@ -355,19 +355,7 @@ impl CellBatch {
             InitialState::DiskStalled | InitialState::DeviceStalled => {
                 (ScriptCommand::Await(Condition::TimeElapsed, ISR_SHRINK_WAIT), vec![SECOND, THIRD])
             }
-            InitialState::Healthy
-            | InitialState::Terminated
-            | InitialState::ClientCut
-            | InitialState::ClientFrozen
-            | InitialState::Shrunk
-            | InitialState::Fenced
-            | InitialState::Unregistered
-            | InitialState::Leaderless
-            | InitialState::Reassigning
-            | InitialState::UnderMinIsr
-            | InitialState::SoleReplica
-            | InitialState::Deleted
-            | InitialState::CombinedTerminated => return vec![],
+            _ => return vec![],
         };
         vec![waits, ScriptCommand::TakeReading(ReadingStage::Later, write_to)]
     }

@@ -92,19 +92,7 @@ impl InitialState {
             | Self::CombinedStandbyKilled
             | Self::CombinedDiskStalled
             | Self::CombinedCut => ClusterKind::Combined,
-            Self::Healthy
-            | Self::Terminated
-            | Self::ClientCut
-            | Self::ClientFrozen
-            | Self::ReplicationFrozen
-            | Self::Shrunk
-            | Self::Fenced
-            | Self::Unregistered
-            | Self::Leaderless
-            | Self::Reassigning
-            | Self::UnderMinIsr
-            | Self::SoleReplica
-            | Self::Deleted => ClusterKind::Tuned,
+            _ => ClusterKind::Tuned,
         }
     }
 

@@ -96,21 +96,7 @@ fn sole_replica(action: Action) -> Option<&'static str> {
         | Action::RemoveFromIsrAgain
         | Action::RemoveFromIsrCancel
         | Action::RemoveGuarded => Some("no replica would be left: see replace"),
-        Action::None
-        | Action::Preferred
-        | Action::Unclean
-        | Action::AddReplica
-        | Action::Replace
-        | Action::UnknownTarget
-        | Action::Cancel
-        | Action::CreateTopic
-        | Action::DeleteTopic
-        | Action::FenceStale
-        | Action::FenceFuture
-        | Action::UnregisterUnknown
-        | Action::Fence
-        | Action::Unregister
-        | Action::Restart => None,
+        _ => None,
     }
 }
 
@@ -126,24 +112,7 @@ fn reassigning(action: Action) -> Option<&'static str> {
             Some("the list already has three replicas during the reassignment: see remove-only, reorder")
         }
         Action::ReorderUnclean => Some("a partition with a leader refuses an unclean election: see unclean"),
-        Action::None
-        | Action::Preferred
-        | Action::Unclean
-        | Action::Reorder
-        | Action::Move
-        | Action::RemoveOnly
-        | Action::UnknownTarget
-        | Action::Cancel
-        | Action::CreateTopic
-        | Action::DeleteTopic
-        | Action::FenceStale
-        | Action::FenceFuture
-        | Action::UnregisterUnknown
-        | Action::Fence
-        | Action::ReorderFence
-        | Action::Unregister
-        | Action::ReorderUnregister
-        | Action::Restart => None,
+        _ => None,
     }
 }
 
@@ -176,23 +145,6 @@ fn skip_uncovered(action: Action, coverage: Coverage, reason: &'static str) -> O
             Coverage::TanistRequests => None,
             Coverage::Minimal => Some(reason),
         },
-        Action::Unclean
-        | Action::ReorderUnclean
-        | Action::RemoveOnly
-        | Action::RemoveToOne
-        | Action::RemoveFromIsr
-        | Action::RemoveFromIsrAgain
-        | Action::RemoveFromIsrCancel
-        | Action::RemoveGuarded
-        | Action::AddReplica
-        | Action::Replace
-        | Action::UnknownTarget
-        | Action::Cancel
-        | Action::CreateTopic
-        | Action::DeleteTopic
-        | Action::FenceStale
-        | Action::FenceFuture
-        | Action::UnregisterUnknown
-        | Action::Restart => Some(reason),
+        _ => Some(reason),
     }
 }
