@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Kafka;
-use super::events::{BrokerTask, ControllerTask, ModelEvent, QuorumEpoch};
+use super::events::{BrokerTask, ControllerTask, QuorumEpoch};
+use super::net::SeparateSockets;
 use super::partition_change::PartitionState;
 use super::protocol::ReplicaAssignment;
-use super::separate_sockets::SeparateSockets;
-use super::spec::{BrokerSpec, ClusterSpec, Switch, TopicSpec};
+use super::spec::{BrokerSpec, ClusterSpec, TopicSpec};
 use super::state::{
     Broker, BrokerPhase, BrokerRegistration, Catalogue, Connectivity, ControlledShutdown, Controller, DiskState,
-    Existence, FenceState, FetchState, IncarnationId, Overdue, Partition, PartitionIndex, ProcessState, Replica,
-    Shutdown, Topic,
+    FenceState, FetchState, IncarnationId, Partition, PartitionIndex, ProcessState, Replica, Shutdown, Topic,
 };
 use super::throttle::Quotas;
 use super::{log::Log, timing};
@@ -86,7 +85,7 @@ impl Kafka {
             IncarnationId(self.last_incarnation),
             BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX)),
         );
-        let (last_heartbeat, metadata_read_to) = (Some(self.now), self.metadata_log_end);
+        let (last_heartbeat, metadata_read_to) = (self.now, self.metadata_log_end);
         let registered = BrokerRegistration {
             epoch,
             incarnation,
@@ -107,7 +106,7 @@ impl Kafka {
             replication_frozen: None,
             metadata_delay: Duration::ZERO,
             controller_link: Connectivity::Open,
-            heartbeat_overdue: Overdue::No,
+            heartbeat_overdue: false,
             reading_metadata_since: Some(self.now),
             metadata_read_to: 0,
             last_metadata_fetch: self.now,
@@ -161,7 +160,7 @@ impl Kafka {
 
     /// Adds a topic with these replica lists.
     pub(super) fn add_topic(&mut self, id: TopicId, topic: Topic, lists: &[Vec<BrokerId>]) -> Vec<PartitionIndex> {
-        self.catalogue.topics.insert(id, Topic { partitions: Vec::new(), ..topic });
+        self.catalogue.topics.insert(id, topic);
         self.add_partitions(id, lists)
     }
 
@@ -170,8 +169,7 @@ impl Kafka {
         let existing = self.catalogue.topics.get(&topic).map_or(0, |topic| topic.partitions.len());
         let mut indexes = Vec::new();
         for (number, replicas) in (existing..).zip(lists) {
-            let active = |broker: &BrokerId| self.registrations.get(broker).is_some_and(BrokerRegistration::is_active);
-            let isr: Vec<BrokerId> = replicas.iter().filter(|broker| active(broker)).copied().collect();
+            let isr: Vec<BrokerId> = replicas.iter().filter(|broker| self.is_active(**broker)).copied().collect();
             let state = PartitionState {
                 leader: isr.first().copied(),
                 replicas: replicas.clone(),
@@ -182,7 +180,7 @@ impl Kafka {
             let index = PartitionIndex(self.partitions.len());
             self.partitions.push(Partition {
                 id,
-                existence: Existence::Exists,
+                exists: true,
                 state: Arc::new(state),
                 replicas: Vec::with_capacity(replicas.len()),
                 acknowledged_log: Log::default(),
@@ -204,12 +202,9 @@ impl Kafka {
     }
 
     pub(super) fn add_replica(&mut self, index: PartitionIndex, id: BrokerId, view: &Arc<PartitionState>) {
-        if self.partition(index).is_none() {
-            return;
-        }
-        let Some(broker) = self.brokers.get_mut(&id) else { return };
+        let Some((partition, broker)) = self.partitions.get_mut(index.0).zip(self.brokers.get_mut(&id)) else { return };
         broker.hosted.insert(index);
-        let replica = Replica {
+        partition.replicas.push(Replica {
             broker: id,
             log: Log::default(),
             high_watermark: 0,
@@ -217,10 +212,7 @@ impl Kafka {
             leader_state: None,
             fetch_state: FetchState::Idle,
             caught_up_at: view.isr.contains(&id).then_some(self.now),
-        };
-        if let Some(partition) = self.partition_mut(index) {
-            partition.replicas.push(replica);
-        }
+        });
     }
 
     fn start_caught_up(&mut self, index: PartitionIndex) {
@@ -236,18 +228,10 @@ impl Kafka {
     }
 
     pub(super) fn schedule_controller_tasks(&mut self) {
-        let epoch = self.quorum_epoch;
-        self.schedule_at(
-            self.now.plus(timing::NO_OP_INTERVAL),
-            ModelEvent::ControllerTask(epoch, ControllerTask::WriteNoOpRecord),
-        );
-        self.schedule_at(
-            self.now.plus(self.session_check_interval()),
-            ModelEvent::ControllerTask(epoch, ControllerTask::CheckSessions),
-        );
-        if self.settings.auto_rebalance == Switch::On {
-            let first = self.now.plus(self.settings.rebalance_interval);
-            self.schedule_at(first, ModelEvent::ControllerTask(epoch, ControllerTask::RebalanceLeaders));
+        self.schedule_controller_task(timing::NO_OP_INTERVAL, ControllerTask::WriteNoOpRecord);
+        self.schedule_controller_task(self.session_check_interval(), ControllerTask::CheckSessions);
+        if self.settings.auto_rebalance {
+            self.schedule_controller_task(self.settings.rebalance_interval, ControllerTask::RebalanceLeaders);
         }
     }
 }

@@ -23,7 +23,6 @@ mod quorum;
 mod recent_state;
 mod registry;
 mod replication;
-mod separate_sockets;
 mod serve;
 mod settings;
 pub mod spec;
@@ -46,8 +45,8 @@ use fault::{Fault, ImpossibleFault};
 use protocol::{CallId, ClusterRequest, ConnectionId, Delivery, Endpoint};
 use spec::{Settings, Version};
 use state::{
-    Broker, BrokerRegistration, Catalogue, Connection, Controller, Existence, IncarnationId, NetworkPath, Partition,
-    PartitionIndex, PathState, ProcessState, Socket,
+    Broker, BrokerRegistration, Catalogue, Connection, Controller, IncarnationId, LeaderState, NetworkPath, Partition,
+    PartitionIndex, PathState, ProcessState, Replica, Socket,
 };
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
@@ -98,7 +97,7 @@ pub struct Kafka {
     connections: BTreeMap<Socket, Connection>,
     open_sockets: BTreeMap<ConnectionId, Socket>,
     last_socket: u64,
-    consumers: separate_sockets::SeparateSockets,
+    consumers: net::SeparateSockets,
     network_paths: BTreeMap<NetworkPath, PathState>,
     /// Events that were due while their process was stopped. They happen when the process continues.
     postponed: BTreeMap<Endpoint, Vec<ModelEvent>>,
@@ -264,6 +263,10 @@ impl Kafka {
         }
     }
 
+    fn schedule_controller_task(&mut self, after: Duration, task: ControllerTask) {
+        self.schedule_at(self.now.plus(after), ModelEvent::ControllerTask(self.quorum_epoch, task));
+    }
+
     fn random_time(&mut self, range: timing::Range) -> Timestamp {
         let span = self.rng.duration_in(range);
         self.now.plus(span)
@@ -278,8 +281,21 @@ impl Kafka {
         self.partitions.get_mut(index.0)
     }
 
+    fn replica_mut(&mut self, index: PartitionIndex, id: BrokerId) -> Option<&mut Replica> {
+        self.partition_mut(index)?.replica_mut(id)
+    }
+
+    fn leader_state_mut(&mut self, index: PartitionIndex, id: BrokerId) -> Option<&mut LeaderState> {
+        self.replica_mut(index, id)?.leader_state.as_deref_mut()
+    }
+
+    /// Returns whether a broker is registered, unfenced and not shutting down.
+    fn is_active(&self, id: BrokerId) -> bool {
+        self.registrations.get(&id).is_some_and(BrokerRegistration::is_active)
+    }
+
     fn existing_partition(&self, index: PartitionIndex) -> Option<&Partition> {
-        self.partition(index).filter(|partition| partition.existence == Existence::Exists)
+        self.partition(index).filter(|partition| partition.exists)
     }
 
     /// Finds a partition on a broker. This can be a deleted partition that the broker still hosts.

@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use super::Kafka;
 use super::events::BrokerTask;
-use super::fault::Direction;
 use super::partition_change::{PartitionChange, PartitionState};
-use super::spec::{Switch, Version};
+use super::spec::Version;
 use super::state::{
-    BrokerPhase, BrokerRegistration, Connectivity, ControlledShutdown, DiskState, Existence, FenceState, IncarnationId,
-    Overdue, PartitionIndex, Shutdown,
+    BrokerPhase, BrokerRegistration, Connectivity, ControlledShutdown, DiskState, FenceState, IncarnationId,
+    PartitionIndex, Shutdown,
 };
 use super::timing;
 use tanist_model::ids::{BrokerEpoch, BrokerId};
@@ -25,9 +24,7 @@ pub(super) enum IsrRemoval {
 
 impl Kafka {
     pub(super) fn existing_partitions(&self) -> Vec<PartitionIndex> {
-        let there = |(at, partition): (usize, &super::state::Partition)| {
-            (partition.existence == Existence::Exists).then_some(PartitionIndex(at))
-        };
+        let there = |(at, partition): (usize, &super::state::Partition)| partition.exists.then_some(PartitionIndex(at));
         self.partitions.iter().enumerate().filter_map(there).collect()
     }
 
@@ -41,14 +38,13 @@ impl Kafka {
         if broker.phase != BrokerPhase::Starting {
             return;
         }
-        let incarnation = broker.incarnation;
+        let (incarnation, unclean) = (broker.incarnation, broker.last_shutdown == Shutdown::Unclean);
         let connected = self.link_to_active_controller(id) == Connectivity::Open;
         if !connected || self.working_controller().is_none() || self.has_duplicate_session(id, incarnation) {
             let again = self.now.plus(self.register_backoff(attempt));
             return self.schedule_broker_task(again, id, BrokerTask::Register(attempt.saturating_add(1)));
         }
-        let unclean = last_shutdown(self, id) == Shutdown::Unclean;
-        let removes_from_elr = self.version != Version::V3_9 && self.settings.elr == Switch::On;
+        let removes_from_elr = self.version != Version::V3_9 && self.settings.elr;
         // Registration fences the broker. If its old registration was not fenced yet, this removes it from every ISR.
         let unfenced =
             self.registrations.get(&id).is_some_and(|registration| registration.fence == FenceState::Unfenced);
@@ -59,13 +55,12 @@ impl Kafka {
         };
         self.save_stale_views();
         let epoch = BrokerEpoch(i64::try_from(self.metadata_log_end).unwrap_or(i64::MAX));
-        let last_heartbeat = Some(self.now);
         let registration = BrokerRegistration {
             epoch,
             incarnation,
             fence: FenceState::Fenced,
             shutdown: ControlledShutdown::NotRequested,
-            last_heartbeat,
+            last_heartbeat: self.now,
             metadata_read_to: 0,
         };
         self.registrations.insert(id, registration);
@@ -97,8 +92,7 @@ impl Kafka {
         else {
             return false;
         };
-        let session = self.settings.session_timeout;
-        let active = registration.last_heartbeat.is_some_and(|last_heartbeat| self.now < last_heartbeat.plus(session));
+        let active = self.now < registration.last_heartbeat.plus(self.settings.session_timeout);
         match self.version {
             Version::V3_9 => active && registration.fence == FenceState::Unfenced,
             Version::V4_1 | Version::V4_3 => active,
@@ -149,7 +143,7 @@ impl Kafka {
         }
         let received = controller_works && link.delivers_requests();
         if !received || !link.delivers_answers() {
-            broker.heartbeat_overdue = Overdue::Yes;
+            broker.heartbeat_overdue = true;
         } else {
             let next = self.now.plus(interval);
             self.schedule_broker_task(next, id, BrokerTask::SendHeartbeat);
@@ -169,7 +163,7 @@ impl Kafka {
         else {
             return;
         };
-        registration.last_heartbeat = Some(now);
+        registration.last_heartbeat = now;
         registration.metadata_read_to = read_to;
         let registered_at = u64::try_from(registration.epoch.0).unwrap_or(0);
         if registration.fence == FenceState::Fenced
@@ -190,10 +184,7 @@ impl Kafka {
             let Some(partition) = self.partition(index).filter(|partition| partition.state.leader.is_none()) else {
                 continue;
             };
-            let acceptable =
-                |broker: BrokerId| self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active);
-            let change = PartitionChange::new(&partition.state, self.rules(partition, &acceptable))
-                .electing(self.automatic_election());
+            let change = PartitionChange::new(self, partition).electing(self.automatic_election());
             changes.extend(change.build().map(|state| (index, state)));
         }
         self.append_changes(changes, 1);
@@ -201,12 +192,15 @@ impl Kafka {
         self.schedule_broker_task(shown, id, BrokerTask::AnnounceCaughtUp);
     }
 
-    pub(super) fn fence(&mut self, id: BrokerId) {
+    /// Fences a broker and returns the number of changed partitions.
+    pub(super) fn fence(&mut self, id: BrokerId) -> usize {
         self.save_stale_views();
-        let Some(registration) = self.registrations.get_mut(&id) else { return };
+        let Some(registration) = self.registrations.get_mut(&id) else { return 0 };
         registration.fence = FenceState::Fenced;
         let changes = self.changes_without(id, IsrRemoval::Fenced);
+        let records = changes.len();
         self.append_changes(changes, 1);
+        records
     }
 
     /// Executes a heartbeat with `WantFence`. Returns the number of changed partitions, or `None` if the epoch is
@@ -217,15 +211,8 @@ impl Kafka {
         self.save_stale_views();
         let now = self.now;
         let registration = self.registrations.get_mut(&id).filter(|registration| registration.epoch == epoch)?;
-        registration.last_heartbeat = Some(now);
-        if registration.fence == FenceState::Fenced {
-            return Some(0);
-        }
-        registration.fence = FenceState::Fenced;
-        let changes = self.changes_without(id, IsrRemoval::Fenced);
-        let records = changes.len();
-        self.append_changes(changes, 1);
-        Some(records)
+        registration.last_heartbeat = now;
+        Some(if registration.fence == FenceState::Fenced { 0 } else { self.fence(id) })
     }
 
     pub(super) fn unregister(&mut self, id: BrokerId) -> Option<usize> {
@@ -249,11 +236,7 @@ impl Kafka {
             if !state.isr.contains(&id) && !eligible {
                 continue;
             }
-            let acceptable = |broker: BrokerId| {
-                broker != id && self.registrations.get(&broker).is_some_and(BrokerRegistration::is_active)
-            };
-            let change =
-                PartitionChange::new(state, self.rules(partition, &acceptable)).electing(self.automatic_election());
+            let change = PartitionChange::new(self, partition).electing(self.automatic_election());
             let change = match reason {
                 // An unregistered broker stays in the ELR if the ISR is below its minimum, and can lead when it
                 // returns.
@@ -271,8 +254,7 @@ impl Kafka {
         let again = self.now.plus(self.settings.heartbeat_interval);
         let Some(broker) = self.brokers.get(&id) else { return };
         let (link, epoch) = (self.link_to_active_controller(id), broker.epoch);
-        let unanswered = !link.delivers_requests() || link == Connectivity::Frozen(Direction::Outbound);
-        if unanswered || self.working_controller().is_none() {
+        if link != Connectivity::Open || self.working_controller().is_none() {
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         }
         self.save_stale_views();
@@ -283,7 +265,7 @@ impl Kafka {
             // An unregistered broker never gets permission.
             return self.schedule_broker_task(again, id, BrokerTask::RequestShutdown);
         };
-        registration.last_heartbeat = Some(now);
+        registration.last_heartbeat = now;
         if registration.shutdown == ControlledShutdown::NotRequested {
             registration.shutdown = ControlledShutdown::RequestedAt(self.metadata_log_end);
             let fenced = registration.fence == FenceState::Fenced;
@@ -310,8 +292,4 @@ impl Kafka {
         let exit = self.random_time(timing::PROCESS_EXIT);
         self.schedule_broker_task(exit, id, BrokerTask::Exit);
     }
-}
-
-fn last_shutdown(kafka: &Kafka, id: BrokerId) -> Shutdown {
-    kafka.brokers.get(&id).map_or(Shutdown::Unclean, |broker| broker.last_shutdown)
 }

@@ -10,7 +10,7 @@ use super::partition_change::PartitionState;
 use super::protocol::{Acks, Client, RecordId};
 use super::recent_state::KEPT_FOR;
 pub use super::state::LostRange;
-use super::state::{BrokerRegistration, DiskState, Existence, Partition, ProcessState};
+use super::state::{BrokerRegistration, DiskState, Partition, ProcessState};
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tanist_model::time::Timestamp;
@@ -37,8 +37,6 @@ pub struct PartitionTruth {
     pub elr: Vec<BrokerId>,
     pub adding: Vec<BrokerId>,
     pub removing: Vec<BrokerId>,
-    /// The log end offset and high watermark of each replica.
-    pub logs: BTreeMap<BrokerId, (Offset, Offset)>,
 }
 
 /// A failure of writes to a partition, for a client that knows the leader.
@@ -60,14 +58,9 @@ impl Truth<'_> {
         self.kafka.catalogue.partitions.keys().copied()
     }
 
-    /// Returns one partition.
-    ///
-    /// Log end offsets are those of the last event that changed the partition. What clients have written since then at
-    /// their constant rate is not included.
     pub fn partition(&self, id: PartitionId) -> Option<PartitionTruth> {
         let partition = self.find(id)?;
         let state = &partition.state;
-        let log = |replica: &super::state::Replica| (Offset(replica.log.end()), Offset(replica.high_watermark));
         Some(PartitionTruth {
             leader: state.leader,
             leader_epoch: state.leader_epoch,
@@ -77,7 +70,6 @@ impl Truth<'_> {
             elr: state.elr.clone(),
             adding: state.adding.clone(),
             removing: state.removing.clone(),
-            logs: partition.replicas.iter().map(|replica| (replica.broker, log(replica))).collect(),
         })
     }
 
@@ -128,10 +120,6 @@ impl Truth<'_> {
 
     pub fn metadata_log_end(&self) -> Offset {
         Offset(self.kafka.metadata_log_end)
-    }
-
-    pub fn metadata_read_to(&self, id: BrokerId) -> Option<Offset> {
-        self.kafka.metadata_position(id).map(|position| position.log_end)
     }
 
     pub fn broker_in_process(&self, target: FaultTarget) -> Option<BrokerId> {
@@ -198,8 +186,7 @@ impl Truth<'_> {
     }
 
     pub fn leads(&self, id: BrokerId) -> bool {
-        let led =
-            |partition: &Partition| partition.existence == Existence::Exists && partition.state.leader == Some(id);
+        let led = |partition: &Partition| partition.exists && partition.state.leader == Some(id);
         self.kafka.partitions.iter().any(led)
     }
 
@@ -224,7 +211,7 @@ impl Truth<'_> {
     /// before.
     pub fn write_outages(&self, at: Timestamp) -> impl Iterator<Item = WriteOutage> {
         let kafka = self.kafka;
-        let existing = kafka.partitions.iter().filter(|partition| partition.existence == Existence::Exists);
+        let existing = kafka.partitions.iter().filter(|partition| partition.exists);
         existing.filter_map(move |partition| kafka.write_outage(partition, at))
     }
 
