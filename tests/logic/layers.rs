@@ -53,7 +53,6 @@ const EXCEPTIONS: &[(&str, &[&str], &str)] = &[
     ("simulations/src/kafka_runner.rs", &["async", "await"], "runs asynchronous code of `kafka` in simulated time"),
     ("crates/model/src/places.rs", &["std::net"], "addresses only tell the machines apart"),
     ("crates/model/src/setting.rs", &["std::net"], "settings contain addresses"),
-    ("crates/model/src/canonical_json/", &["f32", "f64"], "serde requires the methods; they return an error"),
 ];
 
 #[test]
