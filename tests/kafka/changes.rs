@@ -12,7 +12,7 @@ use tanist::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe};
 use tanist::ports::ApplyError;
 use tanist_core::control::event::NodeRole;
 use tanist_lab::{BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
-use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
+use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner, TopicToCreate};
 use tanist_model::ids::{PartitionId, Term, TopicId};
 use tanist_model::plan::{Action, Step, StepCondition};
 use tanist_model::record::{StepRefusal, StepStatus};
@@ -78,7 +78,7 @@ impl Testbed {
                 other => panic!("{change:?}: {other:?}"),
             }
             // Afterwards, each broker knows the new state.
-            if !matches!(change, ChangeStep::Reassign { .. } | ChangeStep::CreateTopic { .. }) {
+            if !matches!(change, ChangeStep::Reassign { .. } | ChangeStep::CreateTopic(_)) {
                 self.cluster.await_in_sync(TOPIC, PATIENCE).await.unwrap();
             }
         }
@@ -164,10 +164,12 @@ async fn each_step_of_a_change_takes_effect_on_a_real_cluster() {
 }
 
 async fn topic_is_created(testbed: &Testbed) -> TopicId {
-    let create = |retention: &str| ChangeStep::CreateTopic {
-        topic: TOPIC.parse().unwrap(),
-        replicas: vec![ids(&[1, 2]), ids(&[2, 3])],
-        settings: BTreeMap::from([(RETENTION.to_owned(), retention.to_owned())]),
+    let create = |retention: &str| {
+        ChangeStep::CreateTopic(TopicToCreate {
+            name: TOPIC.parse().unwrap(),
+            replicas: vec![ids(&[1, 2]), ids(&[2, 3])],
+            settings: BTreeMap::from([(RETENTION.to_owned(), retention.to_owned())]),
+        })
     };
     let (refusal, message) = testbed.refusal(create("soon")).await;
     assert_eq!(refusal, StepRefusal::InvalidSetting, "{message}");

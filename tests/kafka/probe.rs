@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
-    Configured, Connection, ElectionKind, Endpoint, NewTopic, Options, Order, ReplicationFactorChange, Rights,
-    TopicPartition,
+    Configured, Connection, ElectionKind, Endpoint, Options, Order, ReplicationFactorChange, Rights, TopicPartition,
 };
 use tanist::adapters::kafka::{KafkaOptions, KafkaProbe};
 use tanist::ports::Probe;
 use tanist_lab::{self, Cluster, ClusterOptions, Fault, Listener, NodeId};
+use tanist_model::change::TopicToCreate;
 use tanist_model::ids::{self, BrokerId, ClusterId};
 use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, ProbeError, ProbeRequest};
 use tanist_model::time::Timestamp;
@@ -117,10 +117,10 @@ async fn probe_reports_healthy_cluster_and_faults() {
 }
 
 async fn create_topic(watch: &Watch) {
-    let topic = NewTopic {
-        name: TOPIC.to_owned(),
-        replicas: (0..6).map(|_| vec![3, 1, 2]).collect(),
-        settings: vec![("min.insync.replicas".to_owned(), "2".to_owned())],
+    let topic = TopicToCreate {
+        name: TOPIC.parse().unwrap(),
+        replicas: vec![[3, 1, 2].map(BrokerId).to_vec(); 6],
+        settings: [("min.insync.replicas".to_owned(), "2".to_owned())].into(),
     };
     let created = watch.admin().await.create_topics(&[topic], WITHIN).await.unwrap();
     assert_eq!(created.body[0].error, None);

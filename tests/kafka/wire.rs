@@ -13,10 +13,11 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
     Acks, Answer, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Endpoints, FetchFrom,
-    METADATA_TOPIC_ID, NewTopic, Operation, Options, Order, PartitionView, ReplicaSide, ReplicationFactorChange,
-    ResponseError, Rights, TopicFilter, TopicPartition, TopicView, WireError, batches,
+    METADATA_TOPIC_ID, Operation, Options, Order, PartitionView, ReplicaSide, ReplicationFactorChange, ResponseError,
+    Rights, TopicFilter, TopicPartition, TopicView, WireError, batches,
 };
 use tanist_lab::{BrokerId, Cluster, ClusterOptions, Fault, Listener, NodeId};
+use tanist_model::change::TopicToCreate;
 use tanist_model::topic_setting::TOPIC_SETTINGS;
 
 use crate::alone;
@@ -175,11 +176,7 @@ async fn brokers_and_racks_are_listed(cluster: &Cluster, kafka: &KafkaConnection
 }
 
 async fn topic_is_created_with_given_replicas(kafka: &KafkaConnections) {
-    let topic = NewTopic {
-        name: TOPIC.to_owned(),
-        replicas: vec![vec![1, 2, 3], vec![2, 3, 1], vec![3, 1, 2]],
-        settings: vec![("min.insync.replicas".to_owned(), "2".to_owned())],
-    };
+    let topic = new_topic(TOPIC, &[&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]], &[("min.insync.replicas", "2")]);
     let created = body(kafka.any().create_topics(&[topic], WITHIN).await);
     assert_eq!(created[0].error, None, "{:?}", created[0].message);
     eventually("the new topic has a leader on every broker", || async {
@@ -197,12 +194,16 @@ async fn topic_is_created_with_given_replicas(kafka: &KafkaConnections) {
     let eligible = body(kafka.any().eligibility(&[TOPIC.to_owned()], WITHIN).await);
     assert_eq!(eligible[0].partitions.len(), 3);
     assert!(eligible[0].partitions.iter().all(|p| p.isr.len() == 3 && p.elr.is_empty()));
-    let repeated = body(kafka.any().create_topics(&[new_topic()], WITHIN).await);
+    let repeated = body(kafka.any().create_topics(&[new_topic(TOPIC, &[&[1]], &[])], WITHIN).await);
     assert_eq!(repeated[0].error, Some(ResponseError::TopicAlreadyExists));
 }
 
-fn new_topic() -> NewTopic {
-    NewTopic { name: TOPIC.to_owned(), replicas: vec![vec![1]], settings: Vec::new() }
+fn new_topic(name: &str, replicas: &[&[i32]], settings: &[(&str, &str)]) -> TopicToCreate {
+    TopicToCreate {
+        name: name.parse().unwrap(),
+        replicas: replicas.iter().map(|ids| ids.iter().copied().map(BrokerId).collect()).collect(),
+        settings: settings.iter().map(|&(name, value)| (name.to_owned(), value.to_owned())).collect(),
+    }
 }
 
 /// Kafka knows all settings that people can change through Tanist, and its defaults are valid values.
@@ -361,8 +362,7 @@ async fn throttle_slows_copies_but_not_elections(kafka: &KafkaConnections) {
     let name = "wire-throttled";
     let copied = TopicPartition::new(name, 0);
     let lists = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
-    let settings = lists.map(|setting| (setting.to_owned(), "*".to_owned())).to_vec();
-    let topic = NewTopic { name: name.to_owned(), replicas: vec![vec![1, 2], vec![1, 2]], settings };
+    let topic = new_topic(name, &[&[1, 2], &[1, 2]], &lists.map(|setting| (setting, "*")));
     assert_eq!(body(kafka.any().create_topics(&[topic], WITHIN).await)[0].error, None);
     eventually("broker 1 has six records of 900 kB", || async {
         let record = [(copied.clone(), Bytes::from(vec![b'x'; 900_000]))];

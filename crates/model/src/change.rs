@@ -201,7 +201,7 @@ impl ChangePlan {
 
     /// Returns whether Tanist can restore the replicas, leaders and settings from before. Deleted records stay deleted.
     pub fn can_undo(&self) -> bool {
-        let adds = |step| matches!(step, &ChangeStep::AddPartitions { .. } | &ChangeStep::CreateTopic { .. });
+        let adds = |step| matches!(step, &ChangeStep::AddPartitions { .. } | &ChangeStep::CreateTopic(_));
         !self.steps.iter().any(adds) && self.tanist_setting().is_none()
     }
 
@@ -235,9 +235,18 @@ pub enum ChangeStep {
     /// Adds partitions to a topic that has `existing` ones (`CreatePartitions`).
     AddPartitions { topic: TopicId, existing: u32, replicas: Vec<Vec<BrokerId>> },
     /// Creates a topic with these replicas for each partition (`CreateTopics`).
-    CreateTopic { topic: TopicName, replicas: Vec<Vec<BrokerId>>, settings: BTreeMap<String, String> },
+    CreateTopic(TopicToCreate),
     /// Changes a setting of Tanist itself, without Kafka. `None` is the value in the settings files.
     ChangeTanist { name: String, from: Option<String>, to: Option<String> },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub struct TopicToCreate {
+    #[serde(rename = "topic")]
+    pub name: TopicName,
+    pub replicas: Vec<Vec<BrokerId>>,
+    pub settings: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

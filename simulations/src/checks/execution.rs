@@ -275,7 +275,7 @@ fn request_kind(request: &Request) -> &'static str {
         Request::UnregisterBroker(_) => "unregistration",
         Request::AlterSettings(_) => "change of settings",
         Request::CreatePartitions { .. } => "creation of partitions",
-        Request::CreateTopic { .. } => "creation of a topic",
+        Request::CreateTopic(_) => "creation of a topic",
         _ => "request",
     }
 }

@@ -50,7 +50,7 @@ impl Checks {
                 self.check_leaders_in_sync(scene, node, sent)?;
                 self.check_leaders_follow_metadata(scene, node, sent)
             }
-            Request::AlterSettings(_) | Request::CreatePartitions { .. } | Request::CreateTopic { .. } => {
+            Request::AlterSettings(_) | Request::CreatePartitions { .. } | Request::CreateTopic(_) => {
                 scene.fail("S2", Some(node), || "changes a topic or settings, which nobody has requested".to_owned())
             }
             _ => Ok(()),
@@ -246,10 +246,7 @@ fn is_named(request: &Request, change: &ChangeStep) -> bool {
             ChangeStep::AddPartitions { topic, existing, replicas },
             Request::CreatePartitions { topic: sent_topic, existing: sent_existing, replicas: sent_replicas },
         ) => (topic, existing, replicas) == (sent_topic, sent_existing, sent_replicas),
-        (
-            ChangeStep::CreateTopic { topic, replicas, settings },
-            Request::CreateTopic { name, replicas: sent_replicas, settings: sent_settings },
-        ) => (topic, replicas, settings) == (name, sent_replicas, sent_settings),
+        (ChangeStep::CreateTopic(planned), Request::CreateTopic(sent)) => planned == sent,
         _ => false,
     }
 }

@@ -95,9 +95,7 @@ impl Kafka {
             ClusterRequest::Shared(Request::CreatePartitions { topic, existing, replicas }) => {
                 self.create_partitions(*topic, usize::try_from(*existing).unwrap_or(usize::MAX), replicas)
             }
-            ClusterRequest::Shared(Request::CreateTopic { name, replicas, settings }) => {
-                self.create_topic_with_settings(name, replicas, settings)
-            }
+            ClusterRequest::Shared(Request::CreateTopic(topic)) => self.create_topic_with_settings(topic),
             ClusterRequest::CreateTopic(topic) => {
                 self.create_topic(topic).map(|(id, records)| (Answer::TopicCreated(id), records))
             }

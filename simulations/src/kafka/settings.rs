@@ -11,9 +11,8 @@ use super::admin::ChangeResult;
 use super::protocol::{NewTopic, ReplicaAssignment, ReplicaSelection, Reply, ThrottledReplicas};
 use super::state::Topic;
 use tanist_core::kafka::NewSettings;
-use tanist_model::change::SettingOwner;
+use tanist_model::change::{SettingOwner, TopicToCreate};
 use tanist_model::ids::{BrokerId, TopicId};
-use tanist_model::operator::TopicName;
 use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -49,12 +48,8 @@ impl Kafka {
         Ok((Reply::SettingResults(outcomes).into(), records))
     }
 
-    pub(super) fn create_topic_with_settings(
-        &mut self,
-        name: &TopicName,
-        replicas: &[Vec<BrokerId>],
-        settings: &BTreeMap<String, String>,
-    ) -> ChangeResult {
+    pub(super) fn create_topic_with_settings(&mut self, topic: &TopicToCreate) -> ChangeResult {
+        let TopicToCreate { name, replicas, settings } = topic;
         let min_isr = settings.get(MIN_ISR).map(|value| parse_min_isr(value)).transpose()?;
         let assignment = ReplicaAssignment::Explicit(replicas.to_vec());
         let (id, records) = self.create_topic(&NewTopic { name: name.text().to_owned(), assignment, min_isr })?;

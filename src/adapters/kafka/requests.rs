@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::tcp::{lock, pong};
 use super::topology::{registrations, to_model};
 use super::wire::{
-    Altered, Answer, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, Endpoints, LogDir, NewTopic, Order,
+    Altered, Answer, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, Endpoints, LogDir, Order,
     PartitionOutcome, Quorum, QuorumReplica, Reassigning, ReplicaSide, ResponseError, TopicFilter, TopicOutcome,
     TopicPartition, TopicView,
 };
@@ -215,14 +215,10 @@ impl Exchange {
                     open.create_partitions(&names.name(topic)?, count, &broker_numbers(replicas), within).await?;
                 topic_result(answer.body).map(|_| Reply::Done)?
             }
-            Request::CreateTopic { name, replicas, settings } => {
-                let topic = NewTopic {
-                    name: name.text().to_owned(),
-                    replicas: broker_numbers(replicas),
-                    settings: settings.into_iter().collect(),
-                };
-                let id = TopicId(*topic_result(open.create_topics(&[topic], within).await?.body)?.id.as_bytes());
-                lock(&self.directory).learn_topic(id, name.text());
+            Request::CreateTopic(topic) => {
+                let answer = open.create_topics(std::slice::from_ref(&topic), within).await?;
+                let id = TopicId(*topic_result(answer.body)?.id.as_bytes());
+                lock(&self.directory).learn_topic(id, topic.name.text());
                 Reply::TopicCreated(id)
             }
         })

@@ -12,9 +12,10 @@ use crate::secrets;
 use crate::{BrokerId, LabError, Listener};
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
-    Connection, ElectionKind, Endpoint, NewTopic, Options, Order, PartitionOutcome, PartitionView, Reassigning,
+    Connection, ElectionKind, Endpoint, Options, Order, PartitionOutcome, PartitionView, Reassigning,
     ReplicationFactorChange, ResponseError, Rights, TopicFilter, TopicPartition, TopicView, WireError,
 };
+use tanist_model::change::TopicToCreate;
 use tanist_model::ids::BrokerEpoch;
 use tanist_model::login::SaslMechanism;
 
@@ -97,9 +98,10 @@ impl Cluster {
 
     /// Creates a topic and waits until each broker that answers reports all its replicas in sync.
     pub async fn create_topic(&self, plan: &TopicPlan) -> Result<TopicView, LabError> {
-        let replicas = plan.replicas.iter().map(|ids| ids.iter().map(|id| id.0).collect()).collect();
-        let topic = NewTopic { name: plan.name.clone(), replicas, settings: plan.settings.clone() };
         let failed = |answer: String| LabError::Kafka { action: format!("create topic {}", plan.name), answer };
+        let name = plan.name.parse().map_err(|error| failed(error_chain(&error)))?;
+        let settings = plan.settings.iter().cloned().collect();
+        let topic = TopicToCreate { name, replicas: plan.replicas.clone(), settings };
         // Any broker forwards it to the active controller.
         let broker = self.connect_any_broker().await?;
         let outcomes =

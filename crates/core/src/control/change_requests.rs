@@ -234,7 +234,7 @@ fn topics_of(step: &ChangeStep) -> Vec<TopicId> {
         ChangeStep::CancelReassignments { partitions } => partitions.iter().map(|id| id.topic).collect(),
         ChangeStep::ChangeSettings { settings } => settings.iter().filter_map(|change| change.owner.topic()).collect(),
         ChangeStep::AddPartitions { topic, .. } => vec![*topic],
-        ChangeStep::CreateTopic { .. } | ChangeStep::ChangeTanist { .. } => Vec::new(),
+        ChangeStep::CreateTopic(_) | ChangeStep::ChangeTanist { .. } => Vec::new(),
     }
 }
 
@@ -261,7 +261,7 @@ fn expects(step: &ChangeStep, topology: &Topology, expected: &BTreeMap<Partition
         ChangeStep::AddPartitions { topic, existing, .. } => {
             u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing)
         }
-        ChangeStep::CreateTopic { topic, .. } => topology.topics.values().all(|existing| existing.name != topic.text()),
+        ChangeStep::CreateTopic(topic) => topology.topics.values().all(|existing| existing.name != topic.name.text()),
         ChangeStep::ChangeSettings { .. }
         | ChangeStep::CancelReassignments { .. }
         | ChangeStep::ChangeTanist { .. } => true,

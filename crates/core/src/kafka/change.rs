@@ -35,14 +35,10 @@ impl<N: Network> StepSender<N> {
             ChangeStep::AddPartitions { topic, existing, replicas } => {
                 self.add_partitions(*topic, *existing, replicas, lease).await.map_err(change_error)
             }
-            ChangeStep::CreateTopic { topic, replicas, settings } => {
-                let request = Request::CreateTopic {
-                    name: topic.clone(),
-                    replicas: replicas.clone(),
-                    settings: settings.clone(),
-                };
+            ChangeStep::CreateTopic(topic) => {
+                let request = Request::CreateTopic(topic.clone());
                 match self.send(request, &PeerPreference::any(), lease).await.map_err(change_error)? {
-                    Reply::TopicCreated(topic) => Ok(step_status(&new_partitions(topic, 0, replicas.len()), &[])),
+                    Reply::TopicCreated(id) => Ok(step_status(&new_partitions(id, 0, topic.replicas.len()), &[])),
                     other => Err(ApplyError::Unanswered(format!("unexpected reply {other:?}"))),
                 }
             }

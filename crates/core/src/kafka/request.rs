@@ -8,10 +8,9 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 
 use super::network::Pong;
-use tanist_model::change::SettingOwner;
+use tanist_model::change::{SettingOwner, TopicToCreate};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::observation::{BrokerSettings, LogDirsReading, OffsetsReading, QuorumReading};
-use tanist_model::operator::TopicName;
 pub use tanist_model::topology::OngoingReassignment;
 use tanist_model::topology::{BrokerState, Topology};
 
@@ -55,11 +54,7 @@ pub enum Request {
         existing: u32,
         replicas: Vec<Vec<BrokerId>>,
     },
-    CreateTopic {
-        name: TopicName,
-        replicas: Vec<Vec<BrokerId>>,
-        settings: BTreeMap<String, String>,
-    },
+    CreateTopic(TopicToCreate),
 }
 
 /// The new value of each setting, by topic or broker. `None` returns a setting to its default.
@@ -75,7 +70,7 @@ impl Request {
                 | Self::UnregisterBroker(_)
                 | Self::AlterSettings(_)
                 | Self::CreatePartitions { .. }
-                | Self::CreateTopic { .. }
+                | Self::CreateTopic(_)
         )
     }
 }

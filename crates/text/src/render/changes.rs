@@ -12,7 +12,7 @@ use tanist_model::broker_setting::broker_setting;
 use tanist_model::change::{
     BalanceGoal, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeView,
     ChangeWarning, ChangedSince, DiskForecast, ExcludedBrokers, PartitionCount, ReplicaChange, RetentionForecast,
-    SettingChange, SettingOwner, TopicOwner,
+    SettingChange, SettingOwner, TopicOwner, TopicToCreate,
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::restart_check::NamedPartitions;
@@ -172,14 +172,10 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<String> {
                     factor_text(replicas)
                 ));
             }
-            ChangeStep::CreateTopic { topic, replicas, settings } => {
+            ChangeStep::CreateTopic(TopicToCreate { name, replicas, settings }) => {
                 let settings = join_commas(settings.iter().map(|(name, value)| format!("{name}={value}")));
                 let partitions = count_text(replicas.len(), "partition");
-                lines.push(format!(
-                    "{} gets {partitions}, each with {}; {settings}",
-                    topic.text(),
-                    factor_text(replicas)
-                ));
+                lines.push(format!("{name} gets {partitions}, each with {}; {settings}", factor_text(replicas)));
             }
             ChangeStep::ChangeTanist { name, from, to } => {
                 let value = |value: &Option<String>| match value {

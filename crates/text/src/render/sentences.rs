@@ -355,8 +355,8 @@ fn change_step(step: &ChangeStep) -> String {
         }
         ChangeStep::ChangeSettings { settings } => format!("change {}", count_text(settings.len(), "setting")),
         ChangeStep::AddPartitions { replicas, .. } => format!("add {}", count_text(replicas.len(), "partition")),
-        ChangeStep::CreateTopic { topic, replicas, .. } => {
-            format!("create {} with {}", topic.text(), count_text(replicas.len(), "partition"))
+        ChangeStep::CreateTopic(topic) => {
+            format!("create {} with {}", topic.name, count_text(topic.replicas.len(), "partition"))
         }
         ChangeStep::ChangeTanist { name, .. } => format!("change {}", escape(name)),
     }

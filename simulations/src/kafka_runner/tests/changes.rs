@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner};
+use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner, TopicToCreate};
 use tanist_model::ids::TopicId;
 
 const VERSIONS: [Version; 2] = [Version::V3_9, Version::V4_3];
@@ -77,10 +77,12 @@ fn partitions_are_added_once() {
 #[test]
 fn existing_topic_is_not_created_again() {
     let mut bench = ActuatorTest::new(Version::V4_3);
-    let step = |name: &str| ChangeStep::CreateTopic {
-        topic: name.parse().unwrap(),
-        replicas: vec![[1, 2].map(BrokerId).to_vec()],
-        settings: BTreeMap::from([("min.insync.replicas".to_owned(), "2".to_owned())]),
+    let step = |name: &str| {
+        ChangeStep::CreateTopic(TopicToCreate {
+            name: name.parse().unwrap(),
+            replicas: vec![[1, 2].map(BrokerId).to_vec()],
+            settings: BTreeMap::from([("min.insync.replicas".to_owned(), "2".to_owned())]),
+        })
     };
     assert!(matches!(bench.change(step("payments")), StepStatus::Done { refused, .. } if refused.is_empty()));
     let created = bench.partitions().into_iter().find(|id| id.topic != bench.topic()).unwrap();

@@ -19,15 +19,7 @@ use super::connection::Decoded;
 use super::moves::{millis, topic_name};
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, WireError};
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewTopic {
-    pub name: String,
-    /// The replicas of each partition. The leader comes first.
-    pub replicas: Vec<Vec<i32>>,
-    /// Settings that differ from the cluster's defaults.
-    pub settings: Vec<(String, String)>,
-}
+use tanist_model::change::TopicToCreate;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicOutcome {
@@ -87,7 +79,7 @@ const DELETE: i8 = 1;
 impl Connection {
     pub async fn create_topics(
         &self,
-        topics: &[NewTopic],
+        topics: &[TopicToCreate],
         within: Duration,
     ) -> Result<Answer<Vec<TopicOutcome>>, WireError> {
         let request = CreateTopicsRequest::default()
@@ -191,11 +183,11 @@ impl Configured {
     }
 }
 
-fn creatable(topic: &NewTopic) -> CreatableTopic {
+fn creatable(topic: &TopicToCreate) -> CreatableTopic {
     let assignments = (0_i32..).zip(&topic.replicas).map(|(index, replicas)| {
         CreatableReplicaAssignment::default()
             .with_partition_index(index)
-            .with_broker_ids(replicas.iter().copied().map(BrokerId).collect())
+            .with_broker_ids(replicas.iter().map(|id| BrokerId(id.0)).collect())
     });
     let configs = topic.settings.iter().map(|(name, value)| {
         CreatableTopicConfig::default()
@@ -204,7 +196,7 @@ fn creatable(topic: &NewTopic) -> CreatableTopic {
     });
     // With explicit replicas, Kafka requires -1 for both numbers.
     CreatableTopic::default()
-        .with_name(topic_name(&topic.name))
+        .with_name(topic_name(topic.name.text()))
         .with_num_partitions(-1)
         .with_replication_factor(-1)
         .with_assignments(assignments.collect())

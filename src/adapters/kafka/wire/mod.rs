@@ -47,7 +47,7 @@ mod tests;
 
 pub use kafka_protocol::ResponseError;
 
-pub use admin::{Altered, Configured, NewTopic, Setting, Settings, TopicOutcome};
+pub use admin::{Altered, Configured, Setting, Settings, TopicOutcome};
 pub use api::{Api, Rights, Touch, Versions};
 pub use cluster::{Allowed, ClusterView, Endpoints, Operation, RegisteredBroker};
 pub use connection::{Answer, Connection, Options};

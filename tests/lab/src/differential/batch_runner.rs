@@ -14,7 +14,8 @@ use crate::admin::{self, error_chain};
 use crate::cluster::Cluster;
 use crate::{LabError, Listener};
 use tanist::adapters::clock;
-use tanist::adapters::kafka::wire::{Acks, Connection, NewTopic as WireTopic, TopicFilter, TopicPartition, WireError};
+use tanist::adapters::kafka::wire::{Acks, Connection, TopicFilter, TopicPartition, WireError};
+use tanist_model::change::TopicToCreate;
 use tanist_model::ids::{BrokerId, ControllerId};
 use tanist_model::topology::BrokerState;
 use tanist_sim::differential::controller_location::FAULTY_CONTROLLER;
@@ -137,25 +138,22 @@ impl BatchRun<'_> {
     }
 
     async fn create_topics(&mut self, topics: &[CellTopic]) -> Result<(), LabError> {
-        let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect::<Vec<i32>>();
-        let new_topics: Vec<WireTopic> = topics
-            .iter()
-            .filter_map(|topic| {
-                let settings = vec![("min.insync.replicas".to_owned(), topic.min_isr.to_string())];
-                Some(WireTopic {
-                    name: self.names.get(&topic.cell)?.clone(),
-                    replicas: vec![numbers(&topic.replicas)],
-                    settings,
-                })
-            })
-            .collect();
         let failed = |answer: String| LabError::Kafka { action: "create topics".to_owned(), answer };
+        let mut new_topics = Vec::new();
+        for topic in topics {
+            let Some(name) = self.names.get(&topic.cell) else { continue };
+            new_topics.push(TopicToCreate {
+                name: name.parse().map_err(|error| failed(error_chain(&error)))?,
+                replicas: vec![topic.replicas.clone()],
+                settings: [("min.insync.replicas".to_owned(), topic.min_isr.to_string())].into(),
+            });
+        }
         let answer = self.runner.controller.create_topics(&new_topics, CALL_TIMEOUT).await;
         let outcomes = answer.map_err(|error| failed(error_chain(&error)))?.body;
         if let Some(refused) = outcomes.iter().find(|outcome| outcome.error.is_some()) {
             return Err(failed(format!("{refused:?}")));
         }
-        let wanted: Vec<String> = new_topics.into_iter().map(|topic| topic.name).collect();
+        let wanted: Vec<String> = new_topics.iter().map(|topic| topic.name.to_string()).collect();
         let deadline = clock::now() + CREATE_TIMEOUT;
         while !self.all_brokers_list(&wanted).await {
             if deadline <= clock::now() {

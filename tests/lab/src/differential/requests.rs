@@ -3,9 +3,10 @@
 use super::batch_runner::CALL_TIMEOUT;
 use super::metadata_log::MetadataLog;
 use tanist::adapters::kafka::wire::{
-    Configured, Connection, NewTopic, Order, PartitionOutcome, ResponseError, TopicPartition, WireError,
+    Configured, Connection, Order, PartitionOutcome, ResponseError, TopicPartition, WireError,
 };
 use tanist_core::kafka::ReplicationFactorChange;
+use tanist_model::change::TopicToCreate;
 use tanist_model::ids::BrokerId;
 use tanist_sim::differential::ScriptRequest;
 use tanist_sim::differential::request::HeartbeatEpoch;
@@ -40,9 +41,10 @@ pub(super) async fn send_and_name_result(
             outcome(controller.reassign(&orders, changes, CALL_TIMEOUT).await.map(|answer| answer.body))
         }
         ScriptRequest::CreateTopic(replicas) => {
-            let replicas = vec![replicas.iter().map(|id| id.0).collect()];
-            let settings = vec![("min.insync.replicas".to_owned(), "2".to_owned())];
-            let created = controller.create_topics(&[NewTopic { name: topic, replicas, settings }], CALL_TIMEOUT).await;
+            let Ok(name) = topic.parse() else { return format!("{topic:?} is not the name of a topic") };
+            let settings = [("min.insync.replicas".to_owned(), "2".to_owned())].into();
+            let topic = TopicToCreate { name, replicas: vec![replicas.clone()], settings };
+            let created = controller.create_topics(&[topic], CALL_TIMEOUT).await;
             answer_name(created.map(|answer| answer.body.first().and_then(|outcome| outcome.error)))
         }
         ScriptRequest::DeleteTopic => {

@@ -63,8 +63,8 @@ pub fn next_step(
             ChangeStep::AddPartitions { topic, existing, .. } => {
                 (u32::try_from(topology.partitions_of(*topic).count()) == Ok(*existing)).then(|| step.clone())
             }
-            ChangeStep::CreateTopic { topic, .. } => {
-                let exists = topology.topics.values().any(|known| known.name == topic.text());
+            ChangeStep::CreateTopic(topic) => {
+                let exists = topology.topics.values().any(|known| known.name == topic.name.text());
                 (!exists).then(|| step.clone())
             }
             ChangeStep::CancelReassignments { .. } | ChangeStep::ChangeSettings { .. } => Some(step.clone()),

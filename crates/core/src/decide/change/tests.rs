@@ -260,13 +260,13 @@ fn brokers_in_maintenance_get_nothing_and_some_never_lead() {
     let leads = |plan: &ChangePlan| {
         let changes = plan.steps.iter().flat_map(|step| match step {
             ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.clone(),
-            ChangeStep::CreateTopic { replicas, .. } => {
+            ChangeStep::CreateTopic(topic) => {
                 let change = |to: &Vec<BrokerId>| ReplicaChange {
                     partition: PartitionId { topic: TopicId::default(), number: 0 },
                     from: Vec::new(),
                     to: to.clone(),
                 };
-                replicas.iter().map(change).collect()
+                topic.replicas.iter().map(change).collect()
             }
             _ => Vec::new(),
         });
@@ -792,8 +792,8 @@ fn settings_that_can_harm_clients_need_an_approval() {
 fn leaders_of_a_new_topic_are_even_in_uneven_racks() {
     let request = ChangeRequest::Create { topic: topic("new"), partitions: 12, profile: TopicProfile::Standard };
     let plan = Cluster::parse(SMALL).plan(&request).unwrap();
-    let [ChangeStep::CreateTopic { replicas, .. }] = &plan.steps[..] else { panic!("{plan:?}") };
-    let led = |broker: i32| replicas.iter().filter(|replicas| replicas[0] == BrokerId(broker)).count();
+    let [ChangeStep::CreateTopic(created)] = &plan.steps[..] else { panic!("{plan:?}") };
+    let led = |broker: i32| created.replicas.iter().filter(|replicas| replicas[0] == BrokerId(broker)).count();
     assert_eq!([1, 2, 3, 4].map(led), [3, 3, 3, 3]);
 }
 

@@ -6,7 +6,7 @@ use super::ownership::OwnedField;
 use super::{Cluster, Planner, count};
 use crate::decide::balance::{PlacedPartition, Placement, PlacementRefusal, place_replicas};
 use tanist_model::change::{
-    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, PartitionCount, TopicProfile,
+    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, PartitionCount, TopicProfile, TopicToCreate,
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::TopicName;
@@ -101,7 +101,7 @@ impl Planner<'_> {
         }
         Ok(self.plan(
             Risk::Costly,
-            vec![ChangeStep::CreateTopic { topic: topic.clone(), replicas, settings }],
+            vec![ChangeStep::CreateTopic(TopicToCreate { name: topic.clone(), replicas, settings })],
             warnings,
         ))
     }

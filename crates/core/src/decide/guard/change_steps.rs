@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Objections;
 use super::context::GuardContext;
-use tanist_model::change::{ChangeStep, ReplicaChange};
+use tanist_model::change::{ChangeStep, ReplicaChange, TopicToCreate};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Action, Step};
 use tanist_model::ruling::Objection;
@@ -17,7 +17,7 @@ pub(super) fn check_change_step(step: &Step, context: &GuardContext<'_>, objecti
             check_reassignments(partitions, context, objections);
             partitions.iter().flat_map(|change| change.to.iter().copied()).collect()
         }
-        ChangeStep::AddPartitions { replicas, .. } | ChangeStep::CreateTopic { replicas, .. } => {
+        ChangeStep::AddPartitions { replicas, .. } | ChangeStep::CreateTopic(TopicToCreate { replicas, .. }) => {
             replicas.iter().flatten().copied().collect()
         }
         ChangeStep::CancelReassignments { .. }

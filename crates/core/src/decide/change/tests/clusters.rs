@@ -10,7 +10,7 @@ use crate::decide::readings::Readings;
 use tanist_model::change::advice::AdviceView;
 use tanist_model::change::effect::Measurement;
 use tanist_model::change::{
-    ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ReplicaChange, SettingOwner,
+    ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ReplicaChange, SettingOwner, TopicToCreate,
 };
 use tanist_model::ids::{BrokerId, IncidentId, LeaderEpoch, PartitionId, TopicId};
 use tanist_model::observation::{LogDirState, LogDirsReading, TopologyReading};
@@ -198,7 +198,7 @@ impl Cluster {
                 let ids = (i32::try_from(*existing).unwrap()..).map(|number| PartitionId { topic: *topic, number });
                 topology.partitions.extend(ids.zip(replicas.iter().map(|replicas| new_partition(replicas))));
             }
-            ChangeStep::CreateTopic { topic: name, replicas, .. } => {
+            ChangeStep::CreateTopic(TopicToCreate { name, replicas, .. }) => {
                 let topic = TopicId([77; 16]);
                 let found = Topic { name: name.text().to_owned(), internal: false, min_isr: Some(1) };
                 topology.topics.insert(topic, found);
@@ -293,8 +293,8 @@ fn show_step(step: &ChangeStep) -> String {
             format!("set {}", lines.join("\n      "))
         }
         ChangeStep::AddPartitions { existing, replicas, .. } => format!("add to {existing}: {}", lists(replicas)),
-        ChangeStep::CreateTopic { topic, replicas, settings } => {
-            format!("create {}: {} {settings:?}", topic.text(), lists(replicas))
+        ChangeStep::CreateTopic(TopicToCreate { name, replicas, settings }) => {
+            format!("create {}: {} {settings:?}", name.text(), lists(replicas))
         }
         ChangeStep::ChangeTanist { name, .. } => format!("change {name}"),
     }
