@@ -1,13 +1,14 @@
 //! Types for IDs, epochs and offsets, so that the compiler finds mix-ups.
 
-use crate::schema::schema_as;
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
+
+use crate::json::serde_as_text;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not {wanted}")]
@@ -131,6 +132,13 @@ pub struct Rack(pub String);
 #[serde(transparent)]
 pub struct Listener(pub Arc<str>);
 
+impl Listener {
+    /// Returns the listener that the settings name, which is the one of Kafka's clients.
+    pub fn clients() -> Self {
+        Self("clients".into())
+    }
+}
+
 /// An operator: the user of the Unix socket, or the name in the client certificate.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
@@ -143,6 +151,7 @@ impl Person {
     }
 }
 
+/// Implements `Display` for types that wrap a string.
 macro_rules! text_display {
     ($($name:ident),*) => { $(
         impl fmt::Display for $name {
@@ -152,6 +161,7 @@ macro_rules! text_display {
         }
     )* };
 }
+pub(crate) use text_display;
 text_display!(ClusterId, Rack, Listener, Person);
 
 /// A topic's UUID. A topic that is deleted and created again gets a new one.
@@ -248,30 +258,7 @@ impl FromStr for Digest {
     }
 }
 
-macro_rules! serde_as_text {
-    ($($name:ident),*) => { $(
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_str(self)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
-            }
-        }
-    )* };
-}
 serde_as_text!(TopicId, PartitionId, Digest);
-schema_as!(String: TopicId, PartitionId, Digest);
-
-impl Listener {
-    /// Returns the listener that the settings name, which is the one of Kafka's clients.
-    pub fn clients() -> Self {
-        Self("clients".into())
-    }
-}
 
 #[cfg(test)]
 mod tests {

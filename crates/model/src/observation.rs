@@ -14,7 +14,7 @@ use super::ids::{BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener,
 use super::login::LoginFailure;
 use super::time::{Millis, OptionalMillis, Timestamp};
 use super::topology::{OngoingReassignment, Topology};
-use crate::schema::schema_as;
+use crate::json::{is_default, schema_as};
 
 /// Time between two pings of a broker.
 pub const PING_INTERVAL: Duration = Duration::from_millis(250);
@@ -294,7 +294,7 @@ pub struct BrokerObservation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_connection_error: Option<ProbeError>,
     /// How often the broker has recently paused for seconds.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub long_pauses: u32,
     /// How long answers usually take at the moment, if clients notice it.
     #[serde(with = "OptionalMillis", rename = "slow_answers_ms", default, skip_serializing_if = "Option::is_none")]
@@ -302,11 +302,6 @@ pub struct BrokerObservation {
     /// Whether the broker has been in no ISR since it returned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
-}
-
-/// Skips fields that older records do not have, so that those records still serialize to the same bytes.
-fn is_zero(count: &u32) -> bool {
-    *count == 0
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

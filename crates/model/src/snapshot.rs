@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::finding::FindingKind;
 use super::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId};
+use super::json::is_default;
 use super::observation::{LogEnd, ProbeError, ProbeKind, Report};
 use super::per_replica::PerReplica;
 use super::time::{LogTime, Millis};
@@ -70,7 +71,7 @@ impl Snapshot {
 pub struct BrokerLoad {
     pub partitions_led: u32,
     /// Partitions of internal topics that it leads. It is the coordinator of their groups and transactions.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub internal_partitions_led: u32,
     pub replicas: u32,
     /// ISRs with at least two members, one of which is this broker.
@@ -80,15 +81,6 @@ pub struct BrokerLoad {
     /// Growth of the partitions that it leads. `None` until its log directories were read twice.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes_in_per_sec: Option<u64>,
-}
-
-/// Skips fields that older records do not have, so that those records still serialize to the same bytes.
-fn is_zero(count: &u32) -> bool {
-    *count == 0
-}
-
-fn is_false(value: &bool) -> bool {
-    !value
 }
 
 /// Pauses, cool-downs, maintenance and open incidents from Tanist's replicated state.
@@ -114,7 +106,7 @@ pub struct OpenIncident {
     pub kind: FindingKind,
     pub acted: bool,
     /// Whether Kafka did not answer the last plan, which was not the first one, and its effects were missing.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub unanswered: bool,
     /// When the broker last failed. Older records do not have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

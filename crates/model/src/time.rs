@@ -1,6 +1,6 @@
 //! Types for points in time, and serde helpers for durations. Nothing here reads a clock.
 
-use crate::schema::schema_as;
+use crate::json::schema_as;
 use std::fmt;
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::ids::{BrokerId, ClusterId, LeaderEpoch, PartitionId, Rack, TopicId};
 use super::similar::similar;
-use crate::schema::schema_as;
+use crate::json::schema_as;
 
 /// How many names the answer to a wrong name offers.
 const SIMILAR_MAX: usize = 3;

@@ -3,10 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-use crate::ids::{Digest, IdError};
-use crate::schema::schema_as;
+use crate::ids::{Digest, IdError, text_display};
+use crate::json::serde_as_text;
 
 /// The longest reason that an operator can give, in characters. The audit log keeps it forever.
 pub const REASON_CHARS_MAX: usize = 500;
@@ -89,26 +87,5 @@ impl FromStr for TopicName {
     }
 }
 
-macro_rules! text_both_ways {
-    ($($name:ident),*) => { $(
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&self.0)
-            }
-        }
-
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.serialize_str(&self.0)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
-            }
-        }
-    )* };
-}
-text_both_ways!(DigestPrefix, Reason, TopicName);
-schema_as!(String: DigestPrefix, Reason, TopicName);
+text_display!(DigestPrefix, Reason, TopicName);
+serde_as_text!(DigestPrefix, Reason, TopicName);

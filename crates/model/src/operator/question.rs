@@ -7,11 +7,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use jiff::civil::{Date, DateTime, Time};
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::TopicName;
 use crate::ids::{BrokerId, IncidentId};
-use crate::schema::schema_as;
+use crate::json::serde_as_text;
 
 /// The longest question, in bytes. A topic name can have 249.
 const QUESTION_BYTES_MAX: usize = 512;
@@ -278,23 +277,7 @@ impl fmt::Display for WhyQuestion {
     }
 }
 
-macro_rules! serde_as_text {
-    ($($name:ident),*) => { $(
-        impl Serialize for $name {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_str(self)
-            }
-        }
-
-        impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
-            }
-        }
-    )* };
-}
 serde_as_text!(WhyQuestion, NamedPartition, Moment);
-schema_as!(String: WhyQuestion, NamedPartition, Moment);
 
 #[cfg(test)]
 mod tests {

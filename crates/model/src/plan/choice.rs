@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::BrokerId;
+use crate::json::is_default;
 use crate::topology::PartitionSet;
 
 /// The candidates of partitions for which the result is the same, best first.
@@ -38,20 +39,20 @@ pub struct Score {
     /// Lag in records.
     pub lag_permille: u32,
     /// Lag in bytes. 0 if the size of the records is unknown.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub lag_bytes_permille: u32,
     /// Lag in time. 0 if the growth of the partition is unknown.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub lag_time_permille: u32,
     /// Leaders in the candidate's rack above an even share.
     pub rack_permille: u32,
     /// Leaders on the broker above an even share.
     pub load_permille: u32,
     /// Incoming bytes of the broker's leaders above an even share. 0 if unknown.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub bytes_in_permille: u32,
     /// Leaders of internal topics on the broker above an even share. 0 if the partition is not internal.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub internal_partitions_permille: u32,
     /// How long the broker has been silent, relative to its timeout.
     pub health_permille: u32,
@@ -59,11 +60,6 @@ pub struct Score {
     pub weighted_permille: u32,
     /// The position in the original replica list.
     pub position: u16,
-}
-
-/// Skips parts that older records do not have, so that those records still serialize to the same bytes.
-fn is_zero(part: &u32) -> bool {
-    *part == 0
 }
 
 impl Score {

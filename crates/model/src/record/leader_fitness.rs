@@ -5,6 +5,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::json::is_default;
 use crate::time::OptionalMillis;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -16,7 +17,7 @@ pub struct LeaderFitness {
     #[serde(with = "OptionalMillis", rename = "controller_ok_ago_ms")]
     pub controller_ok_ago: Option<Duration>,
     /// Whether Kafka has refused a change of this node because of a missing right.
-    #[serde(default, skip_serializing_if = "ChangesDenied::is_no")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub changes_denied: ChangesDenied,
 }
 
@@ -27,12 +28,6 @@ pub enum ChangesDenied {
     #[default]
     No,
     Yes,
-}
-
-impl ChangesDenied {
-    fn is_no(&self) -> bool {
-        *self == Self::No
-    }
 }
 
 /// Why a Raft leader gives up its leadership.
