@@ -105,6 +105,5 @@ pub struct LoginProblems {
     pub failures: Vec<String>,
     pub expiring_certificates: Vec<String>,
     /// Kafka would refuse changes that this node may have to make.
-    #[serde(default)]
     pub lacks_rights: bool,
 }

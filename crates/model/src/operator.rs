@@ -295,7 +295,6 @@ pub struct Explanation {
     /// The records that support the answer.
     pub cites: Vec<RecordIndex>,
     /// Whether the same question with `details` has a longer answer.
-    #[serde(default)]
     pub has_details: bool,
 }
 

@@ -108,7 +108,7 @@ pub struct OpenIncident {
     /// Whether Kafka did not answer the last plan, which was not the first one, and its effects were missing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unanswered: bool,
-    /// When the broker last failed. Older records do not have it.
+    /// When the broker last failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_at: Option<LogTime>,
 }

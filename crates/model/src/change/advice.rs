@@ -17,13 +17,10 @@ use crate::time::Millis;
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct AdviceView {
     /// When the node answered, in milliseconds since 1970 UTC.
-    #[serde(default)]
     pub now_wall_ms: u64,
     /// What clients feel now. This comes before all advice.
-    #[serde(default)]
     pub impacts: Vec<Impact>,
     /// The risks that need a person soon and that no change below removes.
-    #[serde(default)]
     pub urgent: Vec<RiskOfCluster>,
     /// What to do first comes first.
     pub advice: Vec<Advice>,

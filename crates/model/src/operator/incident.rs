@@ -30,7 +30,6 @@ pub struct IncidentsView {
     pub session_timeout: Duration,
     pub incidents: Vec<IncidentReport>,
     /// When people were paged, newest first. This includes outages in which no leader failed.
-    #[serde(default)]
     pub pages: Vec<PageReport>,
     /// Whether the period has more incidents than one answer can contain.
     pub has_more: bool,
@@ -98,7 +97,6 @@ pub struct IncidentReport {
     /// `None` while the incident is open.
     pub end: Option<IncidentEnd>,
     /// When Tanist first recorded that the broker works again, if it did before the end.
-    #[serde(default)]
     pub returned_wall_ms: Option<u64>,
     pub partitions_led: u32,
     pub response: IncidentResponse,

@@ -34,7 +34,6 @@ pub struct StatusView {
     pub now_wall_ms: u64,
     /// What clients feel now, the worst first.
     pub impacts: Vec<Impact>,
-    #[serde(default)]
     pub at_risk: PartitionsAtRisk,
     /// For how long clients have not noticed the last failure any more. `None` if this is no news.
     #[serde(default, with = "OptionalMillis", rename = "works_again_for_ms", skip_serializing_if = "Option::is_none")]
