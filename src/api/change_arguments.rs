@@ -6,7 +6,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use super::cli::Query;
 use tanist_core::decide::change::read_reassignment;
-use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount, TopicProfile};
+use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::{Reason, RequestBody, TopicName};
 use tanist_model::tanist_setting::TANIST_SETTINGS;
@@ -65,23 +65,17 @@ enum ChangeSubcommand {
 /// The changes that people and their AI assistants can request.
 #[derive(Debug, Subcommand)]
 enum RequestSubcommand {
-    /// Set how many replicas a topic has
-    Replicas {
-        topic: TopicName,
-        #[arg(value_parser = clap::value_parser!(u16).range(1..=100))]
-        count: u16,
-        /// Allow changes to Kafka's internal topics, such as __consumer_offsets
-        #[arg(long)]
-        internal: bool,
-    },
+    #[command(flatten)]
+    Direct(ChangeRequest),
     /// Add partitions to a topic (Kafka cannot remove any)
+    #[command(display_order = 1)]
     Partitions {
         topic: TopicName,
         #[command(flatten)]
         count: PartitionCountArguments,
     },
     /// Change a setting of a topic or of brokers, such as retention.ms=7d
-    #[command(allow_missing_positional = true)]
+    #[command(allow_missing_positional = true, display_order = 2)]
     Config {
         #[command(flatten)]
         owner: OwnerArguments,
@@ -93,7 +87,7 @@ enum RequestSubcommand {
         internal: bool,
     },
     /// Change a setting of Tanist without a restart, such as act.mode=auto
-    #[command(after_help = changeable_settings())]
+    #[command(after_help = changeable_settings(), display_order = 3)]
     Setting {
         /// act.mode=default returns to the value in the settings files
         #[arg(value_name = "NAME=VALUE", value_parser = setting)]
@@ -102,23 +96,9 @@ enum RequestSubcommand {
         #[arg(long)]
         reason: Option<Reason>,
     },
-    /// Move all replicas away from a broker
-    Drain { broker: BrokerId },
-    /// Move the replicas back to a drained broker
-    Return { broker: BrokerId },
     /// Spread the load evenly over the brokers
+    #[command(display_order = 6)]
     Balance(BalanceArguments),
-    /// Create a topic
-    Create {
-        topic: TopicName,
-        #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-        partitions: u32,
-        /// How safe its records are
-        #[arg(long, value_enum, default_value_t = TopicProfile::Standard)]
-        profile: TopicProfile,
-    },
-    /// Restore what a change has replaced
-    Undo { change: ChangeId },
 }
 
 #[derive(Debug, Args)]
@@ -186,7 +166,7 @@ impl ChangeArguments {
 impl RequestSubcommand {
     fn into_request(self) -> ChangeRequest {
         match self {
-            Self::Replicas { topic, count, internal } => ChangeRequest::Replicas { topic, count, internal },
+            Self::Direct(request) => request,
             Self::Partitions { topic, count: PartitionCountArguments { to, by } } => {
                 let count = match (to, by) {
                     (Some(to), _) => PartitionCount::To(to),
@@ -199,14 +179,10 @@ impl RequestSubcommand {
                 None => ChangeRequest::BrokerSetting { broker: owner.broker, name, value },
             },
             Self::Setting { setting: (name, value), reason } => ChangeRequest::TanistSetting { name, value, reason },
-            Self::Drain { broker } => ChangeRequest::Drain { broker },
-            Self::Return { broker } => ChangeRequest::Return { broker },
             Self::Balance(BalanceArguments { replicas, max_bytes, leaders: _ }) => {
                 let what = if replicas { BalanceGoal::Replicas } else { BalanceGoal::Leaders };
                 ChangeRequest::Balance { what, bytes_max: max_bytes }
             }
-            Self::Create { topic, partitions, profile } => ChangeRequest::Create { topic, partitions, profile },
-            Self::Undo { change } => ChangeRequest::Undo { change },
         }
     }
 }

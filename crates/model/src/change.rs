@@ -47,23 +47,26 @@ impl std::str::FromStr for ChangeId {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+// The command line has another syntax for the variants that clap skips, and converts it (`change_arguments.rs`).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::Subcommand)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeRequest {
     /// Sets the replication factor of a topic.
+    #[command(about = "Set how many replicas a topic has", display_order = 0)]
     Replicas {
         topic: TopicName,
+        #[arg(value_parser = clap::value_parser!(u16).range(1..=100))]
         count: u16,
         /// Must be `true` for topics that belong to Kafka itself.
         #[serde(default)]
+        #[arg(long, help = "Allow changes to Kafka's internal topics, such as __consumer_offsets")]
         internal: bool,
     },
     /// Adds partitions to a topic. Kafka cannot remove any.
-    Partitions {
-        topic: TopicName,
-        count: PartitionCount,
-    },
+    #[command(skip)]
+    Partitions { topic: TopicName, count: PartitionCount },
     /// Sets a topic's setting, or returns it to the default of the brokers.
+    #[command(skip)]
     Setting {
         topic: TopicName,
         name: String,
@@ -73,43 +76,34 @@ pub enum ChangeRequest {
         internal: bool,
     },
     /// Changes a setting of a broker or of all brokers, or returns it to its default.
-    BrokerSetting {
-        broker: Option<BrokerId>,
-        name: String,
-        value: Option<String>,
-    },
+    #[command(skip)]
+    BrokerSetting { broker: Option<BrokerId>, name: String, value: Option<String> },
     /// Changes a setting of Tanist itself, or returns it to the value in the settings files.
-    TanistSetting {
-        name: String,
-        value: Option<String>,
-        reason: Option<Reason>,
-    },
+    #[command(skip)]
+    TanistSetting { name: String, value: Option<String>, reason: Option<Reason> },
     /// Moves all replicas away from a broker.
-    Drain {
-        broker: BrokerId,
-    },
+    #[command(about = "Move all replicas away from a broker", display_order = 4)]
+    Drain { broker: BrokerId },
     /// Moves the replicas back that left a broker when it was drained.
-    Return {
-        broker: BrokerId,
-    },
+    #[command(about = "Move the replicas back to a drained broker", display_order = 5)]
+    Return { broker: BrokerId },
     /// Spreads the load evenly.
-    Balance {
-        what: BalanceGoal,
-        bytes_max: Option<u64>,
-    },
+    #[command(skip)]
+    Balance { what: BalanceGoal, bytes_max: Option<u64> },
+    #[command(about = "Create a topic", display_order = 7)]
     Create {
         topic: TopicName,
+        #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         partitions: u32,
+        #[arg(long, value_enum, default_value_t = TopicProfile::Standard, help = "How safe its records are")]
         profile: TopicProfile,
     },
     /// Moves partitions to the brokers that somebody has chosen, such as in the JSON file of `kafka-reassign-partitions`.
-    Reassign {
-        replicas: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>>,
-    },
+    #[command(skip)]
+    Reassign { replicas: BTreeMap<TopicName, BTreeMap<i32, Vec<BrokerId>>> },
     /// Restores what a change has replaced.
-    Undo {
-        change: ChangeId,
-    },
+    #[command(about = "Restore what a change has replaced", display_order = 8)]
+    Undo { change: ChangeId },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
