@@ -1,7 +1,5 @@
 //! Observations that one node makes, and the report about them that it sends to the other nodes.
 
-mod probe_request;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +7,6 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
-pub use self::probe_request::ProbeRequest;
 use super::ids::{BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, Offset, PartitionId, TopicId};
 use super::login::LoginFailure;
 use super::time::{Millis, OptionalMillis, Timestamp};
@@ -115,6 +112,28 @@ pub enum ProbeKind {
     LogDirs,
     /// `ListPartitionReassignments`
     Reassignments,
+}
+
+/// An extra probe outside the normal polling, for example after a connection has closed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ProbeRequest {
+    /// `DescribeQuorum`, sent to healthy brokers that are not excluded.
+    Quorum {
+        excluded: BTreeSet<BrokerId>,
+    },
+    /// The topology and the reassignments in progress, requested from brokers that are not excluded.
+    Topology {
+        excluded: BTreeSet<BrokerId>,
+        /// How many such requests have gone unanswered. Each attempt goes to other brokers.
+        attempt: usize,
+    },
+    /// `ListOffsets`, sent to all brokers that are not excluded.
+    Offsets {
+        excluded: BTreeSet<BrokerId>,
+        /// Empty means all partitions.
+        partitions: BTreeSet<PartitionId>,
+    },
+    Ping(BrokerId),
 }
 
 /// Why a probe has no result. None of these reasons means that the broker has failed.

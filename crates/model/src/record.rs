@@ -3,7 +3,6 @@
 mod decision;
 mod leader_fitness;
 mod outcome;
-mod pause;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,7 +22,6 @@ pub use leader_fitness::{ChangesDenied, LeaderFitness, UnfitToLead};
 pub use outcome::{
     FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
 };
-pub use pause::PauseFile;
 
 /// The version of the record format. Readers refuse newer ones.
 pub const RECORD_VERSION: u16 = 4;
@@ -179,6 +177,26 @@ pub enum Resolution {
     Undone,
     /// The broker was unregistered for good or has left the cluster.
     BrokerRemoved,
+}
+
+// A node's pause file pauses automation even if only one node is running.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PauseFile {
+    #[default]
+    Absent,
+    Present,
+    /// The node cannot check whether the file exists. This also pauses automation.
+    Unreadable,
+}
+
+impl PauseFile {
+    pub fn pauses(self) -> bool {
+        match self {
+            Self::Absent => false,
+            Self::Present | Self::Unreadable => true,
+        }
+    }
 }
 
 impl Body {
