@@ -8,16 +8,15 @@ use std::time::Duration;
 
 use crate::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
 use crate::ids::{
-    BrokerId, ClusterId, Digest, IncidentId, LeaderEpoch, NodeId, PartitionId, Person, Rack, RecordIndex, RequestId,
-    Term, TopicId,
+    BrokerId, ClusterId, ControllerEpoch, ControllerId, Digest, IncidentId, LeaderEpoch, NodeId, Offset, PartitionId,
+    Person, Rack, RecordIndex, RequestId, Term, TopicId,
 };
-use crate::ids::{ControllerEpoch, ControllerId, Offset};
 use crate::maintenance::Maintenances;
 use crate::notification::{AlertLevel, Notification};
-use crate::observation::QuorumReading;
-use crate::observation::{ClientTraffic, MetadataLagState, Reachability};
+use crate::observation::{ClientTraffic, MetadataLagState, QuorumReading, Reachability};
 use crate::operator::impact::{BrokerTrouble, PartitionsAtRisk};
 use crate::operator::view::{AuditHead, BrokerView, Mode, ObservationView, Quorum, StatusView};
+use crate::per_replica::PerReplica;
 use crate::plan::{
     Action, Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Move, Origin, OriginalAssignment, Plan,
     Precondition, Promotion, RecordsAtRisk, Risk, Score, Step, StepCondition,
@@ -30,13 +29,11 @@ use crate::review::{ProceedReason, ReviewOutcome};
 use crate::ruling::{Objection, Ruling};
 use crate::snapshot::{ActiveConstraints, Snapshot};
 use crate::tanist_setting::ChangedSettings;
-use crate::time::LogTime;
-use crate::time::Timestamp;
-use crate::topology::{BrokerState, Partition};
-use crate::topology::{PartitionSet, Topic, Topology};
+use crate::time::{LogTime, Timestamp};
+use crate::topology::{BrokerState, Partition, PartitionSet, Topic, Topology};
 
 pub const ORDERS: TopicId = TopicId([0xaa; 16]);
-pub const PAYMENTS: TopicId = TopicId([0xbb; 16]);
+const PAYMENTS: TopicId = TopicId([0xbb; 16]);
 pub const PLAN: Digest = Digest([0x5e; 32]);
 
 /// 2026-11-22 03:10:00 UTC.
@@ -53,7 +50,7 @@ pub fn orders(numbers: impl IntoIterator<Item = i32>) -> PartitionSet {
 /// Returns all records.
 pub fn history() -> Vec<(RecordIndex, Record)> {
     let c4 = Some(IncidentId(4));
-    let c9 = Some(IncidentId(9));
+    let c10 = Some(IncidentId(10));
     let olga = Person("olga".to_owned());
     let settings = BTreeMap::from([("mode".to_owned(), "\"auto\"".to_owned())]);
     let held = Inaction::Held(vec![
@@ -73,17 +70,15 @@ pub fn history() -> Vec<(RecordIndex, Record)> {
         (127_300, c4, Body::IncidentReclassified { from: FindingKind::LeaderUnreachable, to: crashed() }),
         (127_460, c4, Body::Outcome(outcome())),
         (600_000, c4, Body::IncidentClosed { resolution: Resolution::FailedBack }),
-        (1_260_000, c9, Body::IncidentOpened(unresponsive())),
-        (1_260_002, c9, Body::Decided(Box::new(nothing(held.clone())))),
-        (1_320_000, c9, Body::InactionRepeated { why: held.clone(), rounds: 240, duration: Duration::from_secs(60) }),
-        (1_320_001, c9, Body::Alert { alert: alert() }),
-        (1_800_000, None, Body::Resumed { by: olga.clone(), request: RequestId(2) }),
+        (1_200_000, None, Body::Paused { by: olga.clone(), reason: "moving racks".to_owned(), request: RequestId(1) }),
+        (1_260_000, c10, Body::IncidentOpened(unresponsive())),
+        (1_260_002, c10, Body::Decided(Box::new(nothing(held.clone())))),
+        (1_320_000, c10, Body::InactionRepeated { why: held, rounds: 240, duration: Duration::from_secs(60) }),
+        (1_320_001, c10, Body::Alert { alert: alert() }),
+        (1_800_000, None, Body::Resumed { by: olga, request: RequestId(2) }),
     ];
-    let mut records: Vec<(u64, Option<IncidentId>, Body)> = bodies.into();
-    let paused = Body::Paused { by: olga, reason: "moving racks".to_owned(), request: RequestId(1) };
-    records.insert(8, (1_200_000, None, paused));
-    let records = records.into_iter().zip(1..);
-    records.map(|((ms, incident, body), index)| (RecordIndex(index), record(ms, renumbered(incident), body))).collect()
+    let records = bodies.into_iter().zip(1..);
+    records.map(|((ms, incident, body), index)| (RecordIndex(index), record(ms, incident, body))).collect()
 }
 
 /// An alert about the second incident.
@@ -96,11 +91,6 @@ pub fn alert() -> Notification {
         incident: Some(IncidentId(10)),
         since_wall_ms: START_MS + 1_260_000,
     }
-}
-
-/// An incident has the number of the record that opens it. The pause moves this record to 10.
-fn renumbered(incident: Option<IncidentId>) -> Option<IncidentId> {
-    incident.map(|incident_id| if incident_id == IncidentId(9) { IncidentId(10) } else { incident_id })
 }
 
 fn record(ms: u64, incident: Option<IncidentId>, body: Body) -> Record {
@@ -188,9 +178,9 @@ fn snapshot() -> Snapshot {
         topology_age: Duration::from_millis(40),
         topology_sources: [].into(),
         loads: BTreeMap::new(),
-        log_ends: crate::per_replica::PerReplica::default(),
-        records_in_per_sec: crate::per_replica::PerReplica::default(),
-        bytes_in_per_sec: crate::per_replica::PerReplica::default(),
+        log_ends: PerReplica::default(),
+        records_in_per_sec: PerReplica::default(),
+        bytes_in_per_sec: PerReplica::default(),
         reassigning: BTreeSet::new(),
         cordoned: BTreeSet::new(),
         known_directories: BTreeMap::new(),

@@ -17,7 +17,7 @@ use super::notification::Notification;
 use super::plan::PlanDigest;
 use super::review::Review;
 use super::time::{LogTime, Millis};
-pub use decision::{Decision, DecisionVerdict, Inaction, NeedsAlert, NoPlan};
+pub use decision::{Decision, DecisionVerdict, Inaction, NoPlan};
 pub use leader_fitness::{ChangesDenied, LeaderFitness, UnfitToLead};
 pub use outcome::{
     FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus, TimelineEntry,

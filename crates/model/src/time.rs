@@ -40,7 +40,7 @@ pub struct LogTime(pub u64);
 
 impl LogTime {
     pub fn plus(self, span: Duration) -> Self {
-        Self(self.0.saturating_add(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
+        Self(self.0.saturating_add(millis(span)))
     }
 
     /// Returns zero if `earlier` is later.
@@ -57,7 +57,11 @@ impl fmt::Display for LogTime {
 
 /// Rounds down to whole milliseconds, the precision of records.
 pub fn truncate_to_ms(span: Duration) -> Duration {
-    Duration::from_millis(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+    Duration::from_millis(millis(span))
+}
+
+pub(crate) fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn micros(span: Duration) -> u64 {
@@ -74,7 +78,7 @@ pub struct OptionalMillis;
 
 impl Millis {
     pub fn serialize<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_u64(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+        serializer.serialize_u64(millis(*span))
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
@@ -84,10 +88,7 @@ impl Millis {
 
 impl OptionalMillis {
     pub fn serialize<S: Serializer>(span: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
-        match span {
-            Some(span) => Millis::serialize(span, serializer),
-            None => serializer.serialize_none(),
-        }
+        span.map(millis).serialize(serializer)
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {

@@ -24,7 +24,7 @@ use tanist_model::observation::{ProbeError, ProbeKind, Reachability};
 use tanist_model::operator::impact::{Availability, BrokerTrouble};
 use tanist_model::operator::view::BrokerView;
 use tanist_model::plan::Origin;
-use tanist_model::record::{ChangesDenied, Inaction, NeedsAlert, NoPlan, OutcomeStatus};
+use tanist_model::record::{ChangesDenied, Inaction, NoPlan, OutcomeStatus};
 use tanist_model::snapshot::{ActiveConstraints, MissingData, Snapshot};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{OngoingReassignment, Partition, PartitionSet, Topology};
@@ -398,7 +398,7 @@ fn response<'a>(
     }
     let down = incidents.iter().zip(brokers).filter(|(_, broker)| broker.recovery == Recovery::Down);
     let mut inactions = down.filter_map(|((_, incident), _)| incident.inaction.as_ref());
-    if let Some(why) = inactions.find(|why| why.needs_alert() == NeedsAlert::Yes) {
+    if let Some(why) = inactions.find(|why| why.needs_alert()) {
         return Response::DoesNotAct(why);
     }
     let failed_failback = incidents.iter().find(|(_, incident)| incident.failed_failback.is_some());

@@ -57,7 +57,7 @@ pub fn to_entries(record: Vec<u8>) -> Result<Vec<Vec<u8>>, ChunkError> {
 }
 
 /// Splits a record into chunks; a short record becomes one chunk. Returns [`ChunkError::TooLong`] if it is too large.
-pub fn to_chunks(record: &[u8]) -> Result<Vec<Chunk>, ChunkError> {
+fn to_chunks(record: &[u8]) -> Result<Vec<Chunk>, ChunkError> {
     let too_long = ChunkError::TooLong { bytes: record.len() };
     let total = u16::try_from(record.len().div_ceil(ENTRY_BYTES_MAX).max(1)).map_err(|_| too_long.clone())?;
     if PIECES_MAX < total {
@@ -172,7 +172,8 @@ impl Assembler {
         Chunk::decode(entry).is_ok_and(|chunk| chunk.number == chunk.total)
     }
 
-    pub fn held_bytes(&self) -> usize {
+    #[cfg(test)]
+    fn held_bytes(&self) -> usize {
         self.unfinished.as_ref().map_or(0, |unfinished| unfinished.bytes.len())
     }
 

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::ids::BrokerId;
+use crate::json::is_default;
 use crate::time::OptionalMillis;
 
 /// The traffic of a forecast.
@@ -15,17 +16,12 @@ pub struct Traffic {
     /// So many times the present traffic.
     pub times: u32,
     /// What a new topic with three replicas receives in addition, if Kafka keeps its records for 7 days.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub new_topic_bytes_per_s: u64,
 }
 
 impl Traffic {
     pub const PRESENT: Self = Self { times: 1, new_topic_bytes_per_s: 0 };
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
-fn is_zero(bytes: &u64) -> bool {
-    *bytes == 0
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -15,7 +15,7 @@ use crate::notification::{AlertLevel, Notification};
 use crate::observation::Reachability;
 use crate::plan::Origin;
 use crate::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Outcome, OutcomeStatus, Record, Resolution};
-use crate::time::{Millis, OptionalMillis};
+use crate::time::{Millis, OptionalMillis, millis};
 
 /// The incidents of a period, newest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -175,7 +175,7 @@ impl IncidentReport {
         let led = u64::from(opened.partitions_led);
         let partitions = replicas.max().and_then(|count| u64::try_from(count).ok()).unwrap_or_default().max(led);
         let affects_clients = 0 < opened.partitions_led;
-        let began_wall_ms = first.wall_ms.saturating_sub(ms(opened.unreachable_for));
+        let began_wall_ms = first.wall_ms.saturating_sub(millis(opened.unreachable_for));
         let mut response = response(until_kafka_helped(records));
         // If a disk hangs, writes stop when the broker begins to lag. It answers until all its threads wait for the disk.
         let disk_hung = opened.kind == FindingKind::MetadataLagging && failure.kind == FindingKind::BrokerUnresponsive;
@@ -197,10 +197,7 @@ impl IncidentReport {
         });
         // The first decision that the broker leads nothing any more. If Tanist has not moved the leadership, Kafka did.
         let kafka_time = || {
-            let replaced = |decision: &Decision| {
-                matches!(decision.verdict, DecisionVerdict::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected)))
-            };
-            let noticed = records.iter().find(|record| decision_of(&record.body).is_some_and(replaced))?;
+            let noticed = records.iter().find(|record| shows_leaders_replaced(record))?;
             Some(Duration::from_millis(noticed.wall_ms.saturating_sub(began_wall_ms)))
         };
         let kafka_alone = |failure: BrokerFailure| match failure.outage_without_tanist(partitions, session_timeout) {
@@ -301,10 +298,7 @@ pub fn affected_topics(entries: &[AuditEntry]) -> BTreeSet<String> {
 /// Returns the records up to the moment when Kafka has replaced the leaders, if Tanist had not done it before. What Tanist
 /// does later, for example after a pause, no longer helps clients.
 fn until_kafka_helped<'a, 'b>(records: &'a [&'b Record]) -> &'a [&'b Record] {
-    let leads_nothing = |decision: &Decision| {
-        matches!(decision.verdict, DecisionVerdict::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected)))
-    };
-    let helped = records.iter().position(|record| decision_of(&record.body).is_some_and(leads_nothing));
+    let helped = records.iter().position(|record| shows_leaders_replaced(record));
     let before = helped.and_then(|last| records.get(..=last)).unwrap_or(records);
     let has_worked = |(_, outcome): &(_, Option<&Outcome>)| outcome.is_some_and(Outcome::has_worked);
     if failover_plans(before.iter().copied()).iter().any(has_worked) { records } else { before }
@@ -339,6 +333,12 @@ fn response(records: &[&Record]) -> IncidentResponse {
     result.or(no_action).unwrap_or(IncidentResponse::Unfinished)
 }
 
+/// Returns whether a record shows that the broker of its incident leads nothing any more.
+fn shows_leaders_replaced(record: &Record) -> bool {
+    let nothing_affected = DecisionVerdict::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
+    decision_of(&record.body).is_some_and(|decision| decision.verdict == nothing_affected)
+}
+
 /// Returns whether a record shows that the broker of its incident works again.
 fn shows_return(record: &Record) -> bool {
     let waits = |why: &Inaction| *why == Inaction::NoPlan(NoPlan::NotStableYet);
@@ -361,8 +361,4 @@ pub fn finding_of(body: &Body) -> Option<&Finding> {
         }
         _ => None,
     }
-}
-
-fn ms(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }

@@ -103,7 +103,7 @@ impl FromStr for WhyQuestion {
         }
         let mut question = Self::default();
         let mut date: Option<Date> = None;
-        let text = question.read_past(text)?;
+        let text = question.take_time_ago(text)?;
         let mut words = text.split_whitespace().map(|word| word.trim_matches(['?', ',', '"', '\'']));
         while let Some(word) = words.next() {
             let small = word.to_lowercase();
@@ -140,7 +140,7 @@ impl WhyQuestion {
     }
 
     /// Reads and removes a time such as "5 min ago".
-    fn read_past(&mut self, text: &str) -> Result<String, QuestionError> {
+    fn take_time_ago(&mut self, text: &str) -> Result<String, QuestionError> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let Some(ago) = words.iter().position(|word| word.trim_matches(['?', ',']).eq_ignore_ascii_case("ago")) else {
             return Ok(text.to_owned());

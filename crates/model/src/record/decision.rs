@@ -67,12 +67,6 @@ pub enum Inaction {
     BrokerDown(BrokerId),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NeedsAlert {
-    No,
-    Yes,
-}
-
 impl Inaction {
     /// Returns `true` if two reasons differ only in numbers that change all the time, such as ages.
     pub fn same_kind(&self, other: &Self) -> bool {
@@ -81,34 +75,25 @@ impl Inaction {
                 left.len() == right.len() && left.iter().zip(right).all(|(this, that)| this.name() == that.name())
             }
             (Self::NoPlan(this), Self::NoPlan(that)) => std::mem::discriminant(this) == std::mem::discriminant(that),
-            (
-                Self::NothingToDo(_)
-                | Self::WarningOnly(_)
-                | Self::Held(_)
-                | Self::NoPlan(_)
-                | Self::RetriesExhausted
-                | Self::ReplicasBehind
-                | Self::BrokerDown(_),
-                _,
-            ) => self == other,
+            _ => self == other,
         }
     }
 
-    pub fn needs_alert(&self) -> NeedsAlert {
+    pub fn needs_alert(&self) -> bool {
         match self {
             // Tanist cannot protect brokers that it cannot judge, so an operator must know.
-            Self::NothingToDo(FindingKind::Unknown | FindingKind::ConflictingViews) => NeedsAlert::Yes,
+            Self::NothingToDo(FindingKind::Unknown | FindingKind::ConflictingViews) => true,
             Self::NothingToDo(_)
             | Self::ReplicasBehind
             | Self::BrokerDown(_)
-            | Self::NoPlan(NoPlan::NothingAffected | NoPlan::NothingToRestore | NoPlan::NotStableYet) => NeedsAlert::No,
-            Self::Held(objections) if objections.iter().all(Objection::is_temporary) => NeedsAlert::No,
+            | Self::NoPlan(NoPlan::NothingAffected | NoPlan::NothingToRestore | NoPlan::NotStableYet) => false,
+            Self::Held(objections) if objections.iter().all(Objection::is_temporary) => false,
             Self::WarningOnly(_)
             | Self::Held(_)
             | Self::NoPlan(
                 NoPlan::NoEligibleReplica(_) | NoPlan::TopologyUnknown | NoPlan::BrokerNeeded(_) | NoPlan::NotCopied,
             )
-            | Self::RetriesExhausted => NeedsAlert::Yes,
+            | Self::RetriesExhausted => true,
         }
     }
 }

@@ -32,7 +32,7 @@ impl Outcome {
     pub fn changed_something(&self) -> bool {
         let moved =
             |step: &StepOutcome| matches!(&step.status, StepStatus::Done { applied, .. } if !applied.is_empty());
-        matches!(self.status, OutcomeStatus::Done | OutcomeStatus::Partial) && self.steps.iter().any(moved)
+        self.has_worked() && self.steps.iter().any(moved)
     }
 
     /// Returns how long after the failure a broker confirmed the new leaders.

@@ -98,8 +98,7 @@ fn newer_partitions(base: &Topology, other: &Topology, additions: Additions) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{BrokerId, LeaderEpoch, Rack, TopicId};
-    use crate::topology::BrokerState;
+    use crate::ids::{LeaderEpoch, Rack, TopicId};
 
     const TOPIC: TopicId = TopicId([1; 16]);
 
