@@ -1,7 +1,5 @@
 //! Observations that one node makes, and the report about them that it sends to the other nodes.
 
-mod probe_request;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +7,11 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
-pub use self::probe_request::ProbeRequest;
 use super::ids::{BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, Offset, PartitionId, TopicId};
 use super::login::LoginFailure;
 use super::time::{Millis, OptionalMillis, Timestamp};
 use super::topology::{OngoingReassignment, Topology};
-use crate::schema::schema_as;
+use crate::json::{is_default, schema_as};
 
 /// Time between two pings of a broker.
 pub const PING_INTERVAL: Duration = Duration::from_millis(250);
@@ -115,6 +112,28 @@ pub enum ProbeKind {
     LogDirs,
     /// `ListPartitionReassignments`
     Reassignments,
+}
+
+/// An extra probe outside the normal polling, for example after a connection has closed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ProbeRequest {
+    /// `DescribeQuorum`, sent to healthy brokers that are not excluded.
+    Quorum {
+        excluded: BTreeSet<BrokerId>,
+    },
+    /// The topology and the reassignments in progress, requested from brokers that are not excluded.
+    Topology {
+        excluded: BTreeSet<BrokerId>,
+        /// How many such requests have gone unanswered. Each attempt goes to other brokers.
+        attempt: usize,
+    },
+    /// `ListOffsets`, sent to all brokers that are not excluded.
+    Offsets {
+        excluded: BTreeSet<BrokerId>,
+        /// Empty means all partitions.
+        partitions: BTreeSet<PartitionId>,
+    },
+    Ping(BrokerId),
 }
 
 /// Why a probe has no result. None of these reasons means that the broker has failed.
@@ -294,7 +313,7 @@ pub struct BrokerObservation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_connection_error: Option<ProbeError>,
     /// How often the broker has recently paused for seconds.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub long_pauses: u32,
     /// How long answers usually take at the moment, if clients notice it.
     #[serde(with = "OptionalMillis", rename = "slow_answers_ms", default, skip_serializing_if = "Option::is_none")]
@@ -302,11 +321,6 @@ pub struct BrokerObservation {
     /// Whether the broker has been in no ISR since it returned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
-}
-
-/// Skips fields that older records do not have, so that those records still serialize to the same bytes.
-fn is_zero(count: &u32) -> bool {
-    *count == 0
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

@@ -243,7 +243,7 @@ fn brokers_in_maintenance_get_nothing_and_some_never_lead() {
     excluded.policy.score.promotion.insert(BrokerId(2), PromotionRule::Never);
     let leads = |plan: &ChangePlan| {
         let created = plan.steps.iter().flat_map(|step| match step {
-            ChangeStep::CreateTopic { replicas, .. } => replicas.as_slice(),
+            ChangeStep::CreateTopic(topic) => topic.replicas.as_slice(),
             _ => &[],
         });
         let moved = moved_partitions(plan).map(|change| &change.to);
@@ -720,8 +720,8 @@ fn settings_that_can_harm_clients_need_an_approval() {
 fn leaders_of_a_new_topic_are_even_in_uneven_racks() {
     let request = ChangeRequest::Create { topic: topic("new"), partitions: 12, profile: TopicProfile::Standard };
     let plan = Cluster::parse(SMALL).plan(&request).unwrap();
-    let [ChangeStep::CreateTopic { replicas, .. }] = &plan.steps[..] else { panic!("{plan:?}") };
-    let led = |broker: i32| replicas.iter().filter(|replicas| replicas[0] == BrokerId(broker)).count();
+    let [ChangeStep::CreateTopic(created)] = &plan.steps[..] else { panic!("{plan:?}") };
+    let led = |broker: i32| created.replicas.iter().filter(|replicas| replicas[0] == BrokerId(broker)).count();
     assert_eq!([1, 2, 3, 4].map(led), [3, 3, 3, 3]);
 }
 

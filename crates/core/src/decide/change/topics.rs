@@ -6,7 +6,7 @@ use super::ownership::OwnedField;
 use super::{Planner, count};
 use crate::decide::balance::{PlacedPartition, Placement};
 use tanist_model::change::{
-    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, PartitionCount, TopicProfile,
+    ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, PartitionCount, TopicProfile, TopicToCreate,
 };
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::TopicName;
@@ -94,7 +94,7 @@ impl Planner<'_> {
         if factor < wanted {
             warnings.push(ChangeWarning::FewerReplicas { wanted, replicas: factor });
         }
-        let step = ChangeStep::CreateTopic { topic: topic.clone(), replicas, settings };
+        let step = ChangeStep::CreateTopic(TopicToCreate { name: topic.clone(), replicas, settings });
         Ok(self.plan(Risk::Costly, vec![step], warnings))
     }
 
