@@ -5,8 +5,8 @@ use std::io::Write;
 use std::time::Duration;
 
 use crate::adapters::kafka::wire::{
-    Allowed, Api, ClusterView, Configured, Connection, Endpoints, Operation, Order, PartitionOutcome, ReplicaSide,
-    ResponseError, Rights, TopicFilter, TopicPartition, Topology, WireError,
+    Allowed, Api, ClusterView, Configured, Connection, Operation, Order, PartitionOutcome, ReplicaSide, ResponseError,
+    Rights, TopicFilter, TopicPartition, Topology, WireError,
 };
 use crate::api::cli::OutputFormat;
 use crate::api::client::ApiAddress;
@@ -58,7 +58,7 @@ async fn resources_safe_to_extend(connection: &Connection) -> Result<BTreeSet<Ac
     let first_acl = |allowed: Allowed| {
         if allowed.unneeded().is_empty() { FirstAcl::Harmless } else { FirstAcl::MayLockOut }
     };
-    let cluster = first_acl(connection.allowed(Endpoints::Brokers, DOCTOR_TIMEOUT).await?.body);
+    let cluster = first_acl(connection.allowed(DOCTOR_TIMEOUT).await?.body);
     let topics = first_acl(connection.allowed_on_topic(UNUSED_TOPIC, DOCTOR_TIMEOUT).await?.body);
     let with_acls = match connection.resources_with_acls(DOCTOR_TIMEOUT).await {
         Ok(answer) => answer.body,
@@ -107,7 +107,7 @@ async fn check(
     rights: Rights,
 ) -> Checkup {
     let topology = connection.topology(TopicFilter::All, DOCTOR_TIMEOUT).await;
-    let allowed = connection.allowed(Endpoints::Brokers, DOCTOR_TIMEOUT).await.map(|answer| answer.body);
+    let allowed = connection.allowed(DOCTOR_TIMEOUT).await.map(|answer| answer.body);
     let visible = topology.as_ref().map(|answer| answer.body.topics.len()).unwrap_or_default();
     let metadata = match &topology {
         Ok(answer) => check_topics(connection, &cluster, &answer.body).await,
@@ -184,7 +184,7 @@ async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView
     for endpoint in &kafka.brokers {
         let answer = async {
             let first = Connection::open(endpoint, &kafka.connect).await?;
-            let cluster = first.cluster(Endpoints::Brokers, DOCTOR_TIMEOUT).await?.body;
+            let cluster = first.cluster(DOCTOR_TIMEOUT).await?.body;
             // Clients use the advertised addresses, so a wrong one must show here.
             let advertised = cluster.nodes.iter().find(|node| !node.fenced).map(|node| node.endpoint.clone());
             let connection = match advertised {

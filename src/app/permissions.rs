@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::kafka_access::KafkaAccess;
-use crate::adapters::kafka::wire::{Allowed, Connection, Endpoints, Operation, WireError};
+use crate::adapters::kafka::wire::{Allowed, Connection, Operation, WireError};
 use tanist_core::decide::policy::Mode;
 
 /// Permissions rarely change. After a change, `tanist status` is up to date within a minute.
@@ -31,7 +31,7 @@ async fn query(kafka: &KafkaAccess) -> PermissionReply {
     for endpoint in &kafka.brokers {
         let answer = async {
             let connection = Connection::open(endpoint, &kafka.connect).await?;
-            connection.allowed(Endpoints::Brokers, PERMISSION_QUERY_TIMEOUT).await
+            connection.allowed(PERMISSION_QUERY_TIMEOUT).await
         };
         match answer.await {
             Ok(allowed) => return PermissionReply::Known(allowed.body),
@@ -134,7 +134,7 @@ mod tests {
     fn alter_and_describe_are_enough() {
         let both = known(&[Operation::Describe, Operation::Alter]);
         assert_eq!((problem(Mode::Auto, &both), both.lacks_rights()), (String::new(), false));
-        let without_alter = known(&[Operation::Describe, Operation::ClusterAction]);
+        let without_alter = known(&[Operation::Describe]);
         assert!(without_alter.lacks_rights());
         for (mode, words) in [(Mode::Auto, "setting act.mode=observe"), (Mode::Observe, "Before you change act.mode")] {
             let problem = problem(mode, &without_alter);

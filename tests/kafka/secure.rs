@@ -439,7 +439,6 @@ fn printed_acls(text: &str) -> Vec<AclCreation> {
         "Create" => 5,
         "Alter" => 7,
         "Describe" => 8,
-        "ClusterAction" => 9,
         "DescribeConfigs" => 10,
         "AlterConfigs" => 11,
         other => panic!("unknown operation {other}"),

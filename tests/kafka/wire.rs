@@ -13,9 +13,8 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use strum::IntoEnumIterator as _;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
-    Answer, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Endpoints, Operation, Options, Order,
-    PartitionView, ReplicaSide, ReplicationFactorChange, ResponseError, Rights, TopicFilter, TopicPartition, TopicView,
-    WireError,
+    Answer, Api, CloseReason, Configured, Connection, ElectionKind, Endpoint, Operation, Options, Order, PartitionView,
+    ReplicaSide, ReplicationFactorChange, ResponseError, Rights, TopicFilter, TopicPartition, TopicView, WireError,
 };
 use tanist_lab::requests::{FetchFrom, METADATA_TOPIC_ID};
 use tanist_lab::{Acks, LabRequests};
@@ -162,20 +161,13 @@ async fn brokers_and_racks_are_listed(cluster: &Cluster, kafka: &KafkaConnection
     let mut racks: Vec<_> = topology.brokers.iter().map(|broker| (broker.id, broker.rack.as_deref())).collect();
     racks.sort_unstable();
     assert_eq!(racks, [(1, Some("a")), (2, Some("b")), (3, Some("c"))]);
-    let registered = body(kafka.any().cluster(Endpoints::Brokers, WITHIN).await);
+    let registered = body(kafka.any().cluster(WITHIN).await);
     assert_eq!(registered.cluster_id, cluster.cluster_id());
     assert!(registered.includes_fenced);
     assert_eq!(registered.nodes.iter().filter(|node| !node.fenced).count(), 3);
-    let controllers = body(kafka.controllers[0].cluster(Endpoints::Controllers, WITHIN).await);
-    assert_eq!(controllers.nodes.len(), 3);
     // This cluster has no authorizer, so everything is allowed.
-    for (connection, endpoints) in [(kafka.any(), Endpoints::Brokers), (&kafka.controllers[0], Endpoints::Controllers)]
-    {
-        let allowed = body(connection.allowed(endpoints, WITHIN).await);
-        for operation in [Operation::Alter, Operation::Describe, Operation::ClusterAction] {
-            assert!(allowed.may(operation), "{operation:?} at the {endpoints:?}");
-        }
-    }
+    let allowed = body(kafka.any().allowed(WITHIN).await);
+    assert!(allowed.may(Operation::Alter) && allowed.may(Operation::Describe), "{allowed:?}");
 }
 
 async fn topic_is_created_with_given_replicas(kafka: &KafkaConnections) {
@@ -485,7 +477,7 @@ async fn dead_broker_can_be_unregistered(cluster: &Cluster, kafka: &KafkaConnect
     assert_eq!(error.code(), Some(ResponseError::BrokerIdNotRegistered), "{error}");
     body(kafka.any().unregister(3, WITHIN).await);
     let remaining = eventually("broker 3 is not registered any more", || async {
-        let nodes = body(kafka.any().cluster(Endpoints::Brokers, WITHIN).await).nodes;
+        let nodes = body(kafka.any().cluster(WITHIN).await).nodes;
         (nodes.len() == 2).then_some(nodes)
     })
     .await;

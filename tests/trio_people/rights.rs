@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::protocol::StrBytes;
-use tanist::adapters::kafka::wire::{Connection, Endpoint, Endpoints, Operation, Options, Rights, WireError};
+use tanist::adapters::kafka::wire::{Connection, Endpoint, Operation, Options, Rights, WireError};
 use tanist_lab::trio::Trio;
 use tanist_lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
 
@@ -20,8 +20,8 @@ const DESCRIBE: i8 = 8;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
-/// All operations that Tanist checks.
-const ALL: [Operation; 3] = [Operation::Alter, Operation::Describe, Operation::ClusterAction];
+/// The operations that failovers need.
+const ALL: [Operation; 2] = [Operation::Alter, Operation::Describe];
 
 /// Creates ACLs on the cluster for all users, like `kafka-acls.sh --cluster`.
 async fn change_cluster_acls(cluster: &Cluster, permission: i8, operations: &[i8]) {
@@ -39,15 +39,12 @@ async fn change_cluster_acls(cluster: &Cluster, permission: i8, operations: &[i8
     create_acls(cluster.controller_addresses()[0], acls.collect()).await;
 }
 
-/// Returns the operations that this Kafka node allows to node 1, or `None` if it refuses to tell.
-async fn allowed(addresses: &[SocketAddr], endpoints: Endpoints) -> Option<Vec<Operation>> {
-    let peer = Endpoint::new(addresses[0].ip().to_string(), addresses[0].port());
+/// Returns the operations that this broker allows to node 1.
+async fn allowed(broker: SocketAddr) -> Vec<Operation> {
+    let peer = Endpoint::new(broker.ip().to_string(), broker.port());
     let connection = Connection::open(&peer, &Options::new(Rights::ReadOnly)).await.unwrap();
-    match connection.allowed(endpoints, PATIENCE).await {
-        Ok(answer) => Some(ALL.into_iter().filter(|operation| answer.body.may(*operation)).collect()),
-        Err(WireError::Denied { .. }) => None,
-        Err(error) => panic!("{error}"),
-    }
+    let allowed = connection.allowed(PATIENCE).await.unwrap().body;
+    ALL.into_iter().filter(|operation| allowed.may(*operation)).collect()
 }
 
 /// Restarts node 1 and waits until a problem in its status contains `part`. Returns all problems.
@@ -72,34 +69,20 @@ fn missing_rights_are_reported_before_they_are_needed() {
             ..ClusterOptions::default()
         };
         let cluster = Cluster::start(with_acls).await.unwrap();
-        let (brokers, controllers) = (cluster.bootstrap(Listener::Tanist(NodeId(1))), cluster.controller_addresses());
+        let broker = cluster.bootstrap(Listener::Tanist(NodeId(1)))[0];
         let folder = tempfile::tempdir().unwrap();
         let trio = Trio::prepare(&cluster, folder.path(), options("auto")).unwrap();
         let nodes = TestTrio::begin(trio, folder).await;
-        assert_eq!(allowed(&brokers, Endpoints::Brokers).await, Some(ALL.to_vec()));
-        assert_eq!(allowed(&controllers, Endpoints::Controllers).await, Some(ALL.to_vec()));
+        assert_eq!(allowed(broker).await, ALL);
         // The cluster has no topics yet, so two abilities are unknown, but no right is missing.
         println!("{}", nodes.run_expecting(1, &["doctor"], 0).await.stdout);
 
         change_cluster_acls(&cluster, ALLOW, &[ALTER, DESCRIBE, CREATE]).await;
-        let without_cluster_action = Some(vec![Operation::Alter, Operation::Describe]);
-        until("the ACLs to take effect", PATIENCE, async || {
-            (allowed(&controllers, Endpoints::Controllers).await == without_cluster_action).then_some(())
-        })
-        .await;
-        // Failovers work without this right.
-        let checkup = nodes.run_expecting(1, &["doctor"], 0).await.stdout;
-        assert!(
-            checkup.contains("Grant ClusterAction on the cluster") && !checkup.contains("Grant Alter"),
-            "{checkup}"
-        );
-
         change_cluster_acls(&cluster, DENY, &[ALTER]).await;
         until("the ACLs to take effect", PATIENCE, async || {
-            allowed(&controllers, Endpoints::Controllers).await.is_none().then_some(())
+            (allowed(broker).await == [Operation::Describe]).then_some(())
         })
         .await;
-        assert_eq!(allowed(&brokers, Endpoints::Brokers).await, Some(vec![Operation::Describe]));
         let problem = read_rights_problem(&nodes, "elections").await;
         println!("without ALTER: {problem}");
         let checkup = nodes.run_expecting(1, &["doctor"], 1).await.stdout;

@@ -92,7 +92,7 @@ impl Player {
     }
 
     pub fn advance(&mut self, span: Duration) -> Vec<String> {
-        let Some(mut world) = self.world.take().filter(|_| self.violation.is_none()) else { return Vec::new() };
+        let Some(mut world) = self.world.take_if(|_| self.violation.is_none()) else { return Vec::new() };
         let answer = self.execute(&mut world, &Command::Run(span));
         let mut lines = self.timeline_lines(&mut world);
         self.world = Some(world);

@@ -82,7 +82,7 @@ impl Default for WorldSettings {
 }
 
 pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, tuned, combined, elr, \
-                               reviewer, controllers, failback-after, cool-down, writes, writes-one, consumers, \
+                               reviewer, failback-after, cool-down, writes, writes-one, consumers, \
                                leader, operator, injected-bug";
 
 impl WorldSettings {

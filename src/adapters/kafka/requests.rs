@@ -7,9 +7,9 @@ use std::time::Duration;
 use super::tcp::{lock, pong};
 use super::topology::{registrations, to_model};
 use super::wire::{
-    Altered, Answer, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, Endpoints, LogDir, Order,
-    PartitionOutcome, Quorum, QuorumReplica, Reassigning, ReplicaSide, ResponseError, TopicFilter, TopicOutcome,
-    TopicPartition, TopicView,
+    Altered, Answer, Api, ClusterView, Configured, Connection, EndOffset, Endpoint, LogDir, Order, PartitionOutcome,
+    Quorum, QuorumReplica, Reassigning, ReplicaSide, ResponseError, TopicFilter, TopicOutcome, TopicPartition,
+    TopicView,
 };
 use crate::adapters::clock;
 use tanist_core::kafka::{CallError, Cause, Peer, Reply, Request, TopicSettings};
@@ -234,7 +234,7 @@ impl Exchange {
 
     /// Lists the registered brokers and stores their addresses, unless they belong to another cluster.
     async fn describe_cluster(&self) -> Result<ClusterView, CallError> {
-        let view = self.open.cluster(Endpoints::Brokers, self.within).await?.body;
+        let view = self.open.cluster(self.within).await?.body;
         let mut directory = lock(&self.directory);
         if directory.cluster.get_or_insert_with(|| ClusterId(view.cluster_id.clone())).0 != view.cluster_id {
             let message = format!("{} belongs to the cluster {}", self.open.peer(), view.cluster_id);

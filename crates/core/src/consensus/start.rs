@@ -68,7 +68,7 @@ impl PeerOptions {
 
     /// Returns the options of a node that acts on Kafka.
     ///
-    /// Followers wait 1 to 2 s before an election. That is longer than the longest `act.valid_for` (900 ms), so a
+    /// Followers wait 1 to 2 s before an election. That is longer than a plan is valid (`PLAN_VALID_FOR`), so a
     /// deposed leader has stopped sending to Kafka before the next leader starts. A failed leader is still replaced
     /// within 3 s.
     pub fn for_trio(id: NodeId, seed: u64) -> Self {

@@ -1,4 +1,4 @@
-//! `DescribeCluster` and `UnregisterBroker`: the registered brokers or the controllers, and the permissions of the caller.
+//! `DescribeCluster` and `UnregisterBroker`: the registered brokers, and the permissions of the caller.
 //!
 //! Fenced brokers are listed from Kafka 4.0 on. In older versions, a registered broker that is missing in `Metadata` is
 //! fenced.
@@ -12,18 +12,10 @@ use super::reader::{Malformed, Reader};
 use super::topology::port;
 use super::{Answer, Api, Connection, Endpoint, ResponseError, WireError};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Endpoints {
-    /// Only brokers answer this.
-    Brokers,
-    /// Only controllers answer this.
-    Controllers,
-}
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterView {
     pub cluster_id: String,
-    /// The active controller, if controllers were listed. Otherwise a random broker.
+    /// A random broker, despite its name in the protocol.
     pub controller: Option<i32>,
     pub nodes: Vec<RegisteredBroker>,
     /// Whether `nodes` contains fenced brokers (from Kafka 4.0 on).
@@ -46,8 +38,6 @@ pub enum Operation {
     Alter,
     /// Read the state of the cluster.
     Describe,
-    /// Read the metadata log.
-    ClusterAction,
     /// Create topics.
     Create,
     /// Change settings.
@@ -84,28 +74,22 @@ impl Operation {
             Self::Create => 1 << 5,
             Self::Alter => 1 << 7,
             Self::Describe => 1 << 8,
-            Self::ClusterAction => 1 << 9,
             Self::AlterConfigs => 1 << 11,
         }
     }
 }
 
 impl Connection {
-    /// Lists the registered nodes. Listing controllers needs the permission `Alter`.
-    pub async fn cluster(&self, endpoints: Endpoints, within: Duration) -> Result<Answer<ClusterView>, WireError> {
-        let include_fenced = endpoints == Endpoints::Brokers && 2 <= self.version(Api::DescribeCluster)?;
-        let request = DescribeClusterRequest::default()
-            .with_endpoint_type(endpoints.kind())
-            .with_include_fenced_brokers(include_fenced);
+    /// Lists the registered brokers.
+    pub async fn cluster(&self, within: Duration) -> Result<Answer<ClusterView>, WireError> {
+        let include_fenced = 2 <= self.version(Api::DescribeCluster)?;
+        let request = DescribeClusterRequest::default().with_include_fenced_brokers(include_fenced);
         self.call(Api::DescribeCluster, &request, decode, within).await
     }
 
-    /// Reads the permissions of this connection without testing them. A controller answers only if the caller may
-    /// `Alter` the cluster.
-    pub async fn allowed(&self, endpoints: Endpoints, within: Duration) -> Result<Answer<Allowed>, WireError> {
-        let request = DescribeClusterRequest::default()
-            .with_endpoint_type(endpoints.kind())
-            .with_include_cluster_authorized_operations(true);
+    /// Reads the permissions of this connection without testing them.
+    pub async fn allowed(&self, within: Duration) -> Result<Answer<Allowed>, WireError> {
+        let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
         self.call(Api::DescribeCluster, &request, decode_allowed, within).await
     }
 
@@ -115,15 +99,6 @@ impl Connection {
     pub async fn unregister(&self, broker: i32, within: Duration) -> Result<Answer<()>, WireError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
         self.call(Api::UnregisterBroker, &request, decode_unregister, within).await
-    }
-}
-
-impl Endpoints {
-    fn kind(self) -> i8 {
-        match self {
-            Self::Brokers => 1,
-            Self::Controllers => 2,
-        }
     }
 }
 

@@ -102,7 +102,7 @@ fn permissions_are_decoded_from_kafkas_bits() {
     // IDEMPOTENT_WRITE.
     let all = allowed(0b1_1111_1010_0000);
     let describe_only = allowed(1 << 8);
-    for operation in [Operation::Alter, Operation::Describe, Operation::ClusterAction] {
+    for operation in [Operation::Alter, Operation::Describe] {
         assert!(all.may(operation));
         assert_eq!(describe_only.may(operation), operation == Operation::Describe);
         // The first value means that the broker was not asked, the second that the caller may not describe the cluster.

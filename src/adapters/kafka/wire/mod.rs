@@ -44,7 +44,7 @@ pub use kafka_protocol::ResponseError;
 
 pub use admin::{Altered, Configured, Setting, Settings, TopicOutcome};
 pub use api::{Api, Rights, Touch, Versions};
-pub use cluster::{Allowed, ClusterView, Endpoints, Operation, RegisteredBroker};
+pub use cluster::{Allowed, ClusterView, Operation, RegisteredBroker};
 pub use connection::{Answer, Connection, Decoded, Decoder, Options};
 pub use error::{CloseReason, Closed, Obstacle, Sent, WireError};
 pub use groups::GroupTopics;
