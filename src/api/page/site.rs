@@ -109,7 +109,9 @@ impl Site {
     /// Sends a request. If Tanist only observes, returns what the change would do.
     pub(in crate::api) async fn ask_or_preview(&self, body: RequestBody) -> OperatorResponse {
         let request = match &body {
-            RequestBody::Change(ChangeCommand::Propose { request }) => Some(request.clone()),
+            RequestBody::Change(ChangeCommand::Propose { request } | ChangeCommand::Suggest { request }) => {
+                Some(request.clone())
+            }
             _ => None,
         };
         match (self.ask(body).await, request) {
