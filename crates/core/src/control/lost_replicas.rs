@@ -9,7 +9,7 @@ use tanist_model::change::{Change, ChangeCommand, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{BrokerId, PartitionId, Person, RequestId, TopicId};
 use tanist_model::operator::{OperatorRequest, RequestBody};
 use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::topology::{Partition, Topology};
 
 use super::change_effects::is_idle;
 use super::decision::DecisionContext;
@@ -72,7 +72,7 @@ impl LostReplicas {
 }
 
 /// Returns the request that gives each of these topics its lost replicas. Leaves out topics in which another partition has
-/// more replicas, because the request would remove them.
+/// more or fewer replicas, because the request would change that one too.
 pub(super) fn replica_requests(
     lost: &BTreeMap<PartitionId, usize>,
     topology: &Topology,
@@ -80,7 +80,9 @@ pub(super) fn replica_requests(
     let topics: BTreeMap<TopicId, usize> = lost.iter().map(|(id, count)| (id.topic, *count)).collect();
     let request = |(id, count): (TopicId, usize)| {
         let topic = topology.topics.get(&id)?;
-        if topology.partitions_of(id).any(|(_, partition)| count < partition.replicas.len()) {
+        let regular =
+            |(id, partition): (PartitionId, &Partition)| lost.get(&id).copied().unwrap_or(partition.replicas.len());
+        if topology.partitions_of(id).map(regular).any(|replicas| replicas != count) {
             return None;
         }
         let (count, internal) = (u16::try_from(count).ok()?, topic.internal);
@@ -92,7 +94,7 @@ pub(super) fn replica_requests(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::decide::fixture::parse;
+    use crate::decide::fixture::{PLAIN, parse, partition};
 
     #[test]
     fn lost_replicas_are_requested_only_if_no_other_partition_would_lose_one() {
@@ -105,5 +107,11 @@ mod tests {
         };
         let [ChangeRequest::Replicas { count: 3, .. }] = requested("")[..] else { panic!("{:?}", requested("")) };
         assert_eq!(requested("p4 led b1 of 1,2,3,4 isr 1,2,3,4\n"), []);
+    }
+
+    #[test]
+    fn replica_that_only_one_partition_had_is_not_added_to_all() {
+        let (snapshot, _) = parse(PLAIN);
+        assert!(replica_requests(&[(partition(0), 4)].into(), &snapshot.topology).is_empty());
     }
 }

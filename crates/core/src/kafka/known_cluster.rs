@@ -161,6 +161,10 @@ impl KnownCluster {
         Arc::clone(&self.known().reassigning)
     }
 
+    pub(super) fn add_reassigning(&self, partitions: Vec<PartitionId>) {
+        Arc::make_mut(&mut self.known().reassigning).extend(partitions);
+    }
+
     pub(super) fn learn_reassigning(&self, partitions: BTreeSet<PartitionId>) {
         self.known().reassigning = Arc::new(partitions);
     }

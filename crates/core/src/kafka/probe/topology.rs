@@ -9,9 +9,9 @@ use futures::stream::FuturesUnordered;
 use super::error_of;
 use crate::kafka::timing::{BROKERS_PER_QUERY, SECOND_REPLY_WITHIN};
 use crate::kafka::{Client, Network, Purpose, Reply, Request};
-use tanist_model::ids::{BrokerId, TopicId};
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::observation::{Fact, ProbeError, ProbeKind, TopologyReading};
-use tanist_model::topology::{Topology, has_same_brokers};
+use tanist_model::topology::{Partition, Topology, has_same_brokers};
 
 impl<N: Network> Client<N> {
     /// Reads the topology regularly.
@@ -63,6 +63,9 @@ impl<N: Network> Client<N> {
 
     /// Adds `min.insync.replicas` and the reassignments. Copies the topology only if something is missing.
     fn complete(&self, mut topology: Arc<Topology>) -> Arc<Topology> {
+        if let Some(before) = self.known.topology() {
+            self.known.add_reassigning(partitions_with_new_replicas(&before, &topology));
+        }
         let (min_isr, reassigning) = (self.known.min_isr(), self.known.reassigning());
         let is_complete =
             topology.topics.iter().all(|(id, topic)| topic.min_isr.is_some() || !min_isr.contains_key(id))
@@ -151,4 +154,14 @@ fn has_other_replicas(before: &Topology, now: &Topology) -> bool {
     let mut pairs = before.partitions.values().zip(now.partitions.values());
     before.partitions.len() != now.partitions.len()
         || pairs.any(|(old, new)| !has_same_brokers(&old.replicas, &new.replicas))
+}
+
+/// Returns the partitions with a new replica that is not in sync yet. They count as being reassigned until Kafka has listed its
+/// reassignments again. Otherwise, a failover in between would take old and new replicas for the regular ones.
+fn partitions_with_new_replicas(before: &Topology, now: &Topology) -> Vec<PartitionId> {
+    let has_new_replica = |(id, partition): &(&PartitionId, &Partition)| {
+        let mut behind = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker));
+        behind.any(|broker| before.partitions.get(id).is_some_and(|old| !old.replicas.contains(broker)))
+    };
+    now.partitions.iter().filter(has_new_replica).map(|(id, _)| *id).collect()
 }
