@@ -100,11 +100,13 @@ pub struct ActiveConstraints {
 }
 
 /// The fields of an open incident that decisions depend on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OpenIncident {
     pub id: IncidentId,
     pub kind: FindingKind,
     pub acted: bool,
+    /// The partitions that the plans for the broker's last failure have covered.
+    pub planned: PartitionSet,
     /// Whether Kafka did not answer the last plan, which was not the first one, and its effects were missing.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unanswered: bool,

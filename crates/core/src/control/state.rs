@@ -30,7 +30,7 @@ use tanist_model::review::ReviewOutcome;
 use tanist_model::snapshot::{ActiveConstraints, CoolDown, OpenIncident};
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_model::time::LogTime;
-use tanist_model::topology::Topology;
+use tanist_model::topology::{PartitionSet, Topology};
 
 use super::event::CommittedRecord;
 pub use parts::{
@@ -200,6 +200,7 @@ impl State {
                 id: *id,
                 kind: incident.finding.kind,
                 acted: incident.last_plan.is_some(),
+                planned: incident.planned.clone(),
                 unanswered: 1 < incident.attempts
                     && incident.last_plan.is_some_and(|(_, status)| status == Some(OutcomeStatus::Unknown)),
                 failed_at: Some(incident.failed_at),
@@ -270,7 +271,7 @@ impl State {
                 (incident.failed_at, incident.attempts) = (record.at, 0);
                 incident.began_wall_ms = began_wall_ms(record, finding);
                 (incident.last_plan, incident.inaction, incident.failed_over_after) = (None, None, None);
-                (incident.failed_failback, incident.doubted) = (None, false);
+                (incident.failed_failback, incident.doubted, incident.planned) = (None, false, PartitionSet::default());
             }),
             Body::IncidentReclassified { from, to } => self.update_incident(record.incident, |incident| {
                 incident.note_finding(to);
@@ -368,6 +369,7 @@ impl State {
             failed_at: record.at,
             failed_over_after: None,
             last_plan: None,
+            planned: PartitionSet::default(),
             restored: Restored::No,
             attempts: 0,
             rejected_plans: BTreeSet::new(),
@@ -435,6 +437,10 @@ impl State {
                     }
                 }
             }
+            self.update_incident(Some(incident), |incident| {
+                let planned = intent.plan.undo.iter().flat_map(|order| order.partitions.iter());
+                incident.planned = incident.planned.iter().chain(planned).collect();
+            });
             self.cool_downs.insert(*broker, CoolDown { incident, until: cool_down_until });
             self.demoted.insert(*broker, CoolDown { incident, until: demoted_until });
         }

@@ -270,6 +270,7 @@ impl SnapshotBuilder {
                     id: id.parse::<IncidentId>().ok()?,
                     kind: kind_named(kind)?,
                     acted: ["acted", "unanswered"].contains(&acted),
+                    planned: (0..if acted == "idle" { 0 } else { 6 }).map(partition).collect(),
                     unanswered: acted == "unanswered",
                     failed_at: None,
                 };

@@ -42,8 +42,10 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
             // If the request has harmed the controllers, it must not be sent again.
             let is_unanswered = incident.is_some_and(|incident| incident.unanswered);
             let removal = if is_unanswered { draft.elect() } else { draft.remove_from_isr() };
-            let acted = incident.is_some_and(|incident| incident.acted);
-            let is_back_in_isr = acted && load.partitions_led == 0 && removal.is_ok();
+            // The broker has never left the ISR of a partition that earlier plans had to leave out.
+            let was_planned = |id: PartitionId| incident.is_some_and(|incident| incident.planned.contains(&id));
+            let repeats = |plan: &Plan| plan.undo.iter().flat_map(|order| order.partitions.iter()).any(was_planned);
+            let is_back_in_isr = load.partitions_led == 0 && removal.as_ref().is_ok_and(repeats);
             match finding.kind {
                 _ if !is_back_in_isr => removal,
                 // Its disk hangs, but it still copies the metadata log, so Kafka never removes it.

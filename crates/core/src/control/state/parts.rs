@@ -12,6 +12,7 @@ use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordI
 use tanist_model::plan::{OriginalAssignment, Plan, PlanDigest};
 use tanist_model::record::{Inaction, OutcomeStatus, RECORD_VERSION, Withdrawal};
 use tanist_model::time::{LogTime, OptionalMillis};
+use tanist_model::topology::PartitionSet;
 
 /// A pause that an operator requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +43,8 @@ pub struct Incident {
     pub failed_over_after: Option<Duration>,
     /// The last plan that ran, and how it ended. While it runs, there is no status.
     pub last_plan: Option<(PlanDigest, Option<OutcomeStatus>)>,
+    /// The partitions that the plans for the last failure have covered.
+    pub planned: PartitionSet,
     /// Whether its changes were undone.
     pub restored: Restored,
     /// How many plans the last failure has had. Plans that changed nothing do not count, nor do failbacks that restored

@@ -110,6 +110,12 @@ fn broker_that_has_returned_to_the_isr_is_not_removed_again() {
     assert_eq!(plan_as(FindingKind::LeaderUnreachable, "1,2,3"), Err(NoPlan::NothingAffected));
     assert_eq!(plan_as(FindingKind::BrokerCrashed, "1,2,3"), Err(NoPlan::NothingAffected));
     assert_eq!(plan_as(FindingKind::BrokerUnresponsive, "1,2,3"), Ok("Unregister"));
+    // The first plan had to leave out p6.
+    let (snapshot, policy) = parse(
+        &(acted.replace("led b1 of 1,2,3 isr 1,2,3", "led b2 of 2,1,3 isr 2,3") + "p6 led b2 of 2,1,3 isr 1,2,3\n"),
+    );
+    let later = plan_for(&detect(&snapshot, &policy)[0], &snapshot, &policy).unwrap();
+    assert_eq!(later.steps[0].action.name(), "RemoveFromIsr");
     // Kafka has not answered the removal twice, so it is not sent again.
     let unanswered = crashed("broker b4\nincident b1 inc-5 leader_unreachable unanswered\n");
     assert_eq!(plan(&unanswered).steps[0].action.name(), "ReorderAndElect");
