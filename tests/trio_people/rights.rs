@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::protocol::StrBytes;
-use tanist::adapters::kafka::wire::{Connection, Endpoint, Operation, Options, Rights, WireError};
+use tanist::adapters::kafka::wire::{Connection, Endpoint, Operation, Options, Rights};
 use tanist_lab::trio::Trio;
 use tanist_lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
 

@@ -23,7 +23,7 @@ use tanist_model::plan::{
 };
 use tanist_model::record::NoPlan;
 use tanist_model::snapshot::{MissingData, Snapshot};
-use tanist_model::topology::{BrokerState, PartitionSet};
+use tanist_model::topology::{BrokerState, Partition, PartitionSet};
 
 /// Returns the plan for a finding, or the reason why there is none.
 pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Result<Plan, NoPlan> {
@@ -154,8 +154,12 @@ impl<'a> PlanBuilder<'a> {
         let steps = steps.finish();
         let changed: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
         let affected = self.snapshot.topology.partitions.iter();
-        let affected =
-            affected.filter(|(id, partition)| partition.leader == Some(self.broker()) || changed.contains(id));
+        // The replicas of a partition that is being reassigned are only temporary, so they must never be restored.
+        let is_reassigning =
+            |id, partition: &Partition| partition.reassigning || self.snapshot.reassigning.contains(id);
+        let affected = affected.filter(|(id, partition)| {
+            changed.contains(id) || (partition.leader == Some(self.broker()) && !is_reassigning(id, partition))
+        });
         Plan {
             parent: None,
             origin: Origin::Finding { kind: self.finding.kind, broker: self.broker() },
