@@ -224,7 +224,7 @@ impl Demo {
     fn begin_race(&mut self, fault: &Fault) {
         let broker = fault.targets.iter().find_map(|target| match target {
             FaultTarget::Broker(broker) => Some(*broker),
-            FaultTarget::Controller(_) | FaultTarget::Tanist(_) => None,
+            FaultTarget::Controller(_) => None,
         });
         let began = self.time_of(self.node_to_ask()).wall_ms;
         if let (Some(broker), Some(with), Some(alone)) = (broker, self.player.world_mut(), self.alone.world_mut()) {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
-use tanist_lab::Fault;
+use tanist_lab::NodeId;
 use tanist_lab::link::Gate;
 use tanist_lab::trio::NODE_IDS;
 
@@ -20,7 +20,7 @@ const NOTHING_OPEN_WITHIN: Duration = Duration::from_secs(15);
 enum Moment {
     /// This long after the broker: before or during the decision.
     After(Duration),
-    /// After the intent is committed, but before Kafka gets the request. The link to the controllers is frozen.
+    /// After the intent is committed, but before Kafka gets the request. It waits in a proxy.
     Intended,
     /// After Kafka has executed the request, but before the other nodes know the outcome. The leader is cut off from
     /// them.
@@ -58,7 +58,7 @@ impl InitialState {
         .await;
         if matches!(moment, Moment::Moved) {
             nodes.trio.set_peer_links(self.leader, Gate::Cut);
-            testbed.cluster.heal(&self.hold_requests()).unwrap();
+            testbed.cluster.hold_reassignments(NodeId(self.leader), false);
             until("another leader of every partition", PATIENCE, async || {
                 let topic = testbed.cluster.topic(&self.topic.name).await.ok()?;
                 topic.partitions.iter().all(|partition| partition.leader.is_some_and(|id| id != VICTIM.0)).then_some(())
@@ -68,11 +68,6 @@ impl InitialState {
             assert!(moved < BEFORE_KAFKA, "Tanist must have moved the leaders, not Kafka: {moved:?}");
         }
         Some(intent["record"]["body"]["decided"]["plan_digest"].clone())
-    }
-
-    /// Returns a fault that keeps the leader's requests from the controllers. They wait in the proxy.
-    fn hold_requests(&self) -> Fault {
-        format!("controller-freeze t{}", self.leader).parse().unwrap()
     }
 }
 
@@ -115,10 +110,8 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
     let (leader, other) = nodes.await_ready().await;
     let index = nodes.records(other).await.last().and_then(|entry| entry["index"].as_u64()).unwrap_or_default();
     let before = InitialState { leader, other, index, topic };
+    testbed.cluster.hold_reassignments(NodeId(leader), !matches!(moment, Moment::After(_)));
     let fault = testbed.kill_victim();
-    if !matches!(moment, Moment::After(_)) {
-        testbed.cluster.inject(&before.hold_requests()).unwrap();
-    }
     let open_plan = before.await_moment(testbed, nodes, moment, fault).await;
     nodes.trio.kill_node(leader).unwrap();
     let killed = clock::now();
@@ -143,14 +136,14 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
     assert!(led_after < ANOTHER_LEADS_WITHIN, "n{next} leads only after {led_after:?}");
     if let Some(digest) = open_plan {
         let end = closed_once_by(&records, &digest, next);
-        // The request that waited in the proxy is lost with its sender, because the link stayed frozen until now.
+        // The request still waits in the proxy.
         assert!(!matches!(moment, Moment::Intended) || end == "not_done", "the request must not reach Kafka: {end}");
     }
     moved_once(testbed, &before.topic).await;
     for id in NODE_IDS.into_iter().filter(|id| *id != before.leader) {
         nodes.run_expecting(id, &["audit", "verify"], 0).await;
     }
-    testbed.cluster.heal(&before.hold_requests()).unwrap();
+    testbed.cluster.hold_reassignments(NodeId(leader), false);
     nodes.trio.start_node(leader).unwrap();
     nodes.await_same_head(leader, next).await;
 }

@@ -60,7 +60,7 @@ impl Kafka {
     pub(super) fn resolve_process(&self, target: FaultTarget) -> FaultTarget {
         let broker = match target {
             FaultTarget::Controller(id) => self.broker_of(id),
-            FaultTarget::Broker(_) | FaultTarget::Tanist(_) => None,
+            FaultTarget::Broker(_) => None,
         };
         broker.map_or(target, FaultTarget::Broker)
     }

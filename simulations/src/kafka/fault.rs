@@ -15,7 +15,7 @@ use strum::{Display, EnumString, IntoStaticStr, VariantNames};
 use super::protocol::Client;
 use tanist_model::ids::{BrokerId, ControllerId, NodeId};
 
-/// Each Tanist node has its own listener on every broker and controller.
+/// Each Tanist node has its own listener on every broker.
 pub const TANIST_NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -32,8 +32,6 @@ pub enum FaultTarget {
     Broker(BrokerId),
     /// `k101`.
     Controller(ControllerId),
-    /// A Tanist node's path to the controllers, `t2`.
-    Tanist(NodeId),
 }
 
 /// A client listener of a broker.
@@ -214,7 +212,6 @@ impl FaultKind {
         match target {
             FaultTarget::Broker(_) => true,
             FaultTarget::Controller(_) => matches!(self, Self::Kill | Self::Terminate | Self::Stop),
-            FaultTarget::Tanist(_) => matches!(self, Self::ControllerFreeze(_) | Self::ControllerCut),
         }
     }
 
@@ -321,7 +318,7 @@ fn parse_targets(kind: FaultKind, text: &str) -> Result<BTreeSet<FaultTarget>, F
     let mut targets = BTreeSet::new();
     for word in text.split(',') {
         let impossible = || {
-            let examples = ["b1", "k101", "t1"].into_iter().filter(|example| parse(example).is_some());
+            let examples = ["b1", "k101"].into_iter().filter(|example| parse(example).is_some());
             let examples = examples.collect::<Vec<_>>().join(" or ");
             parse_error(word, format!("a target of {kind}, such as {examples}"))
         };
@@ -336,7 +333,6 @@ fn parse_target(word: &str) -> Option<FaultTarget> {
     match word.split_at_checked(1)? {
         ("b", id) => id.parse().ok().map(|id| FaultTarget::Broker(BrokerId(id))),
         ("k", id) => id.parse().ok().map(|id| FaultTarget::Controller(ControllerId(id))),
-        ("t", id) => TANIST_NODES.into_iter().find(|node| id.parse() == Ok(node.0)).map(FaultTarget::Tanist),
         _ => None,
     }
 }
@@ -388,7 +384,6 @@ impl fmt::Display for FaultTarget {
         match self {
             Self::Broker(broker) => broker.fmt(f),
             Self::Controller(controller) => controller.fmt(f),
-            Self::Tanist(node) => write!(f, "t{}", node.0),
         }
     }
 }
@@ -422,7 +417,7 @@ mod tests {
             "client-throttle b1 400ms",
             "client-cap b1",
             "replication-freeze b1 inbound",
-            "controller-freeze t2",
+            "controller-freeze b2",
             "controller-cut b1",
             "disk-freeze b1",
             "disk-stall b1",
@@ -440,8 +435,7 @@ mod tests {
         for (text, expected) in [
             ("maim b1", "\"maim\": expected a fault: kill, terminate, stop, client-cut, "),
             ("kill", "\"\": expected a target of kill, such as b1 or k101"),
-            ("kill t1", "\"t1\": expected a target of kill, such as b1 or k101"),
-            ("controller-cut t4", "\"t4\": expected a target of controller-cut, such as b1 or t1"),
+            ("kill x1", "\"x1\": expected a target of kill, such as b1 or k101"),
             ("kill b1,b1", "\"b1\": expected each target once"),
             ("kill b1 from tanist1", "\"from\": expected nothing more"),
             ("client-cut b1 inbound", "\"inbound\": expected from LISTENER"),

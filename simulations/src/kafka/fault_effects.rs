@@ -18,7 +18,6 @@ impl Kafka {
         let is_missing = |target: &&FaultTarget| match target {
             FaultTarget::Broker(id) => !self.brokers.contains_key(id),
             FaultTarget::Controller(id) => !self.controllers.contains_key(id),
-            FaultTarget::Tanist(_) => false,
         };
         let missing = fault.targets.iter().find(is_missing);
         missing.map_or(Ok(()), |target| Err(ImpossibleFault { fault: fault.to_string(), target: *target }))
@@ -56,16 +55,8 @@ impl Kafka {
                 self.end_controller(id, Duration::ZERO, timing::QUORUM_RESIGNATION);
             }
             (FaultTarget::Controller(id), FaultKind::Stop) => self.stop_controller(id),
-            (FaultTarget::Tanist(node), FaultKind::ControllerFreeze(direction)) => {
-                self.change_path(node_controller_path(node), |path_state| {
-                    path_state.connectivity = Connectivity::Frozen(direction)
-                });
-            }
-            (FaultTarget::Tanist(node), FaultKind::ControllerCut) => {
-                self.change_path(node_controller_path(node), |path_state| path_state.connectivity = Connectivity::Cut);
-            }
             // The parser rejects these combinations.
-            (FaultTarget::Controller(_) | FaultTarget::Tanist(_), _) => {}
+            (FaultTarget::Controller(_), _) => {}
         }
         self.apply_fault_to_controller(kind, target);
     }
@@ -92,10 +83,7 @@ impl Kafka {
             (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::end_fault),
             (FaultTarget::Controller(id), FaultKind::Kill | FaultKind::Terminate) => self.start_controller(id),
             (FaultTarget::Controller(id), FaultKind::Stop) => self.continue_controller(id),
-            (FaultTarget::Tanist(node), FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut) => {
-                self.change_path(node_controller_path(node), |path_state| path_state.connectivity = Connectivity::Open);
-            }
-            (FaultTarget::Controller(_) | FaultTarget::Tanist(_), _) => {}
+            (FaultTarget::Controller(_), _) => {}
         }
         self.heal_fault_of_controller(kind, target);
     }
@@ -325,8 +313,4 @@ impl PathState {
             _ => {}
         }
     }
-}
-
-fn node_controller_path(node: NodeId) -> NetworkPath {
-    NetworkPath::Controllers(Listener::Tanist(node))
 }

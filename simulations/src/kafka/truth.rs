@@ -125,7 +125,7 @@ impl Truth<'_> {
     pub fn broker_in_process(&self, target: FaultTarget) -> Option<BrokerId> {
         match self.kafka.resolve_process(target) {
             FaultTarget::Broker(id) => Some(id),
-            FaultTarget::Controller(_) | FaultTarget::Tanist(_) => None,
+            FaultTarget::Controller(_) => None,
         }
     }
 

@@ -206,7 +206,6 @@ impl CommandParser {
                 let result = self.settings.as_ref().map_or(Ok(()), |setting| setting.check_controller(id));
                 result.map_err(|expected| parse_error(at, &target.to_string(), expected))
             }
-            FaultTarget::Tanist(_) => Ok(()),
         }
     }
 

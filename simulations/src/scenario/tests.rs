@@ -96,7 +96,7 @@ fn fault_with_a_wrong_target_is_rejected() {
         ("stop k101,t2", "\"t2\": expected a target of stop, such as b1 or k101"),
         ("disk-freeze k101", "\"k101\": expected a target of disk-freeze, such as b1"),
         ("client-cut t1", "\"t1\": expected a target of client-cut, such as b1"),
-        ("controller-cut b1,k101", "\"k101\": expected a target of controller-cut, such as b1 or t1"),
+        ("controller-cut b1,k101", "\"k101\": expected a target of controller-cut, such as b1"),
         ("heal client-delay k103 20ms", "\"k103\": expected a target of client-delay, such as b1"),
         (
             "client-limit b1 4096B/s",
@@ -136,8 +136,8 @@ fn healing_an_inactive_or_repeating_an_active_fault_fails() {
             "line 5: \"b1\": expected `heal client-freeze b1` first: it affects the same connections since line 3, and both would end together",
         ),
         (
-            "controller-cut t1; controller-freeze t1",
-            "line 5: \"t1\": expected `heal controller-cut t1` first: it affects the same connections since line 3, and both would end together",
+            "controller-cut b1; controller-freeze b1",
+            "line 5: \"b1\": expected `heal controller-cut b1` first: it affects the same connections since line 3, and both would end together",
         ),
         (
             "delete-topic; delete-topic",

@@ -147,7 +147,7 @@ impl Validator {
     fn process_of(&self, target: FaultTarget) -> FaultTarget {
         match target {
             FaultTarget::Controller(id) if self.combined.contains(&id) => FaultTarget::Broker(BrokerId(id.0)),
-            FaultTarget::Broker(_) | FaultTarget::Controller(_) | FaultTarget::Tanist(_) => target,
+            FaultTarget::Broker(_) | FaultTarget::Controller(_) => target,
         }
     }
 

@@ -12,7 +12,7 @@ use crate::disk::Volume;
 use crate::link::{Gate, LinkMode};
 use crate::links::Route;
 use crate::process::Process;
-use crate::{BrokerId, Fault, FaultKind, FaultTarget, LabError};
+use crate::{BrokerId, Fault, FaultKind, FaultTarget, LabError, Listener, NodeId};
 use tanist::adapters::clock;
 
 impl Cluster {
@@ -114,7 +114,6 @@ impl Cluster {
         match target {
             FaultTarget::Broker(broker) => Ok(broker.0),
             FaultTarget::Controller(controller) => Ok(controller.0),
-            FaultTarget::Tanist(_) => Err(unsupported(fault, "the lab does not run Tanist's processes")),
         }
     }
 
@@ -127,6 +126,12 @@ impl Cluster {
     fn device(&self, fault: &Fault, target: FaultTarget) -> Result<Arc<Process>, LabError> {
         let device = self.volume(fault, target)?.device();
         device.ok_or_else(|| unsupported(fault, "its disk cannot be stalled; start the cluster with --stallable-disks"))
+    }
+
+    /// Lets the requests for reassignments of one Tanist node wait on their way to the brokers, or go on.
+    pub fn hold_reassignments(&self, node: NodeId, holds: bool) {
+        let is_from_node = |route| matches!(route, Route::Client(_, listener) if listener == Listener::Tanist(node));
+        self.links.change_modes(is_from_node, |mode| mode.holds_reassignments = holds);
     }
 
     fn change_links(&self, fault: &Fault, target: FaultTarget, change: impl Fn(&mut LinkMode)) -> Result<(), LabError> {

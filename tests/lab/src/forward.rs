@@ -116,8 +116,11 @@ async fn write(
     mut mode: watch::Receiver<LinkMode>,
 ) -> Result<(), PeerGone> {
     while let Some(event) = receiver.recv().await {
-        if let StreamEvent::Bytes(due, _) = &event {
+        if let StreamEvent::Bytes(due, bytes) = &event {
             time::sleep_until((*due).into()).await;
+            if direction == Direction::Inbound && begins_reassignment(bytes) {
+                mode.wait_for(|mode| !mode.holds_reassignments).await.map_err(|_| PeerGone)?;
+            }
         }
         mode.wait_for(|mode| mode.gate.passes(direction)).await.map_err(|_| PeerGone)?;
         match event {
@@ -133,6 +136,11 @@ async fn write(
         }
     }
     Ok(())
+}
+
+/// Returns whether these bytes are the beginning of `AlterPartitionReassignments`. Its API key follows the length.
+fn begins_reassignment(bytes: &[u8]) -> bool {
+    bytes.get(LENGTH_BYTES..).is_some_and(|header| header.starts_with(&45_i16.to_be_bytes()))
 }
 
 impl LinkMode {

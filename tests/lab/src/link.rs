@@ -47,6 +47,8 @@ pub struct LinkMode {
     pub delay: Duration,
     /// Limit of each connection, in each direction.
     pub limit_bytes_per_s: Option<NonZeroU64>,
+    /// Whether requests for reassignments wait in the proxy. Other connections go on. This works only without TLS.
+    pub holds_reassignments: bool,
 }
 
 #[derive(Debug)]
@@ -73,8 +75,12 @@ impl Link {
     }
 
     pub(crate) fn on_port(runtime: &Handle, port: ReservedPort, target: SocketAddr) -> Self {
-        let (mode, gate_mode) =
-            watch::channel(LinkMode { gate: Gate::Open, delay: Duration::ZERO, limit_bytes_per_s: None });
+        let (mode, gate_mode) = watch::channel(LinkMode {
+            gate: Gate::Open,
+            delay: Duration::ZERO,
+            limit_bytes_per_s: None,
+            holds_reassignments: false,
+        });
         let shared = Arc::new(LinkState {
             port,
             target,

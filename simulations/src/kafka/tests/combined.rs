@@ -199,9 +199,7 @@ fn each_role_has_its_own_listener() {
     assert_eq!(ping(&mut lab), ClientEvent::Refused);
     assert!(matches!(describe_quorum(&mut lab, 1), Some(ClientEvent::Answered { .. })));
     lab.heal("client-cut b1");
-    lab.inject("controller-cut t2");
     assert!(matches!(ping(&mut lab), ClientEvent::Answered { .. }));
-    assert_eq!(describe_quorum(&mut lab, 1), Some(ClientEvent::Refused));
 }
 
 #[test]

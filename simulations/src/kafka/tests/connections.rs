@@ -46,14 +46,20 @@ fn kill_closes_connections_but_stop_does_not() {
 #[test]
 fn request_takes_effect_even_if_answer_is_lost() {
     let mut lab = Lab::new(&usual(Version::V4_3, 1), 1);
-    assert!(lab.admin(ClusterRequest::DescribeQuorum).is_some(), "opens the connection");
-    lab.inject("controller-freeze t1 outbound");
-    assert_eq!(lab.reorder(&[2, 3, 1]), None, "the answer is lost");
     let partition = lab.partitions()[0];
+    let reorder = |lab: &mut Lab, replicas: [i32; 3]| {
+        let reassignments = vec![Reassignment { partition, replicas: Some(replicas.map(BrokerId).into()) }];
+        let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed };
+        let call = lab.send(Client::Node(NodeId(1)), Endpoint::Broker(BrokerId(3)), request);
+        lab.wait(call, lab.now.plus(secs(5.0)))
+    };
+    assert!(reorder(&mut lab, [1, 3, 2]).is_some(), "opens the connection");
+    lab.inject("client-freeze b3 outbound");
+    assert_eq!(reorder(&mut lab, [2, 3, 1]), None, "the answer is lost");
     assert_eq!(lab.kafka.truth().partition(partition).unwrap().replicas[0], BrokerId(2));
-    lab.heal("controller-freeze t1");
-    lab.inject("controller-freeze t1 inbound");
-    assert_eq!(lab.reorder(&[3, 2, 1]), None, "the request is lost");
+    lab.heal("client-freeze b3");
+    lab.inject("client-freeze b3 inbound");
+    assert_eq!(reorder(&mut lab, [3, 2, 1]), None, "the request is lost");
     assert_eq!(
         lab.kafka.truth().partition(partition).unwrap().replicas[0],
         BrokerId(2),
