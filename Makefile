@@ -42,6 +42,7 @@ check: ## checks format, lints, unit tests and scenarios; needs no cluster
 
 soak: setup deny ## runs every case on real clusters, 1,000 random worlds and all injected bugs; takes hours
 	$(MAKE) --no-print-directory simulate
+	@: >$(SKIPPED)
 	cargo test --locked --workspace --features soak --no-fail-fast
 	@sort $(SKIPPED) | uniq -c | sed 's/^/skipped on this machine: /'
 
@@ -59,6 +60,7 @@ bless: ## writes the expected output of tests and scenarios; read the diff befor
 
 scenarios: ## plays all scenarios and compares the output with the files (SKIP=long leaves out simulations/long)
 	cargo build --locked --workspace
+	@mkdir -p $(TARGET)/tmp
 	find simulations -name '*.scn' $(if $(SKIP),-not -path '*/$(SKIP)/*') -print0 | \
 		xargs -0 -P "$$(nproc)" -n 1 $(TARGET)/debug/tanist simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
 
