@@ -28,7 +28,7 @@ pub struct Finding {
     pub unreachable_for: Duration,
 }
 
-/// The failure kinds. `docs/failure-handling.md` describes how each is detected and handled.
+/// The failure kinds. `docs/failures.md` describes how each is detected and handled.
 #[derive(
     Debug,
     Clone,

@@ -2,7 +2,7 @@
 //! the results.
 //!
 //! This module contains what both sides share: the table, its scripts, and how readings are recorded and compared.
-//! `lab::differential` runs real Kafka and writes `tests/fixtures/kafka_behaviour/*.ndjson`. `tests/logic/differential` runs the model.
+//! `tanist_lab::differential` runs real Kafka and writes `tests/fixtures/kafka_behaviour/*.ndjson`. `tests/logic/differential` runs the model.
 //!
 //! Read `state`, `action` and `table` first, then `script`, `recorder` and `compare`.
 

@@ -1,4 +1,4 @@
-//! Converts the answers of brokers into the topology of `model`.
+//! Converts the answers of brokers into the topology of `tanist_model`.
 
 use std::collections::BTreeMap;
 

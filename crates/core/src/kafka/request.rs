@@ -1,6 +1,6 @@
 //! The requests that Tanist sends to Kafka, and the replies.
 //!
-//! They use the types of `model`. The network converts topic names, addresses and API versions.
+//! They use the types of `tanist_model`. The network converts topic names, addresses and API versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

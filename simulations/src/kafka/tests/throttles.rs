@@ -73,7 +73,7 @@ fn joined(lab: &mut Lab, partition: PartitionId, timeout_s: f64) -> (Vec<Duratio
     (grew, None)
 }
 
-/// Measured on Kafka 4.3.1 with six records of 900 kB. The `kafka_wire` tests repeat the first measurement.
+/// Measured on Kafka 4.3.1 with six records of 900 kB. `tests/kafka/wire.rs` repeats the first measurement.
 #[test]
 fn copy_times_under_a_throttle_match_measurements() {
     for (rate, within, least, most) in [

@@ -1,4 +1,4 @@
-//! Exports the audit log in the format of `model::chain::export`, as blocks that can be streamed.
+//! Exports the audit log in the format of `tanist_model::chain::export`, as blocks that can be streamed.
 
 use super::{AuditError, AuditQuery, AuditStore, PageLimit};
 use tanist_model::chain::ChainHead;

@@ -1,4 +1,4 @@
-//! Runs the test table of `sim::differential` on real Kafka and records the results.
+//! Runs the test table of `tanist_sim::differential` on real Kafka and records the results.
 //!
 //! Several batches share a cluster, each with its own topics. After a failed batch, the next one gets a new cluster.
 //! Recorded results are not measured again, so an interrupted recording can continue.
