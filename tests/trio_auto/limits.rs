@@ -178,7 +178,7 @@ pub(crate) async fn followers_that_do_not_copy_are_reported(testbed: &Testbed) {
     // The last record of a single producer may have reached the followers, although the leader does not know it.
     testbed.serves(&loaded, Acks::Leader, at).await;
     let is_page = |alert: &Notification| {
-        alert.level == AlertLevel::Page && alert.title.ends_with("b2 and b3 do not copy from b1")
+        alert.level == AlertLevel::Page && alert.title.ends_with("other brokers do not copy from b1")
     };
     testbed.await_status("the page that names b1", |status| status.alerts.iter().any(is_page)).await;
     println!("waiting: page after {:?}", at.elapsed());

@@ -58,7 +58,7 @@ impl InitialState {
         .await;
         if matches!(moment, Moment::Moved) {
             nodes.trio.set_peer_links(self.leader, Gate::Cut);
-            testbed.cluster.hold_reassignments(NodeId(self.leader), false);
+            testbed.cluster.hold_reassignments(NodeId(self.leader.into()), false);
             until("another leader of every partition", PATIENCE, async || {
                 let topic = testbed.cluster.topic(&self.topic.name).await.ok()?;
                 topic.partitions.iter().all(|partition| partition.leader.is_some_and(|id| id != VICTIM.0)).then_some(())
@@ -110,7 +110,7 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
     let (leader, other) = nodes.await_ready().await;
     let index = nodes.records(other).await.last().and_then(|entry| entry["index"].as_u64()).unwrap_or_default();
     let before = InitialState { leader, other, index, topic };
-    testbed.cluster.hold_reassignments(NodeId(leader), !matches!(moment, Moment::After(_)));
+    testbed.cluster.hold_reassignments(NodeId(leader.into()), !matches!(moment, Moment::After(_)));
     let fault = testbed.kill_victim();
     let open_plan = before.await_moment(testbed, nodes, moment, fault).await;
     nodes.trio.kill_node(leader).unwrap();
@@ -143,7 +143,7 @@ async fn lose_the_leader(testbed: &Testbed, nodes: &TestTrio, topic: TopicView, 
     for id in NODE_IDS.into_iter().filter(|id| *id != before.leader) {
         nodes.run_expecting(id, &["audit", "verify"], 0).await;
     }
-    testbed.cluster.hold_reassignments(NodeId(leader), false);
+    testbed.cluster.hold_reassignments(NodeId(leader.into()), false);
     nodes.trio.start_node(leader).unwrap();
     nodes.await_same_head(leader, next).await;
 }

@@ -10,7 +10,7 @@ use super::state::{
     PathState, ProcessState, Shutdown,
 };
 use super::{Kafka, scale, timing};
-use tanist_model::ids::{BrokerId, ControllerId, NodeId};
+use tanist_model::ids::{BrokerId, ControllerId};
 
 impl Kafka {
     /// Checks that all targets exist.

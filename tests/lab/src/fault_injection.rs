@@ -41,9 +41,9 @@ impl Cluster {
 
     fn inject_at(&self, fault: &Fault, target: FaultTarget) -> Result<(), LabError> {
         match fault.kind {
-            FaultKind::Kill => self.signal(fault, target, Signal::SIGKILL),
-            FaultKind::Terminate => self.signal(fault, target, Signal::SIGTERM),
-            FaultKind::Stop => self.signal(fault, target, Signal::SIGSTOP),
+            FaultKind::Kill => self.signal(target, Signal::SIGKILL),
+            FaultKind::Terminate => self.signal(target, Signal::SIGTERM),
+            FaultKind::Stop => self.signal(target, Signal::SIGSTOP),
             FaultKind::ClientCut(_) | FaultKind::ControllerCut => {
                 self.change_links(fault, target, |mode| mode.gate = Gate::Cut)
             }
@@ -70,7 +70,7 @@ impl Cluster {
     fn heal_at(&self, fault: &Fault, target: FaultTarget) -> Result<(), LabError> {
         match fault.kind {
             FaultKind::Kill | FaultKind::Terminate => self.restart_process(fault, target),
-            FaultKind::Stop => self.signal(fault, target, Signal::SIGCONT),
+            FaultKind::Stop => self.signal(target, Signal::SIGCONT),
             FaultKind::ClientCut(_)
             | FaultKind::ControllerCut
             | FaultKind::ClientFreeze(..)
@@ -86,15 +86,15 @@ impl Cluster {
 
     /// Starts a killed or terminated process again. Blocks the thread until the old process has exited.
     fn restart_process(&self, fault: &Fault, target: FaultTarget) -> Result<(), LabError> {
-        let id = self.node_of(fault, target)?;
+        let id = node_of(target);
         if !self.process(id)?.exits_within(EXIT_TIMEOUT) {
             return Err(unsupported(fault, "the old process is still running"));
         }
         self.spawn(id)
     }
 
-    fn signal(&self, fault: &Fault, target: FaultTarget, signal: Signal) -> Result<(), LabError> {
-        let id = self.node_of(fault, target)?;
+    fn signal(&self, target: FaultTarget, signal: Signal) -> Result<(), LabError> {
+        let id = node_of(target);
         let process = self.process(id)?;
         process.signal(signal)?;
         if matches!(signal, Signal::SIGKILL | Signal::SIGTERM) {
@@ -110,15 +110,8 @@ impl Cluster {
         Ok(())
     }
 
-    fn node_of(&self, fault: &Fault, target: FaultTarget) -> Result<i32, LabError> {
-        match target {
-            FaultTarget::Broker(broker) => Ok(broker.0),
-            FaultTarget::Controller(controller) => Ok(controller.0),
-        }
-    }
-
     fn volume(&self, fault: &Fault, target: FaultTarget) -> Result<&Volume, LabError> {
-        let id = self.node_of(fault, target)?;
+        let id = node_of(target);
         let volume = self.nodes.get(&id).and_then(|node| node.volume.as_ref());
         volume.ok_or_else(|| unsupported(fault, "its disk cannot be frozen; start the cluster with --freezable-disks"))
     }
@@ -147,6 +140,13 @@ const ONLY_SIMULATED: &str = "only simulated clusters have this fault; use `tani
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// A killed process exits within milliseconds. A controlled shutdown first moves the leaderships.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+fn node_of(target: FaultTarget) -> i32 {
+    match target {
+        FaultTarget::Broker(broker) => broker.0,
+        FaultTarget::Controller(controller) => controller.0,
+    }
+}
 
 fn unsupported(fault: &Fault, reason: &str) -> LabError {
     LabError::UnsupportedFault { fault: fault.to_string(), reason: reason.to_owned() }

@@ -10,6 +10,7 @@ use crate::kafka::protocol::{
     Acks, Answer, Client, ClientEvent, ClusterRequest, ConnectionId, ElectionKind, Endpoint, RecordId, Request,
 };
 use crate::kafka::spec::Version;
+use tanist_core::kafka::{Reassignment, ReplicationFactorChange};
 use tanist_model::ids::{BrokerId, ControllerId, NodeId};
 use tanist_model::topology::BrokerState;
 
