@@ -3,7 +3,8 @@
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::{Value, json};
-use tanist_lab::Listener;
+use tanist_lab::client::Probe;
+use tanist_lab::{Acks, Listener};
 
 use crate::assistant::use_tools;
 use crate::skip::skip;
@@ -93,7 +94,10 @@ async fn ask_while_healthy(nodes: &TestTrio, follower: u8, name: &str) {
 /// While no follower can copy from b1, which leads all partitions of the topic.
 async fn ask_while_followers_are_cut_off(testbed: &Testbed, nodes: &TestTrio, follower: u8, name: &str) {
     let ask = |question: &str| question.replace("TOPIC", name);
-    testbed.cluster.inject(&followers_cut_off()).unwrap();
+    let at = testbed.cluster.inject(&followers_cut_off()).unwrap();
+    // The last record of the load may have reached one follower, which would then not be behind.
+    let probe = Probe::new(testbed.cluster.bootstrap(Listener::Clients), name, 3);
+    assert!(probe.first_success(Acks::Leader, at, PATIENCE).await.worst().is_some(), "b1 must accept records");
     until("the impact in the status", PATIENCE, async || {
         nodes.run_command(follower, &["status"]).await.stdout.contains("NOW: ").then_some(())
     })
