@@ -107,7 +107,7 @@ fn fault_with_a_wrong_target_is_rejected() {
     for (commands, expected) in cases {
         assert_eq!(answer(commands), format!("line 3: {expected}"), "{commands}");
     }
-    for commands in ["kill b1,k101", "stop k102", "controller-freeze b1,t1 inbound", "disk-fail b2"] {
+    for commands in ["kill b1,k101", "stop k102", "controller-freeze b1,b2 inbound", "disk-fail b2"] {
         assert_eq!(answer(commands), "read", "{commands}");
     }
 }
