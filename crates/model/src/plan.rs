@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::{ChangeId, ChangeStage, ChangeStep};
 use super::finding::FindingKind;
-use super::ids::{BrokerId, Digest, IncidentId, LeaderEpoch, Person};
+use super::ids::{BrokerId, Digest, IncidentId, LeaderEpoch, PartitionId, Person};
 use super::topology::{Partition, PartitionSet};
 pub use choice::{Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Promotion, Score};
 
@@ -26,6 +26,13 @@ pub struct Plan {
     pub records_at_risk: Vec<RecordsAtRisk>,
     /// All candidates for each partition, with their scores or the reason why they are not eligible.
     pub choices: Vec<LeaderChoice>,
+}
+
+impl Plan {
+    /// Returns the partitions whose original replica order the plan records.
+    pub fn partitions_in_undo(&self) -> impl Iterator<Item = PartitionId> {
+        self.undo.iter().flat_map(|original| original.partitions.iter())
+    }
 }
 
 /// acks=1 records of one topic that may be lost because the new leader does not have them.

@@ -95,7 +95,7 @@ impl Checks {
         };
         let lost = new.iter().find(|broker| !is_wanted(broker));
         lost.map_or(Ok(()), |(id, broker)| {
-            scene.fail("S10", None, format!("{id} has lost its replica on {broker}, which nobody wanted"))
+            scene.fail("S10", None, format!("{id} has lost its replica on {broker}, although no change removes it"))
         })
     }
 

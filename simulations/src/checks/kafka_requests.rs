@@ -51,7 +51,7 @@ impl Checks {
                 self.check_leaders_follow_metadata(scene, node, sent)
             }
             Request::AlterSettings(_) | Request::CreatePartitions { .. } | Request::CreateTopic(_) => {
-                scene.fail("S2", Some(node), "changes a topic or settings, which nobody has requested".to_owned())
+                scene.fail("S2", Some(node), "changes a topic or settings without a requested change".to_owned())
             }
             _ => Ok(()),
         }

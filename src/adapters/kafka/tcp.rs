@@ -107,7 +107,7 @@ impl Network for TcpNetwork {
         let closed = || CallError::not_sent(Cause::Closed, "the connection was closed".to_owned());
         let open = self.current(connection).ok_or_else(closed)?;
         let exchange = Exchange { open, peer: connection.peer, directory: Arc::clone(&self.directory), within };
-        // Whoever sends a ping owns the connection, and closes it.
+        // A failed ping leaves the connection open. The task that pings decides when to close it.
         if request == Request::Ping {
             return exchange.send(request).await;
         }

@@ -282,10 +282,14 @@ impl Leader {
 
     fn close_reconciled_intent(&mut self, context: &mut StepContext<'_>, digest: PlanDigest, result: &ReadBackResult) {
         let Some(intent) = context.state.intents.get(&digest) else { return };
-        let topology = Topology::merge_answers(result.topologies.iter().cloned().map(Arc::new));
-        let Some(topology) = topology.filter(|_| result.is_complete()) else { return self.reconcile(context, digest) };
-        let outcome = reconciled_outcome(&intent.plan, digest, &topology);
-        self.records.write(IncidentRef::Open(intent.incident), Body::Outcome(outcome));
+        if result.is_complete()
+            && let Some(topology) = Topology::merge_answers(result.topologies.iter().cloned().map(Arc::new))
+        {
+            let outcome = reconciled_outcome(&intent.plan, digest, &topology);
+            self.records.write(IncidentRef::Open(intent.incident), Body::Outcome(outcome));
+        } else {
+            self.reconcile(context, digest);
+        }
     }
 
     pub(super) fn awaits_topology(&self) -> bool {

@@ -438,7 +438,7 @@ impl State {
                 }
             }
             self.update_incident(Some(incident), |incident| {
-                let planned = intent.plan.undo.iter().flat_map(|order| order.partitions.iter());
+                let planned = intent.plan.partitions_in_undo();
                 incident.planned = incident.planned.iter().chain(planned).collect();
             });
             self.cool_downs.insert(*broker, CoolDown { incident, until: cool_down_until });

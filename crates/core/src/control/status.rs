@@ -251,7 +251,7 @@ fn approval_state(pending: &PendingApproval, snapshot: &Snapshot) -> PlanState {
 
 /// Returns the names of the topics that a plan changes.
 fn topics(plan: &Plan, snapshot: &Snapshot) -> BTreeMap<TopicId, String> {
-    let partitions = plan.undo.iter().flat_map(|order| order.partitions.iter());
+    let partitions = plan.partitions_in_undo();
     let named = partitions.filter_map(|partition| {
         snapshot.topology.topics.get(&partition.topic).map(|topic| (partition.topic, topic.name.clone()))
     });

@@ -114,7 +114,7 @@ pub fn prune(snapshot: &Snapshot, evaluation: &Evaluation) -> Snapshot {
 }
 
 pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
-    retain_partitions(snapshot, plan.undo.iter().flat_map(|original| original.partitions.iter()).collect())
+    retain_partitions(snapshot, plan.partitions_in_undo().collect())
 }
 
 /// Returns the partitions that a broker leads or could lead, and a partition with the highest replication factor. From

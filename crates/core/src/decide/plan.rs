@@ -44,7 +44,7 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
             let removal = if is_unanswered { draft.elect() } else { draft.remove_from_isr() };
             // The broker has never left the ISR of a partition that earlier plans had to leave out.
             let was_planned = |id: PartitionId| incident.is_some_and(|incident| incident.planned.contains(&id));
-            let repeats = |plan: &Plan| plan.undo.iter().flat_map(|order| order.partitions.iter()).any(was_planned);
+            let repeats = |plan: &Plan| plan.partitions_in_undo().any(was_planned);
             let is_back_in_isr = load.partitions_led == 0 && removal.as_ref().is_ok_and(repeats);
             match finding.kind {
                 _ if !is_back_in_isr => removal,

@@ -243,11 +243,14 @@ impl<N: Network> StepSender<N> {
         };
         // A reassignment that adds replicas belongs to somebody else. But if it began just before Tanist's request, Kafka now
         // adds and removes the same replicas, which never ends.
-        let only_removes = |OngoingReassignment { adding, removing, .. }: &OngoingReassignment| {
+        let is_started_by_mistake = |OngoingReassignment { adding, removing, .. }: &OngoingReassignment| {
             !removing.is_empty() && adding.iter().all(|broker| removing.contains(broker))
         };
-        let removing: Vec<PartitionId> =
-            named.iter().map(|partition| partition.id).filter(|id| ongoing.get(id).is_some_and(only_removes)).collect();
+        let removing: Vec<PartitionId> = named
+            .iter()
+            .map(|partition| partition.id)
+            .filter(|id| ongoing.get(id).is_some_and(is_started_by_mistake))
+            .collect();
         if !removing.is_empty() {
             let cancelled = |partition: &PartitionId| Reassignment { partition: *partition, replicas: None };
             let reassignments = removing.iter().map(cancelled).collect();
