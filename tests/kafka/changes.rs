@@ -77,10 +77,23 @@ impl Testbed {
             }
             // Afterwards, each broker knows the new state.
             if !matches!(change, ChangeStep::Reassign { .. } | ChangeStep::CreateTopic(_)) {
-                self.cluster.await_in_sync(TOPIC, PATIENCE).await.unwrap();
+                self.await_partitions_everywhere(&applied).await;
             }
         }
         applied
+    }
+
+    /// Waits until each broker knows these partitions, and all replicas are in sync.
+    async fn await_partitions_everywhere(&self, partitions: &[PartitionId]) {
+        let deadline = clock::now() + PATIENCE;
+        let knows_all = |view: &TopicView| {
+            partitions.iter().all(|id| view.partitions.iter().any(|partition| partition.index == id.number))
+        };
+        while !self.cluster.topic_views(TOPIC).await.iter().all(knows_all) {
+            assert!(clock::now() < deadline, "a broker does not know {partitions:?}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        self.cluster.await_in_sync(TOPIC, PATIENCE).await.unwrap();
     }
 
     async fn refusal(&self, change: ChangeStep) -> (StepRefusal, String) {

@@ -176,7 +176,7 @@ impl Cluster {
         }
     }
 
-    async fn topic_views(&self, topic: &str) -> Vec<TopicView> {
+    pub async fn topic_views(&self, topic: &str) -> Vec<TopicView> {
         let names = [topic.to_owned()];
         let names = &names;
         let requests = self.direct_addresses().map(|address| async move {
