@@ -272,6 +272,10 @@ pub enum SettingOwner {
 }
 
 impl SettingOwner {
+    pub fn broker(self) -> Option<BrokerId> {
+        if let Self::Broker(broker) = self { Some(broker) } else { None }
+    }
+
     pub fn topic(self) -> Option<TopicId> {
         match self {
             Self::Topic(topic) => Some(topic),
@@ -302,6 +306,12 @@ impl ReplicaChange {
 }
 
 impl ChangeStep {
+    /// Returns the brokers whose own settings this step changes.
+    pub fn configured_brokers(&self) -> BTreeSet<BrokerId> {
+        let Self::ChangeSettings { settings } = self else { return BTreeSet::new() };
+        settings.iter().filter_map(|setting| setting.owner.broker()).collect()
+    }
+
     pub fn is_not_empty(&self) -> bool {
         !matches!(self, Self::ChangeSettings { settings } if settings.is_empty())
     }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::decide::change::{NextStep, ThrottleWatch, next_step, out_of_date, set_throttle};
+use crate::decide::detect::is_unreachable;
 use crate::decide::plan::{plan_digest, plan_leader_moves};
 use crate::decide::policy::Mode;
 use tanist_model::change::{Change, ChangeId, ChangeRefusal, ChangeStage, ChangeStatus, ChangeStep, ReplicaChange};
@@ -49,14 +50,50 @@ pub(super) fn run_changes(round: &mut DecisionContext<'_, '_>) {
     if !may_act || !state.intents.is_empty() || round.predates_last_plan() {
         return;
     }
+    if remove_left_rates(round) == Progress::Sent {
+        return;
+    }
     let moves_nothing = |(_, change): &(&ChangeId, &Change)| change.is_active() && change.plan.partition_count() == 0;
     let others = state.changes.iter().filter(moves_nothing).map(|(id, change)| (*id, change));
     for (id, change) in others.chain(state.queue().into_iter().take(1)) {
-        let is_backing_off = round.incidents.get(&id.0).is_some_and(|memory| memory.is_backing_off(round.step.now.at));
-        if !is_backing_off && continue_change(round, id, change) == Progress::Sent {
+        if !is_backing_off(round, id) && continue_change(round, id, change) == Progress::Sent {
             return;
         }
     }
+}
+
+fn is_backing_off(round: &DecisionContext<'_, '_>, id: ChangeId) -> bool {
+    round.incidents.get(&id.0).is_some_and(|memory| memory.is_backing_off(round.step.now.at))
+}
+
+/// Removes the throttle rates that a change had to leave on brokers, once these are back.
+fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> Progress {
+    let state = round.step.state;
+    // The rates may belong to this change by now.
+    if state.changes.values().any(|change| change.needs_cleanup) {
+        return Progress::Waits;
+    }
+    for (id, change) in state.changes.iter().filter(|(_, change)| !change.rates_left_on.is_empty()) {
+        let step = cleanup(change, round).filter(|step| step.is_not_empty() && !is_backing_off(round, *id));
+        if step.is_some_and(|step| send(round, *id, change, ChangeStage::Cleanup, step) == Progress::Sent) {
+            return Progress::Sent;
+        }
+    }
+    Progress::Waits
+}
+
+/// Returns the step that removes what is left of a change's throttle, without the settings of brokers that have failed.
+fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeStep> {
+    let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
+    let mut step = change.cleanup()?;
+    if let ChangeStep::ChangeSettings { settings } = &mut step {
+        let works = |broker| snapshot.topology.is_active(broker) && !is_unreachable(broker, snapshot, policy);
+        settings.retain(|setting| match setting.owner.broker() {
+            Some(broker) => works(broker) && (change.needs_cleanup || change.rates_left_on.contains(&broker)),
+            None => change.needs_cleanup,
+        });
+    }
+    Some(step)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,7 +209,7 @@ enum NextPart {
 
 fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies) -> NextPart {
     let (topology, reassigning) = (&round.snapshot.topology, &round.snapshot.reassigning);
-    let cleanup = || change.cleanup().filter(|_| change.needs_cleanup);
+    let cleanup = || if change.needs_cleanup { cleanup(change, round) } else { None };
     if change.status != ChangeStatus::Running || stop != StopCopies::None {
         let is_copied = |id: &PartitionId| {
             reassigning.contains(id) || topology.partitions.get(id).is_some_and(|partition| partition.reassigning)

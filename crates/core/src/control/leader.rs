@@ -393,7 +393,10 @@ impl Leader {
     fn forget_ended(&mut self, context: &StepContext<'_>, found: &[BrokerId]) {
         let open = &context.state.incidents;
         self.transient_findings.retain(|broker, _| found.contains(broker));
-        let runs = |id: &IncidentId| context.state.changes.get(&ChangeId(*id)).is_some_and(|change| change.is_active());
+        let runs = |id: &IncidentId| {
+            let change = context.state.changes.get(&ChangeId(*id));
+            change.is_some_and(|change| change.is_active() || !change.rates_left_on.is_empty())
+        };
         self.incidents.retain(|id, memory| open.contains_key(id) || runs(id) || memory.awaits_review());
     }
 

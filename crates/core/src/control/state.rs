@@ -469,7 +469,7 @@ impl State {
         let restored = match &intent.plan.origin {
             Origin::Finding { .. } => return,
             Origin::Change { change, stage, .. } => {
-                return self.finish_change_step(at, *change, *stage, outcome);
+                return self.finish_change_step(at, *change, *stage, &intent.plan, outcome);
             }
             // The original orders are still to be restored.
             Origin::Undo { by, .. } if *by == Person::tanist() => return,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::effect::{ChangeEffect, Measurement};
 use super::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, SettingChange};
-use crate::ids::{Person, RequestId, TopicId};
+use crate::ids::{BrokerId, Person, RequestId, TopicId};
 use crate::operator::Reason;
 use crate::record::{Inaction, StepRefusal};
 use crate::time::LogTime;
@@ -31,6 +31,10 @@ pub struct Change {
     pub steps_done: u16,
     /// Whether something remains to be removed at the end, such as a throttle.
     pub needs_cleanup: bool,
+    /// The brokers that were down when the throttle was removed. Kafka lets only a broker itself change its settings, so
+    /// they keep their rates until they return. Without throttled replicas, a rate limits nothing.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub rates_left_on: BTreeSet<BrokerId>,
     /// Why the next step is held back, if that is the last decision.
     pub held: Option<Inaction>,
     /// How many attempts have failed since the last success.
@@ -281,6 +285,7 @@ impl Change {
             approvals_needed,
             steps_done: 0,
             needs_cleanup: false,
+            rates_left_on: BTreeSet::new(),
             held: None,
             failed_attempts: 0,
             began: None,

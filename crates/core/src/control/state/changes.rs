@@ -5,8 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::change::drains;
-use tanist_model::change::{Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStage, ChangeStatus};
+use tanist_model::change::{
+    Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStage, ChangeStatus, ChangeStep,
+};
 use tanist_model::ids::IncidentId;
+use tanist_model::plan::{Action, Plan};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, Record, StepStatus};
 use tanist_model::tanist_setting::ChangedSetting;
 use tanist_model::time::LogTime;
@@ -169,7 +172,14 @@ impl State {
     }
 
     /// Notes how a plan ended that carried out a part of a change.
-    pub(super) fn finish_change_step(&mut self, at: LogTime, id: ChangeId, stage: ChangeStage, outcome: &Outcome) {
+    pub(super) fn finish_change_step(
+        &mut self,
+        at: LogTime,
+        id: ChangeId,
+        stage: ChangeStage,
+        plan: &Plan,
+        outcome: &Outcome,
+    ) {
         let Some(change) = self.changes.get_mut(&id) else { return };
         match stage {
             ChangeStage::Throttle { bytes_per_s } => {
@@ -198,7 +208,9 @@ impl State {
             }
             ChangeStage::StopCopying => {}
             ChangeStage::Cleanup => {
-                change.needs_cleanup = outcome.status != OutcomeStatus::Done;
+                if outcome.status == OutcomeStatus::Done {
+                    note_cleanup(change, plan);
+                }
                 change.unthrottled_at = Some(at);
             }
         }
@@ -224,7 +236,7 @@ impl State {
                     (ChangeStatus::Failed { step: step.saturating_add(1), refusal, kafka_message }, Some(at));
             }
             // From now on, `tanist risks` reports the throttle.
-            ChangeStage::Cleanup => change.needs_cleanup = false,
+            ChangeStage::Cleanup => (change.needs_cleanup, change.rates_left_on) = (false, BTreeSet::new()),
             ChangeStage::Step(_) | ChangeStage::StopCopying | ChangeStage::Throttle { .. } => {}
         }
     }
@@ -269,6 +281,18 @@ impl State {
         }
         for id in forgotten {
             self.changes.remove(&id);
+        }
+    }
+}
+
+/// Notes that this plan has removed the throttle of a change, except from the brokers that it leaves out.
+fn note_cleanup(change: &mut Change, plan: &Plan) {
+    if std::mem::take(&mut change.needs_cleanup) {
+        change.rates_left_on = change.plan.finally.iter().flat_map(ChangeStep::configured_brokers).collect();
+    }
+    for step in &plan.steps {
+        if let Action::Change(step) = &step.action {
+            change.rates_left_on = &change.rates_left_on - &step.configured_brokers();
         }
     }
 }

@@ -116,8 +116,10 @@ pub fn foreign_throttles<'a>(
     changes: impl Iterator<Item = &'a Change>,
     now: LogTime,
 ) -> Vec<SettingChange> {
-    let is_recent = |change: &&Change| change.unthrottled_at.is_some_and(|at| now.since(at) < READ_WITHIN);
-    let removed: Vec<ChangeStep> = changes.filter(is_recent).filter_map(Change::cleanup).collect();
+    let may_still_show = |change: &&Change| {
+        !change.rates_left_on.is_empty() || change.unthrottled_at.is_some_and(|at| now.since(at) < READ_WITHIN)
+    };
+    let removed: Vec<ChangeStep> = changes.filter(may_still_show).filter_map(Change::cleanup).collect();
     let removed: BTreeMap<(SettingOwner, &str), &Option<String>> =
         setting_changes(&removed).map(|setting| ((setting.owner, setting.name.as_str()), &setting.to)).collect();
     let current = |setting: &SettingChange| match removed.get(&(setting.owner, setting.name.as_str())) {
