@@ -115,6 +115,15 @@ pub struct OngoingReassignment {
     pub removing: Vec<BrokerId>,
 }
 
+impl OngoingReassignment {
+    /// Returns whether the partition loses replicas and gets none. A failover can start this by mistake.
+    ///
+    /// If somebody else's reassignment began just before the failover, Kafka adds and removes the same replicas.
+    pub fn only_removes(&self) -> bool {
+        !self.removing.is_empty() && self.adding.iter().all(|broker| self.removing.contains(broker))
+    }
+}
+
 /// A set of partitions. In JSON, each topic has a list of number ranges.
 ///
 /// In memory, all ranges are in one sorted list, because a plan can contain tens of thousands of partitions.

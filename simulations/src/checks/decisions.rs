@@ -7,7 +7,7 @@ use std::time::Duration;
 use tanist_core::control::event::PeerReport;
 use tanist_core::decide::evaluate::{ReplayResult, replay};
 use tanist_core::decide::policy::{Mode, Policy};
-use tanist_model::ids::{BrokerId, IncidentId, NodeId};
+use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person};
 use tanist_model::observation::BrokerObservation;
 use tanist_model::plan::{ExpectedState, Origin, Plan, Risk};
 use tanist_model::record::{Decision, DecisionVerdict, Record};
@@ -172,7 +172,10 @@ impl Checks {
             Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson)) => {
                 !matches!(plan.origin, Origin::Change { .. })
             }
-            Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)) => Risk::Reversible < plan.risk,
+            Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)) => {
+                let takes_back_own_step = matches!(&plan.origin, Origin::Undo { by, .. } if *by == Person::tanist());
+                Risk::Reversible < plan.risk && !takes_back_own_step
+            }
             Some(ReviewOutcome::Proceed(_)) | None => false,
         };
         if invalid {

@@ -371,7 +371,7 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
     }
 }
 
-fn single_step(origin: Origin, step: ChangeStep) -> Plan {
+pub(super) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
     let before = |change: &ReplicaChange| OriginalAssignment {
         partitions: [change.partition].into_iter().collect(),
         replicas: change.from.clone(),

@@ -28,7 +28,7 @@ use super::execution::PlanExecution;
 use super::failback::fail_back;
 use super::incident::IncidentMemories;
 use super::leadership_transfer::LeadershipTransfer;
-use super::lost_replicas::LostReplicas;
+use super::lost_replicas::{LostReplicas, stop_late_removals};
 use super::operator_requests::{RequestContext, needs_committed_records};
 use super::planning::NewPlan;
 use super::probe_requests::ProbeRequests;
@@ -364,6 +364,7 @@ impl Leader {
         for evaluation in evaluations.iter().filter(|evaluation| !awaits_log_ends(evaluation, snapshot)) {
             round.handle_finding(evaluation);
         }
+        stop_late_removals(&mut round);
         fail_back(&mut round, &found);
         run_changes(&mut round);
         let request = self.lost_replicas.request(&round, &found);

@@ -1,18 +1,25 @@
-//! Requests the replicas that partitions have lost, as a person would with `tanist change replicas`.
+//! Keeps partitions from losing replicas, and requests those that they have lost, as a person would with
+//! `tanist change replicas`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::decide::partition_health::partitions_with_lost_replicas;
 use crate::decide::policy::Mode;
-use tanist_model::change::{Change, ChangeCommand, ChangeRequest, ChangeStatus};
-use tanist_model::ids::{BrokerId, PartitionId, Person, RequestId, TopicId};
+use tanist_model::change::{Change, ChangeCommand, ChangeRequest, ChangeStatus, ChangeStep};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person, RequestId, TopicId};
 use tanist_model::operator::{OperatorRequest, RequestBody};
+use tanist_model::plan::Origin;
+use tanist_model::record::OutcomeStatus;
+use tanist_model::ruling::Ruling;
 use tanist_model::time::Timestamp;
-use tanist_model::topology::{Partition, Topology};
+use tanist_model::topology::{Partition, PartitionSet, Topology};
 
 use super::change_effects::is_idle;
-use super::decision::DecisionContext;
+use super::changes::single_step;
+use super::decision::{DecisionContext, Proposal};
+use super::records::IncidentRef;
+use super::state::Incident;
 
 /// How long a partition must have too few replicas while all brokers work. Another tool may be changing the topic step by
 /// step.
@@ -22,6 +29,32 @@ const LOST_FOR: Duration = Duration::from_mins(2);
 const REPEAT_AFTER: Duration = Duration::from_hours(1);
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Stops the reassignments that a failover without an answer has started by mistake.
+///
+/// The step itself looks for them for a few seconds. But without an active controller, a broker can keep the request for
+/// longer. Kafka would delete the replicas on the failed broker as soon as all others are in sync.
+pub(super) fn stop_late_removals(round: &mut DecisionContext<'_, '_>) {
+    let (state, snapshot) = (round.step.state, round.snapshot);
+    let Some((_, ongoing)) = &round.step.observations.tracker.readings().reassigning else { return };
+    let late_removals = |(id, incident): (&IncidentId, &Incident)| {
+        let Some((_, Some(OutcomeStatus::Unknown))) = incident.last_plan else { return None };
+        let is_removal = |id: &PartitionId| {
+            let reassignment = ongoing.get(id).filter(|_| snapshot.reassigning.contains(id));
+            reassignment.is_some_and(|it| it.only_removes() && it.removing.contains(&incident.finding.broker))
+        };
+        let partitions: PartitionSet = incident.planned.iter().filter(is_removal).collect();
+        (!partitions.is_empty()).then_some((*id, partitions))
+    };
+    let Some((incident, partitions)) = state.incidents.iter().find_map(late_removals) else { return };
+    let origin = Origin::Undo { incident, by: Person::tanist() };
+    let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
+    let proposal = Proposal::restore(plan, snapshot, &round.step.options.policy);
+    // The incident has reasons of its own for waiting, and these matter more.
+    if proposal.ruling() == Some(&Ruling::Allowed) {
+        round.decide(IncidentRef::Open(incident), &proposal);
+    }
+}
 
 /// Remembers since when topics have had partitions with too few replicas.
 #[derive(Debug, Default)]

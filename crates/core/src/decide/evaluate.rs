@@ -12,7 +12,7 @@ use super::plan::{plan_digest, plan_failback, plan_for, plan_undo};
 use super::policy::Policy;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Origin, Plan, PlanDigest};
+use tanist_model::plan::{Action, Origin, Plan, PlanDigest};
 use tanist_model::record::{Decision, DecisionVerdict, Inaction, NoPlan};
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::Snapshot;
@@ -195,7 +195,10 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
 
 /// The plan of a failback or undo contains the original replica order, so it can be made again.
 fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
+    let is_change = recorded.steps.iter().any(|step| matches!(step.action, Action::Change(_)));
     let planned = match &recorded.origin {
+        // The snapshot does not say which replicas a reassignment removes. Only the guard decides again.
+        Origin::Undo { .. } if is_change => Ok(recorded.clone()),
         Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &recorded.undo, snapshot, policy),
         Origin::Undo { incident, by } => plan_undo(*incident, by, &recorded.undo, snapshot, policy),
         // The recorded plan is one step of a change. Only the guard decides again.

@@ -241,15 +241,10 @@ impl<N: Network> StepSender<N> {
                 Err(_) => return Vec::new(),
             }
         };
-        // A reassignment that adds replicas belongs to somebody else. But if it began just before Tanist's request, Kafka now
-        // adds and removes the same replicas, which never ends.
-        let is_started_by_mistake = |OngoingReassignment { adding, removing, .. }: &OngoingReassignment| {
-            !removing.is_empty() && adding.iter().all(|broker| removing.contains(broker))
-        };
         let removing: Vec<PartitionId> = named
             .iter()
             .map(|partition| partition.id)
-            .filter(|id| ongoing.get(id).is_some_and(is_started_by_mistake))
+            .filter(|id| ongoing.get(id).is_some_and(OngoingReassignment::only_removes))
             .collect();
         if !removing.is_empty() {
             let cancelled = |partition: &PartitionId| Reassignment { partition: *partition, replicas: None };

@@ -301,7 +301,7 @@ pub(super) fn origin(origin: &Origin) -> String {
         Origin::Finding { kind, broker } => problem(*kind, *broker),
         Origin::Failback { broker, incident } => format!("{broker} has recovered from {incident}"),
         Origin::Undo { incident, by } if *by == Person::tanist() => {
-            format!("the failback of {incident} has failed, because the followers do not copy from the new leader")
+            format!("a step of {incident} has gone wrong, so Tanist takes it back")
         }
         Origin::Undo { incident, by } => format!("{} asked to undo {incident}", escape(&by.0)),
         Origin::Change { change, by, .. } => format!("{} requested {change}", escape(&by.0)),
