@@ -194,6 +194,9 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
             Response::FailbackFailed(broker) => {
                 format!("{broker} cannot lead its partitions again, because other brokers do not copy from it")
             }
+            Response::AwaitsApproval(_) if effect.is_none() => {
+                format!("{}, and a plan waits for approval", recovery_title(&outage.brokers))
+            }
             _ if effect.is_some() && outage.brokers.iter().all(|broker| broker.recovery == Recovery::InSync) => {
                 format!("{} had failed until a moment ago", join_and(outage.brokers.iter().map(|failed| failed.broker)))
             }
