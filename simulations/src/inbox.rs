@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tanist_model::ids::NodeId;
-use tanist_model::notification::Notification;
+use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::time::Timestamp;
 
 /// What people learn about an alert.
@@ -20,8 +20,10 @@ pub(crate) struct Inbox {
     /// The complete list of each node that sends. Without a majority, there can be two of them.
     lists: BTreeMap<NodeId, Vec<Notification>>,
     active: BTreeMap<String, Notification>,
-    ended_at: BTreeMap<String, Timestamp>,
-    /// An alert that began again soon after it had ended, and after how long.
+    /// When each alert has ended, and with which level.
+    ended: BTreeMap<String, (Timestamp, AlertLevel)>,
+    /// The last alert that began again after it had ended, and after how long. A ticket after an information is no
+    /// repetition: it asks for something new, such as the approval of the failback.
     pub(crate) repeated: Option<(String, std::time::Duration)>,
     /// How many alerts have begun.
     pub(crate) begun: usize,
@@ -80,7 +82,9 @@ impl Inbox {
         match message {
             AlertMessage::Begun(alert) => {
                 self.begun = self.begun.saturating_add(1);
-                if let Some(ended_at) = self.ended_at.remove(&alert.key) {
+                if let Some((ended_at, level)) = self.ended.remove(&alert.key)
+                    && (alert.level <= level || alert.level == AlertLevel::Page)
+                {
                     self.repeated = Some((alert.key.clone(), now.since(ended_at)));
                 }
                 self.active.insert(alert.key.clone(), alert.clone());
@@ -90,7 +94,7 @@ impl Inbox {
             }
             AlertMessage::Ended(alert) => {
                 self.active.remove(&alert.key);
-                self.ended_at.insert(alert.key.clone(), now);
+                self.ended.insert(alert.key.clone(), (now, alert.level));
             }
         }
     }
@@ -99,7 +103,6 @@ impl Inbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::notification::AlertLevel;
 
     fn alert(key: &str, title: &str) -> Notification {
         let (key, title) = (key.to_owned(), title.to_owned());

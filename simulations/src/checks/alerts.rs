@@ -16,6 +16,10 @@ const UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(60);
 /// An alert that begins again so soon should not have ended.
 const REPEATED_WITHIN: Duration = Duration::from_secs(5);
 
+/// A node that is cut off sends alerts by itself, with what it knew last, because a repeated alert is better than a missing
+/// one. After this time with a healthy trio, only the leader sends.
+const ONE_SENDER_AFTER: Duration = Duration::from_secs(5);
+
 /// How long alerts may stay when everything is healthy again.
 const ALERT_LEFT_MAX: Duration = Duration::from_mins(5);
 
@@ -27,15 +31,19 @@ pub(super) struct AlertChecks {
     offline_since: BTreeMap<PartitionId, Timestamp>,
     under_min_isr_since: BTreeMap<PartitionId, Timestamp>,
     healthy_since: Option<Timestamp>,
+    /// The last repeated alert while several nodes could send.
+    excused_repetition: Option<(String, Duration)>,
 }
 
 impl Checks {
     pub(super) fn check_alerts(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         self.check_pages(scene)?;
         self.check_alert_ends(scene)?;
-        let Some((key, after)) = scene.inbox.repeated.as_ref().filter(|(_, after)| *after < REPEATED_WITHIN) else {
-            return Ok(());
-        };
+        if !scene.trio_healthy_for(ONE_SENDER_AFTER) {
+            self.alerts.excused_repetition.clone_from(&scene.inbox.repeated);
+        }
+        let repeated = scene.inbox.repeated.as_ref().filter(|_| scene.inbox.repeated != self.alerts.excused_repetition);
+        let Some((key, after)) = repeated.filter(|(_, after)| *after < REPEATED_WITHIN) else { return Ok(()) };
         scene.fail("L8", None, format!("alert {key} began again after {after:?}"))
     }
 

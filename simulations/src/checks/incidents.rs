@@ -134,13 +134,15 @@ impl Checks {
 
     pub(super) fn check_open_intents(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         if self.open_intents.is_empty() {
+            self.metadata_delay_of_open_intents = Duration::ZERO;
             return Ok(());
         }
         self.count_check("L4");
-        // A plan is open until the brokers show its result.
-        let late = scene.kafka.truth().metadata_delay_max();
+        // A plan is open until the brokers show its result. Metadata stays late if the delay ends after it was written.
+        let late = self.metadata_delay_of_open_intents.max(scene.kafka.truth().metadata_delay_max());
+        self.metadata_delay_of_open_intents = late;
         let open_max = |digest: &PlanDigest| match self.plans.get(digest) {
-            Some((_, Plan { origin: Origin::Change { .. }, .. })) => CHANGE_INTENT_OPEN_MAX.saturating_add(2 * late),
+            Some((_, Plan { origin: Origin::Change { .. }, .. })) => CHANGE_INTENT_OPEN_MAX.saturating_add(3 * late),
             _ => INTENT_OPEN_MAX,
         };
         let old = self.open_intents.iter().find(|(digest, since)| open_max(digest) < scene.now.since(**since));

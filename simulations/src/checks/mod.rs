@@ -235,6 +235,8 @@ pub(crate) struct Checks {
     unreachable_reports: BTreeMap<(NodeId, BrokerId), Timestamp>,
     reviews: BTreeMap<IncidentId, Vec<review::ReviewAnswer>>,
     open_intents: BTreeMap<PlanDigest, Timestamp>,
+    /// The longest delay of the brokers' metadata since no intent was open.
+    metadata_delay_of_open_intents: Duration,
     approvals: BTreeMap<PlanDigest, BTreeSet<Person>>,
     changes: BTreeMap<ChangeId, changes::RequestedChange>,
     plans: BTreeMap<PlanDigest, (IncidentId, Plan)>,

@@ -26,6 +26,9 @@ use super::timeline::Timeline;
 /// How often `must converge` checks whether all incidents have ended.
 const CONVERGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often a person looks at the tickets while a scenario waits for everything to end.
+const TICKET_INTERVAL: Duration = Duration::from_mins(6);
+
 /// How long to wait for the effect of a request before the next command.
 const REQUEST_TIME: Duration = Duration::from_millis(200);
 
@@ -374,7 +377,12 @@ impl Player {
     fn converge(&mut self, world: &mut World, within: Duration) -> Option<String> {
         let began = world.now();
         let mut last = None;
+        let mut looked_at_tickets = began;
         while world.now().since(began) < within {
+            if TICKET_INTERVAL <= world.now().since(looked_at_tickets) {
+                looked_at_tickets = world.now();
+                repeat_failed_failback(world);
+            }
             if let Some(answer) = self.note_violation(world.run_for(CONVERGE_POLL_INTERVAL)) {
                 return Some(answer);
             }
@@ -420,6 +428,16 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
         ChangeAction::Resume => return Some(ChangeCommand::Resume { change: newest()? }),
     };
     Some(ChangeCommand::Propose { request })
+}
+
+/// Runs `tanist undo` for a failback that has failed, as its ticket asks people to.
+fn repeat_failed_failback(world: &mut World) {
+    let Some(leader) = world.leader() else { return };
+    let incidents = world.state_of(leader).into_iter().flat_map(|state| &state.incidents);
+    let failed = incidents.filter(|(_, incident)| incident.failed_failback.is_some()).map(|(id, _)| *id).min();
+    if let Some(incident) = failed {
+        world.send_operator_request(leader, "bob", RequestBody::Undo { incident });
+    }
 }
 
 fn newest_pending_approval(world: &World) -> Option<DigestPrefix> {
