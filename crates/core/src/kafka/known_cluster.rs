@@ -12,10 +12,10 @@ use futures::task::AtomicWaker;
 
 use super::peer_selector;
 use super::rate_limiter::RateLimiter;
-use super::timing::{PollIntervals, TakeoverPause};
+use super::timing::{METADATA_DELAY_MAX, PollIntervals, TakeoverPause};
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::topology::{OngoingReassignment, Topology, has_same_brokers};
 
 #[derive(Debug, Default)]
 pub(super) struct KnownCluster(Mutex<Known>);
@@ -26,6 +26,8 @@ struct Known {
     topology: Option<Arc<Topology>>,
     min_isr: Arc<BTreeMap<TopicId, u16>>,
     reassigning: Arc<BTreeSet<PartitionId>>,
+    /// The old and new replicas of reassignments that replace some by others, and when Kafka last listed them.
+    replacing: BTreeMap<PartitionId, (Vec<BrokerId>, Timestamp)>,
     takeover: TakeoverPause,
 }
 
@@ -165,8 +167,28 @@ impl KnownCluster {
         Arc::make_mut(&mut self.known().reassigning).extend(partitions);
     }
 
-    pub(super) fn learn_reassigning(&self, partitions: BTreeSet<PartitionId>) {
-        self.known().reassigning = Arc::new(partitions);
+    pub(super) fn learn_reassigning(&self, ongoing: &BTreeMap<PartitionId, OngoingReassignment>, now: Timestamp) {
+        let mut known = self.known();
+        known.reassigning = Arc::new(ongoing.keys().copied().collect());
+        known.replacing.retain(|id, (_, at)| !ongoing.contains_key(id) && now.since(*at) < METADATA_DELAY_MAX);
+        let replacing = ongoing.iter().filter(|(_, it)| !it.adding.is_empty() && !it.removing.is_empty());
+        known.replacing.extend(replacing.map(|(id, it)| (*id, (it.replicas.clone(), now))));
+    }
+
+    /// Returns the partitions that are being reassigned, as far as this topology knows.
+    ///
+    /// The controller lists reassignments, and a broker's metadata can be older. It then still shows old and new replicas
+    /// together, and a failover would take these for the regular ones.
+    pub(super) fn reassigning_in(&self, topology: &Topology, now: Timestamp) -> Arc<BTreeSet<PartitionId>> {
+        let known = self.known();
+        let mut reassigning = Arc::clone(&known.reassigning);
+        for (id, (replicas, listed_at)) in known.replacing.iter().filter(|(id, _)| !known.reassigning.contains(id)) {
+            let shows_both = topology.partitions.get(id).is_some_and(|it| has_same_brokers(&it.replicas, replicas));
+            if shows_both && now.since(*listed_at) < METADATA_DELAY_MAX {
+                Arc::make_mut(&mut reassigning).insert(*id);
+            }
+        }
+        reassigning
     }
 }
 

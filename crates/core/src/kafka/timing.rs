@@ -130,6 +130,10 @@ pub const RECHECK_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long the actuator may try to stop reassignments that it has started by mistake.
 pub const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How much later than the controller a broker may show that a reassignment has ended. If it still shows old and new replicas
+/// after this time, somebody wants all of them.
+pub const METADATA_DELAY_MAX: Duration = Duration::from_secs(30);
+
 /// After this time without an answer, another broker is asked too. A healthy one needs 5 to 8 ms.
 pub const HEDGE_AFTER: Duration = Duration::from_millis(60);
 

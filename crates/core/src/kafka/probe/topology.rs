@@ -66,7 +66,7 @@ impl<N: Network> Client<N> {
         if let Some(before) = self.known.topology() {
             self.known.add_reassigning(partitions_with_new_replicas(&before, &topology));
         }
-        let (min_isr, reassigning) = (self.known.min_isr(), self.known.reassigning());
+        let (min_isr, reassigning) = (self.known.min_isr(), self.known.reassigning_in(&topology, self.network.now()));
         let is_complete =
             topology.topics.iter().all(|(id, topic)| topic.min_isr.is_some() || !min_isr.contains_key(id))
                 && topology.partitions.iter().all(|(id, partition)| partition.reassigning == reassigning.contains(id));
@@ -124,7 +124,7 @@ impl<N: Network> Client<N> {
         self.known.count_request(broker, sent_at);
         match self.probe(broker, Purpose::Background, Request::ListReassignments).await {
             Ok(Reply::Reassignments(partitions)) => {
-                self.known.learn_reassigning(partitions.keys().copied().collect());
+                self.known.learn_reassigning(&partitions, sent_at);
                 self.network.report(Fact::Reassignments { sent_at, partitions }).await;
                 true
             }
