@@ -16,6 +16,10 @@ use tanist_model::topology::has_same_brokers;
 use super::kafka_requests::SentRequest;
 use super::{Checks, Scene, Violation};
 
+/// A failover can start the removal of a replica by mistake, and Tanist then cancels it. If Kafka ends it sooner than this,
+/// Tanist can only add the replica again later, and the check of the replicas at the end covers that.
+const CANCELLED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
+
 /// What the records say about a change.
 #[derive(Debug)]
 pub(super) struct RequestedChange {
@@ -82,7 +86,7 @@ impl Checks {
         self.removed_replicas_checked = removed.len();
         let plans =
             || self.plans.values().map(|(_, plan)| plan).filter(|plan| matches!(plan.origin, Origin::Change { .. }));
-        let is_wanted = |(id, broker): &&(PartitionId, BrokerId)| {
+        let is_wanted = |id: &PartitionId, broker: &BrokerId| {
             let removes = |step: &ChangeStep| match step {
                 ChangeStep::Reassign { partitions } => {
                     partitions.iter().any(|change| change.partition == *id && !change.to.contains(broker))
@@ -93,8 +97,12 @@ impl Checks {
             self.reassigned_by_others.contains(id)
                 || steps().any(|step| matches!(&step.action, Action::Change(change) if removes(change)))
         };
-        let lost = new.iter().find(|broker| !is_wanted(broker));
-        lost.map_or(Ok(()), |(id, broker)| {
+        let lost = new.iter().find(|removed| {
+            let was_too_quick = removed.cancellable_for.is_some_and(|span| span < CANCELLED_WITHIN);
+            !was_too_quick && !is_wanted(&removed.partition, &removed.broker)
+        });
+        lost.map_or(Ok(()), |removed| {
+            let (id, broker) = (removed.partition, removed.broker);
             scene.fail("S10", None, format!("{id} has lost its replica on {broker}, although no change removes it"))
         })
     }

@@ -87,7 +87,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("S7", "all nodes have the same records and derive the same state from them"),
     ("S8", "queues, logs and tables stay within their limits"),
     ("S9", "a change removes only replicas that somebody wanted to remove, and never the last one that works"),
-    ("S10", "no partition loses a replica unless somebody wanted to remove it"),
+    ("S10", "no partition loses a replica unless somebody wanted that, or Tanist had no second to prevent it"),
     ("L1", "the Tanist nodes have a leader at most 3 s after a majority of them is healthy"),
     ("L2", "each fault is reported before the deadline for its kind"),
     ("L3", "each incident is closed"),

@@ -57,6 +57,7 @@ impl Kafka {
             stored_settings: BTreeMap::new(),
             lost_ranges: Vec::new(),
             removed_replicas: Vec::new(),
+            cancellable_since: BTreeMap::new(),
             recent_states: super::recent_state::RecentStates::default(),
             lost_unreplicated: 0,
             topology: Arc::clone(&empty),

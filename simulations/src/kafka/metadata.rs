@@ -7,7 +7,7 @@ use super::events::BrokerTask;
 use super::partition_change::PartitionState;
 use super::protocol::FetchPosition;
 use super::spec::Version;
-use super::state::{Broker, BrokerPhase, Connectivity, MetadataBatch, PartitionIndex, ProcessState};
+use super::state::{Broker, BrokerPhase, Connectivity, MetadataBatch, PartitionIndex, ProcessState, RemovedReplica};
 use super::{Kafka, scale, timing};
 use crate::sim_rng::SimRng;
 use tanist_model::ids::{BrokerId, LeaderEpoch, Offset};
@@ -41,7 +41,13 @@ impl Kafka {
                 let (id, before) = (partition.id, std::mem::replace(&mut partition.state, Arc::clone(state)));
                 let is_removed =
                     |broker: &&BrokerId| !state.replicas.contains(broker) && !before.adding.contains(broker);
-                self.removed_replicas.extend(before.replicas.iter().filter(is_removed).map(|broker| (id, *broker)));
+                let since = self.cancellable_since.remove(&id);
+                if !state.removing.is_empty() && state.leader.is_some() {
+                    self.cancellable_since.insert(id, since.unwrap_or(self.now));
+                }
+                let cancellable_for = (!before.removing.is_empty()).then(|| self.now.since(since.unwrap_or(self.now)));
+                let removed = |broker: &BrokerId| RemovedReplica { partition: id, broker: *broker, cancellable_for };
+                self.removed_replicas.extend(before.replicas.iter().filter(is_removed).map(removed));
                 self.recent_states.add_state(self.now, *index, before);
             }
         }

@@ -84,7 +84,9 @@ pub struct Kafka {
     stored_settings: BTreeMap<SettingOwner, BTreeMap<String, String>>,
     lost_ranges: Vec<state::LostRange>,
     /// All replicas that partitions have lost, except for those that were still being added.
-    removed_replicas: Vec<(PartitionId, BrokerId)>,
+    removed_replicas: Vec<state::RemovedReplica>,
+    /// Since when each reassignment that removes replicas can be cancelled. For that, its partition needs a leader.
+    cancellable_since: BTreeMap<PartitionId, Timestamp>,
     recent_states: recent_state::RecentStates,
     /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another broker became leader.
     lost_unreplicated: u64,

@@ -216,6 +216,15 @@ pub(super) struct Partition {
     pub(super) partial_records: (u64, u64),
 }
 
+/// A replica that a partition has lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemovedReplica {
+    pub partition: PartitionId,
+    pub broker: BrokerId,
+    /// For how long somebody could have cancelled the reassignment. `None` if the request itself removed the replica.
+    pub cancellable_for: Option<std::time::Duration>,
+}
+
 #[derive(Debug)]
 pub(super) struct Replica {
     pub(super) broker: BrokerId,

@@ -9,8 +9,8 @@ use super::fault::{FaultKind, FaultTarget, Listener};
 use super::partition_change::PartitionState;
 use super::protocol::{Acks, Client, RecordId};
 use super::recent_state::KEPT_FOR;
-pub use super::state::LostRange;
 use super::state::{BrokerRegistration, DiskState, Partition, ProcessState};
+pub use super::state::{LostRange, RemovedReplica};
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId};
 use tanist_model::time::Timestamp;
@@ -226,7 +226,7 @@ impl Truth<'_> {
     }
 
     /// Returns all replicas that partitions have lost, in this order.
-    pub fn removed_replicas(&self) -> &[(PartitionId, BrokerId)] {
+    pub fn removed_replicas(&self) -> &[RemovedReplica] {
         &self.kafka.removed_replicas
     }
 
