@@ -86,7 +86,7 @@ pub enum OutputFormat {
 
 #[derive(Debug, Subcommand)]
 enum CommandArguments {
-    /// Run the node that is described in --config FILE (Tanist needs three nodes)
+    /// Run the node that is described in --config FILE
     Run,
     /// Show what is wrong, what happens next, and the state of all brokers
     Status,

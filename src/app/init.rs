@@ -26,7 +26,7 @@ const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn init(settings: &Settings, output: OutputFormat) -> anyhow::Result<ExitStatus> {
     let (cluster, store_id) = (find_cluster_id(settings).await?, *Uuid::new_v4().as_bytes());
     ask_peers(settings, &cluster, store_id, |_| false).await?;
-    let voters = Members::voters(settings.peers.iter().map(|peer| peer.id));
+    let voters = Members::voters(settings.node_ids());
     prepare(settings, &cluster, store_id, &RecoveredState::bootstrap(voters))?;
     let words = format!(
         "{} is ready for node {} of Kafka cluster {cluster}; start the node with `tanist run`",

@@ -48,7 +48,7 @@ use crate::api::tls::{self, Acceptors, TlsError};
 use crate::config::sections::Peer;
 use crate::config::{self, Settings};
 use crate::driver::{Driver, Inputs, Outputs, PendingRequest, Ports, StopReason};
-use tanist_core::consensus::PeerOptions;
+use tanist_core::consensus::{Members, PeerOptions};
 use tanist_core::control::event::{NodeRole, PauseFile};
 use tanist_core::control::state::State;
 use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
@@ -131,11 +131,12 @@ async fn run_node(settings: &Settings, cluster: ClusterId, http: HttpServer) -> 
     let (model_problem, reviewer_problem) = watch::channel(None);
     let (found_permissions, permission_problem) = watch::channel(PermissionProblem::default());
     let (login_changes, login_problems) = mpsc::channel(1);
+    let needed_rights = if settings.is_single_node() { Rights::ReadOnly } else { Rights::ReadWrite };
     let background = [
         monitoring,
         tokio::spawn(record_events(monitor.clone(), events.clone(), NodeClock::Machine)),
         tokio::spawn(check_model(model.clone(), model_problem)),
-        tokio::spawn(check_permissions(kafka.clone(), modes.clone(), found_permissions)),
+        tokio::spawn(check_permissions(kafka.clone(), modes.clone(), needed_rights, found_permissions)),
         tokio::spawn(watch_logins(kafka.clone(), permission_problem.clone(), login_changes)),
         tokio::spawn(follow_mode(Arc::clone(&client), modes.clone())),
     ];
@@ -232,11 +233,31 @@ async fn start_ledger(settings: &Settings, cluster: &ClusterId) -> anyhow::Resul
     let checkpoint = ledger::read_checkpoint(&store)?.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head);
     let known = ledger::known_store_ids(&store, settings.other_peers().map(|peer| peer.id))?;
     let (events, inbound) = mpsc::channel(1024);
-    let links = PeerLinks::start(link_options(settings, cluster, store.store_id(), known), events).await?;
-    let peer = PeerOptions::for_trio(settings.node.id, Uuid::new_v4().as_u64_pair().0);
-    let configured_members = settings.peers.iter().map(|peer| peer.id).collect();
-    let options = LedgerOptions { peer, recover_bytes_max: RECOVER_BYTES_MAX, configured_members };
-    Ok((ledger::start(options, store, links, inbound)?, checkpoint))
+    let (links, peer) = if settings.is_single_node() {
+        (None, PeerOptions::for_single_node(settings.node.id))
+    } else {
+        let links = PeerLinks::start(link_options(settings, cluster, store.store_id(), known), events).await?;
+        (Some(links), PeerOptions::for_trio(settings.node.id, Uuid::new_v4().as_u64_pair().0))
+    };
+    let options = LedgerOptions { peer, recover_bytes_max: RECOVER_BYTES_MAX, configured_members: settings.node_ids() };
+    let started = ledger::start(options, store, links, inbound)?;
+    check_members(settings, &started.members)?;
+    Ok((started, checkpoint))
+}
+
+/// Refuses the data of a single node for a trio, and the other way round.
+fn check_members(settings: &Settings, stored: &Members) -> Result<(), CommandError> {
+    let dir = settings.node.data_dir.display();
+    let message = match (stored.voters.len() == 1, settings.is_single_node()) {
+        (true, false) => format!(
+            "{dir} belongs to a single node, but three nodes begin with a new audit log. To keep the old one, run this \
+             node once more with `peers = []`, and save the output of `tanist audit export`. Then empty {dir}, and run \
+             `tanist node init`"
+        ),
+        (false, true) => format!("{dir} belongs to one of three nodes: list them in peers, or change node.data_dir"),
+        (true, true) | (false, false) => return Ok(()),
+    };
+    Err(CommandError { status: ExitStatus::Usage, message })
 }
 
 /// Answers the requests that need recent log ends, also those of the other nodes.
@@ -264,7 +285,7 @@ async fn follow_mode(client: Arc<Client<TcpNetwork>>, mut mode: watch::Receiver<
 fn controller_options(settings: &Settings, review: LlmReview, pause_file: PauseFile) -> ControllerOptions {
     ControllerOptions {
         me: settings.node.id,
-        voters: settings.peers.iter().map(|peer| peer.id).collect(),
+        voters: settings.node_ids(),
         policy: settings.policy.clone(),
         replicas_min: settings.risks.replicas_min,
         listener: Listener::clients(),

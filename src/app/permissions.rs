@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::kafka_access::KafkaAccess;
-use crate::adapters::kafka::wire::{Allowed, Connection, Operation, WireError};
+use crate::adapters::kafka::wire::{Allowed, Connection, Operation, Rights, WireError};
 use tanist_core::decide::policy::Mode;
 
 /// Permissions rarely change. After a change, `tanist status` is up to date within a minute.
@@ -88,10 +88,12 @@ impl PermissionReply {
     }
 }
 
-/// Checks the permissions again and again, and publishes the current problem.
+/// Checks the permissions again and again, and publishes the current problem. `needed` are the rights that this node can
+/// ever use.
 pub(super) async fn check_permissions(
     mut kafka: KafkaAccess,
     mut mode: watch::Receiver<Mode>,
+    needed: Rights,
     sender: watch::Sender<PermissionProblem>,
 ) {
     kafka.connect.connect_within = PERMISSION_QUERY_TIMEOUT;
@@ -103,7 +105,13 @@ pub(super) async fn check_permissions(
         // If Kafka does not answer this time, the last answer still counts. The probe reports that Kafka is
         // unreachable.
         if answered || !known {
-            let problem = PermissionProblem { text: reply.problem(current_mode), lacks_rights: reply.lacks_rights() };
+            let problem = match needed {
+                // The probes report what they may not read.
+                Rights::ReadOnly => PermissionProblem::default(),
+                Rights::ReadWrite => {
+                    PermissionProblem { text: reply.problem(current_mode), lacks_rights: reply.lacks_rights() }
+                }
+            };
             if *sender.borrow() != problem {
                 problem.text.iter().for_each(|text| tracing::warn!("{text}"));
                 sender.send_replace(problem);

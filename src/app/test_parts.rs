@@ -82,5 +82,5 @@ pub(super) fn start_ledger(dir: &Path, node: u64, last_node: u64, (links, inboun
     RaftStore::init(&raft, &owner, store_id(node), &RecoveredState::bootstrap(Members::voters(members()))).unwrap();
     let peer = PeerOptions::new(NodeId(node), node);
     let options = LedgerOptions { peer, recover_bytes_max: 1 << 20, configured_members: members().collect() };
-    ledger::start(options, RaftStore::open(&raft, &owner).unwrap(), links, inbound).unwrap()
+    ledger::start(options, RaftStore::open(&raft, &owner).unwrap(), Some(links), inbound).unwrap()
 }

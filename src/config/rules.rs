@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use http::Uri;
 
+use tanist_core::decide::policy::Mode;
 use tanist_model::ids::NodeId;
 use tanist_model::login::SaslMechanism;
 
@@ -17,6 +18,7 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let ids: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).collect();
     let addresses: BTreeSet<&HostPort> = peers.iter().map(|peer| &peer.address).collect();
     let is_trio = [peers.len(), ids.len(), addresses.len()] == [3; 3] && !ids.contains(&NodeId(0));
+    let is_single = settings.is_single_node();
     let api_tls = count_files([&api.tls_cert, &api.tls_key, &api.tls_ca]);
     let llm_url_problem = llm.url.as_deref().and_then(url_problem);
     // The page may have no certificate, because an SSH tunnel can lead to it.
@@ -28,8 +30,18 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
     let mut alertmanager_problems = alerts.alertmanager_urls.iter().filter_map(|url| url_problem(url));
     let alertmanager_problem = alertmanager_problems.find(|problem| needs_https || *problem != PLAIN_HTTP);
     let rules = [
-        (!is_trio, "peers", "list all three nodes, each with a different address and a different id from 1"),
-        (!ids.contains(&node.id), "node.id", "no entry of peers has this id: add this node"),
+        (
+            !is_single && !is_trio,
+            "peers",
+            "list all three nodes, each with a different address and a different id from 1",
+        ),
+        (!is_single && !ids.contains(&node.id), "node.id", "no entry of peers has this id: add this node"),
+        (is_single && node.id == NodeId(0), "node.id", "must be at least 1"),
+        (
+            is_single && settings.policy.mode != Mode::Observe,
+            "act.mode",
+            "a single node can only observe: list three nodes in peers, or remove this setting",
+        ),
         (matches!(api_tls, 1 | 2), "api.tls.cert", "set api.tls.cert, api.tls.key and api.tls.ca, or none of them"),
         (http.tls && api_tls == 0, "http.tls", "needs api.tls.cert, api.tls.key and api.tls.ca"),
         (

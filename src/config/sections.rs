@@ -21,7 +21,7 @@ use super::host_port::HostPort;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
     pub node: NodeSection,
-    /// The three nodes of the trio, including this one.
+    /// The three nodes of the trio, including this one. Empty for a single node.
     pub peers: Vec<Peer>,
     pub kafka: KafkaSection,
     /// How to log in at the brokers.
@@ -92,12 +92,23 @@ pub enum PersonClaim {
 pub(super) const BROKERS_SECURITY: &str = "kafka.brokers_security";
 
 const PEERS_HELP: &str = "\
-The three Tanist nodes, each with the address at which the other two reach it. Use the same list in all three files.";
+The three Tanist nodes, each with the address at which the other two reach it. Use the same list in all three files.
+An empty list, [], means a single node. It needs no certificates, and can only observe.";
 
 impl Settings {
     /// Returns the settings that answers to questions depend on.
     pub fn answer_settings(&self) -> AnswerSettings {
         AnswerSettings { log_end_age_max: self.policy.limits.log_end_age_max, replicas_min: self.risks.replicas_min }
+    }
+
+    /// Returns whether this node runs alone. Nobody can confirm what it sees, so it only observes.
+    pub fn is_single_node(&self) -> bool {
+        self.peers.is_empty()
+    }
+
+    /// Returns the IDs of all nodes, including this one.
+    pub fn node_ids(&self) -> BTreeSet<NodeId> {
+        self.peers.iter().map(|peer| peer.id).chain([self.node.id]).collect()
     }
 
     /// Returns the other two entries of `peers`.

@@ -164,6 +164,20 @@ url = "http://models.example/v1"
 }
 
 #[test]
+fn single_node_can_only_observe() {
+    let single = "node.id = 1\npeers = []\nkafka.bootstrap.servers = \"kafka:9092\"\n";
+    assert_eq!(parse("t.toml", single, []).unwrap().node_ids().len(), 1);
+    refused(
+        &format!("{single}act.mode = \"auto\"\n"),
+        &[],
+        expect![[r#"
+            the settings are not valid:
+              t.toml:4: act.mode: a single node can only observe: list three nodes in peers, or remove this setting
+        "#]],
+    );
+}
+
+#[test]
 fn invalid_peers_are_reported() {
     refused(
         &SMALL.replace("id = 3, address", "id = 3, adress"),

@@ -596,6 +596,8 @@ pub enum ChangeRefusal {
     NotEnded {
         change: ChangeId,
     },
+    /// A single node can only observe.
+    SingleNode,
     /// Tanist sends nothing in mode `observe`, so it could not end this change.
     ChangeIsRunning {
         change: ChangeId,

@@ -124,11 +124,12 @@ pub fn known_store_ids(
     Ok(known)
 }
 
-/// Starts the ledger with the data in `store`. `inbound` receives events from the connections in `links`.
+/// Starts the ledger with the data in `store`. `inbound` receives events from the connections in `links`. A single node
+/// has none.
 pub fn start(
     options: LedgerOptions,
     store: RaftStore,
-    links: PeerLinks,
+    links: Option<PeerLinks>,
     inbound: mpsc::Receiver<LinkEvent>,
 ) -> Result<StartedLedger, LedgerError> {
     let recovered = store.recover(options.recover_bytes_max)?;

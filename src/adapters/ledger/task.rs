@@ -19,7 +19,7 @@ const MEMBERS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct LedgerTask {
     peer: Peer,
     disk: Disk,
-    links: PeerLinks,
+    links: Option<PeerLinks>,
     events: mpsc::UnboundedSender<LedgerEvent>,
     history: mpsc::Sender<(NodeId, PeerFrame)>,
     refusals: BTreeMap<NodeId, String>,
@@ -35,7 +35,7 @@ impl LedgerTask {
     pub(super) fn new(
         peer: Peer,
         disk: Disk,
-        links: PeerLinks,
+        links: Option<PeerLinks>,
         (events, history): (mpsc::UnboundedSender<LedgerEvent>, mpsc::Sender<(NodeId, PeerFrame)>),
         configured_members: BTreeSet<NodeId>,
     ) -> Self {
@@ -126,7 +126,8 @@ impl LedgerTask {
             LedgerCommand::ReadCheckpoint(reply) => self.disk.read_checkpoint(reply),
             LedgerCommand::SendFrame(to, frame) => self.send(to, frame),
             LedgerCommand::Status(reply) => {
-                let (peer, links) = (self.peer.status(), self.links.status());
+                let (peer, links) =
+                    (self.peer.status(), self.links.as_ref().map(PeerLinks::status).unwrap_or_default());
                 drop(reply.send(LedgerStatus { peer, links, refusals: self.refusals.clone() }));
             }
             LedgerCommand::TransferLeadership(to) => self.step(Input::TransferLeadership { to }),
@@ -156,7 +157,7 @@ impl LedgerTask {
     /// its outputs are carried out.
     fn send(&mut self, to: NodeId, frame: PeerFrame) {
         let is_raft = matches!(frame, PeerFrame::Raft(_));
-        match self.links.send(to, frame) {
+        match self.links.as_ref().map_or(SendOutcome::NotConnected, |links| links.send(to, frame)) {
             SendOutcome::Queued | SendOutcome::QueuedDroppingOlder => {}
             SendOutcome::NotConnected | SendOutcome::TooLarge => {
                 if is_raft {

@@ -100,7 +100,7 @@ fn answers(broker: &BrokerView, status: &StatusView, check: Option<&RestartCheck
 fn seen(broker: &BrokerView, status: &StatusView) -> Markup {
     html! {
         section.part {
-            (parts::heading("As Tanist sees it", "Two of three nodes decide."))
+            (parts::heading("As Tanist sees it", if status.is_single_node() { "" } else { "Two of three nodes decide." }))
             table.table {
                 thead { tr { th scope="col" { "Node" } th scope="col" { "Sees" } th.num scope="col" { "For" } } }
                 tbody { @for node in &status.nodes {

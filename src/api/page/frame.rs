@@ -151,7 +151,7 @@ fn trio(status: &StatusView) -> Markup {
     html! {
         p.trio {
             a href="/settings" { "mode " b { (mode) } }
-            " " span { b { (heard) " of " (status.nodes.len()) } " nodes" }
+            " " span { @if status.is_single_node() { b { "1" } " node" } @else { b { (heard) " of " (status.nodes.len()) } " nodes" } }
             " " time { (tanist_text::render::time_text(status.now_wall_ms, status.now_wall_ms)) }
         }
     }

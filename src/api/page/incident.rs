@@ -258,7 +258,7 @@ fn details(story: &IncidentStory) -> Markup {
     html! {
         div.halves id="details" {
             section.part {
-                (parts::heading("How the nodes voted", "Two of three votes are needed."))
+                (parts::heading("How the nodes voted", "More than half of them must agree."))
                 table.table {
                     thead { tr {
                         th scope="col" { "Node" }

@@ -76,7 +76,7 @@ impl Node {
         let voters: BTreeSet<NodeId> = settings.keys().copied().collect();
         let peer = PeerOptions { election_ticks, ..PeerOptions::for_trio(me, me.0) };
         let options = LedgerOptions { peer, recover_bytes_max: 1 << 20, configured_members: voters.clone() };
-        let started = ledger::start(options, store, links, inbound).unwrap();
+        let started = ledger::start(options, store, Some(links), inbound).unwrap();
         let controller = Controller::new(
             ControllerOptions {
                 me,

@@ -75,6 +75,11 @@ impl PeerOptions {
         Self { election_ticks: 20, ..Self::new(id, seed) }
     }
 
+    /// Returns the options of a node that runs alone. It need not wait for another leader.
+    pub fn for_single_node(id: NodeId) -> Self {
+        Self { election_ticks: 3, ..Self::new(id, 0) }
+    }
+
     pub(super) fn check(&self) -> Result<(), StartError> {
         let refuse = |reason| Err(StartError::Options(reason));
         if self.id == NodeId(0) {

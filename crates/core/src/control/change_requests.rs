@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::decide::change::{check_undo, expected_replicas};
 use crate::decide::guard::DATA_LOSS_APPROVERS;
 use crate::decide::policy::Mode;
-use crate::decide::tanist_settings::plan_tanist_change;
+use crate::decide::tanist_settings::{MODE, plan_tanist_change};
 use tanist_model::change::advice::AdviceView;
 use tanist_model::change::{
     Change, ChangeCommand, ChangeId, ChangePlan, ChangeRecord, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeStep,
@@ -45,6 +45,10 @@ pub(super) fn order_preview(context: &mut StepContext<'_>, ticket: u64, request:
 /// Returns the plan, or why there is none, if this needs no search.
 fn plan_at_once(context: &StepContext<'_>, request: &ChangeRequest) -> Option<Result<ChangePlan, ChangeRefusal>> {
     let state = context.state;
+    if context.options.voters.len() == 1 && matches!(request, ChangeRequest::TanistSetting { name, .. } if name == MODE)
+    {
+        return Some(Err(ChangeRefusal::SingleNode));
+    }
     match check_undo(request, &state.changes) {
         Ok(()) => plan_tanist_change(request, context.file_policy, &state.settings, &state.changes),
         Err(why) => Some(Err(why)),

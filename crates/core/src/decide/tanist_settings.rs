@@ -15,7 +15,8 @@ use tanist_model::setting::Setting;
 use tanist_model::tanist_setting::{BolderValue, ChangedSettings, TANIST_SETTINGS, tanist_setting};
 use tanist_model::topic_setting::parse_bytes;
 
-const MODE: &str = "act.mode";
+/// The name of the setting for the mode.
+pub const MODE: &str = "act.mode";
 
 /// Returns the policy from a settings file with the values that people have changed since.
 pub fn with_changed_settings(file: &Policy, changed: &ChangedSettings) -> Policy {

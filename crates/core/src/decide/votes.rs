@@ -53,7 +53,7 @@ impl VoteCount {
 }
 
 fn votes_needed(snapshot: &Snapshot) -> usize {
-    (snapshot.voters.len() / 2 + 1).max(2)
+    snapshot.voters.len() / 2 + 1
 }
 
 pub(super) fn count_votes(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> VoteCount {

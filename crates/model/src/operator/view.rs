@@ -283,6 +283,11 @@ pub struct PlanDifference {
 }
 
 impl StatusView {
+    /// Returns whether this node runs alone, and so can only observe.
+    pub fn is_single_node(&self) -> bool {
+        self.nodes.len() == 1
+    }
+
     /// Returns the brokers that more nodes fail to reach than get an answer from.
     pub fn silent_brokers(&self) -> BTreeSet<BrokerId> {
         self.brokers.iter().filter(|broker| broker.is_unreachable()).map(|broker| broker.id).collect()

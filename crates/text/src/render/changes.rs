@@ -621,6 +621,7 @@ fn reason(refusal: &ChangeRefusal) -> String {
         ChangeRefusal::NotEnded { change } => {
             format!("{change} has not ended yet. End it first: tanist reject {change} --reason TEXT")
         }
+        ChangeRefusal::SingleNode => super::sentences::SINGLE_NODE.to_owned(),
         ChangeRefusal::ChangeIsRunning { change } => format!(
             "{change} is not complete, and Tanist could not end it in mode observe. Pause or reject it first: tanist change \
              pause {change} --reason TEXT"

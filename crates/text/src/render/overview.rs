@@ -74,7 +74,8 @@ pub fn overview(view: &StatusView, partition_count: Option<u32>, failures: &[Fai
 
 /// Says why Tanist would not help if a broker failed now. In mode `observe`, people want that.
 fn cannot_act(view: &StatusView) -> impl Iterator<Item = String> {
-    let lines = super::status::cannot_act(view).into_iter().filter(|line| line != sentences::OBSERVE_ONLY);
+    let is_wanted = |line: &str| [sentences::OBSERVE_ONLY, sentences::SINGLE_NODE].contains(&line);
+    let lines = super::status::cannot_act(view).into_iter().filter(move |line| !is_wanted(line));
     // The capitals are for terminals without colours.
     let quiet = [
         ("TANIST CANNOT ACT HERE", "Tanist cannot act here"),

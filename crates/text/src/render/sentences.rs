@@ -22,6 +22,9 @@ use super::probe_errors::probe_error_name;
 pub(super) const OBSERVE_ONLY: &str =
     "Tanist only observes. To let it carry out what you approve: tanist change setting act.mode=approve";
 
+pub(super) const SINGLE_NODE: &str =
+    "A single node only observes. To act, Tanist needs three nodes, because two must see a failure (docs/install.md).";
+
 /// Says what is wrong with a broker: "b1 has crashed".
 pub(super) fn problem(kind: FindingKind, broker: BrokerId) -> String {
     match kind {

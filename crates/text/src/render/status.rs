@@ -141,6 +141,7 @@ pub(super) fn cannot_act(view: &StatusView) -> Vec<String> {
                  them, or check the network between the nodes.",
                 view.node
             ),
+            None if view.is_single_node() => "This node is starting. If this lasts, check its disk.".to_owned(),
             None => "TANIST CANNOT ACT: it has no leader, because two of its three nodes must reach each other. Start the \
                      nodes that are down and check the network between them."
                 .to_owned(),
@@ -162,7 +163,7 @@ pub(super) fn cannot_act(view: &StatusView) -> Vec<String> {
         ),
     }));
     if view.mode == Mode::Observe {
-        lines.push(sentences::OBSERVE_ONLY.to_owned());
+        lines.push(if view.is_single_node() { sentences::SINGLE_NODE } else { sentences::OBSERVE_ONLY }.to_owned());
     }
     lines
 }

@@ -285,15 +285,6 @@ fn crash_can_become_a_shutdown_only_within_two_seconds() {
 }
 
 #[test]
-fn two_votes_are_needed_even_with_one_voter() {
-    let mut text = plain(REFUSED);
-    text.push_str("n2 unheard\nn3 unheard\n");
-    let (mut snapshot, policy) = parse(&text);
-    snapshot.voters = [snapshot.taken_by].into();
-    assert_eq!(detect(&snapshot, &policy), []);
-}
-
-#[test]
 fn newer_metadata_is_awaited_after_a_refused_connection() {
     let awaiting = |lines: &str| {
         let (snapshot, policy) = parse(&plain(&format!("{REFUSED}{lines}")));

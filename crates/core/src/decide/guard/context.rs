@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::decide::policy::Policy;
+use crate::decide::policy::{Mode, Policy};
 use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::observation::{BrokerObservation, ClientTraffic, MetadataLagState, Reachability, Report};
 use tanist_model::ruling::Objection;
@@ -21,9 +21,10 @@ pub(super) struct GuardContext<'a> {
 }
 
 impl GuardContext<'_> {
+    /// The view of a single node is enough to say what Tanist would do, but never to do it.
     pub(super) fn votes_needed(&self) -> u8 {
-        let majority = self.snapshot.voters.len() / 2 + 1;
-        u8::try_from(majority).unwrap_or(u8::MAX).max(2)
+        let majority = u8::try_from(self.snapshot.voters.len() / 2 + 1).unwrap_or(u8::MAX);
+        if self.policy.mode == Mode::Observe { majority } else { majority.max(2) }
     }
 
     /// Returns all fresh observations with the age of the report, also from nodes that may not vote.

@@ -6,7 +6,7 @@ use super::{guard, recheck};
 use crate::decide::detect::detect;
 use crate::decide::fixture::{crashed, parse, partition, refused};
 use crate::decide::plan::{plan_failback, plan_for};
-use crate::decide::policy::Policy;
+use crate::decide::policy::{Mode, Policy};
 use tanist_model::change::{ChangeStep, ReplicaChange};
 use tanist_model::finding::Finding;
 use tanist_model::ids::{BrokerId, IncidentId};
@@ -65,6 +65,21 @@ fn no_majority() {
         objections(&refused(""), "n3 sees b1 reachable 60s sent 10ms\n"),
         [Objection::NoMajority { votes: 1, needed: 2 }]
     );
+}
+
+#[test]
+fn vote_of_a_single_node_counts_only_in_mode_observe() {
+    let (mut snapshot, mut policy) = parse(&refused("n2 unheard\nn3 unheard\n"));
+    snapshot.voters = [snapshot.taken_by].into();
+    let finding = detect(&snapshot, &policy).remove(0);
+    let plan = plan_for(&finding, &snapshot, &policy).expect("a plan");
+    for mode in [Mode::Approve, Mode::Auto] {
+        policy.mode = mode;
+        let objections = held(guard(&plan, Some(&finding), &snapshot, &policy));
+        assert!(objections.contains(&Objection::NoMajority { votes: 1, needed: 2 }), "{objections:?}");
+    }
+    policy.mode = Mode::Observe;
+    assert!(!matches!(guard(&plan, Some(&finding), &snapshot, &policy), Ruling::Held(_)));
 }
 
 #[test]
