@@ -179,11 +179,14 @@ async fn mode_of_running_node(settings: &Settings, cluster: &str) -> Option<Mode
 }
 
 /// Connects to the first broker that answers, at the address that Kafka itself tells clients.
-async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView)> {
+pub(super) async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView)> {
     let mut most_telling = None;
     for endpoint in &kafka.brokers {
         let answer = async {
             let first = Connection::open(endpoint, &kafka.connect).await?;
+            if first.features().uses_zookeeper() {
+                return Ok(None);
+            }
             let cluster = first.cluster(DOCTOR_TIMEOUT).await?.body;
             // Clients use the advertised addresses, so a wrong one must show here.
             let advertised = cluster.nodes.iter().find(|node| !node.fenced).map(|node| node.endpoint.clone());
@@ -191,10 +194,17 @@ async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView
                 Some(address) if address != *endpoint => Connection::open(&address, &kafka.connect).await?,
                 Some(_) | None => first,
             };
-            Ok::<_, WireError>((connection, cluster))
+            Ok::<_, WireError>(Some((connection, cluster)))
         };
         match answer.await {
-            Ok(connected) => return Ok(connected),
+            Ok(Some(connected)) => return Ok(connected),
+            Ok(None) => {
+                let message = format!(
+                    "{endpoint} runs in ZooKeeper mode, and Tanist needs Kafka 3.9 or later in KRaft mode: migrate the \
+                     cluster first (https://kafka.apache.org/39/documentation.html#kraft_zk_migration)"
+                );
+                return Err(CommandError { status: ExitStatus::No, message }.into());
+            }
             Err(error) => most_telling = Some(more_telling(most_telling, error)),
         }
     }

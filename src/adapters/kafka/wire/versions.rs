@@ -20,6 +20,12 @@ impl Features {
         self.offered.get(&api.key()).map(|&(min, max)| Versions { min, max })
     }
 
+    /// Returns whether the broker runs in ZooKeeper mode. Only such brokers offer the request `LeaderAndIsr` (KIP-500).
+    pub fn uses_zookeeper(&self) -> bool {
+        const LEADER_AND_ISR: i16 = 4;
+        self.offered.contains_key(&LEADER_AND_ISR)
+    }
+
     /// Returns the highest common version.
     pub fn agreed(&self, api: Api) -> Option<i16> {
         let theirs = self.offered(api)?;
