@@ -41,8 +41,9 @@ def add(archive: tarfile.TarFile, name: str, content: bytes = b"", mode: int = 0
 def layer(program: str) -> bytes:
     plain = io.BytesIO()
     with tarfile.open(fileobj=plain, mode="w", format=tarfile.GNU_FORMAT) as archive:
-        for folder in ("etc/", "etc/tanist/", "run/", "tmp/", "usr/", "usr/bin/", "var/", "var/lib/"):
+        for folder in ("etc/", "etc/tanist/", "run/", "usr/", "usr/bin/", "var/", "var/lib/"):
             add(archive, folder, mode=0o755)
+        add(archive, "tmp/", mode=0o1777)
         for folder in ("run/tanist/", "var/lib/tanist/"):
             add(archive, folder, mode=0o750, owner=USER)
         add(archive, "etc/passwd", f"root:x:0:0::/:\ntanist:x:{USER}:{USER}::/var/lib/tanist:\n".encode())
@@ -76,7 +77,10 @@ def main() -> None:
         "config": {
             "User": str(USER),
             "Entrypoint": ["/usr/bin/tanist"],
-            "Cmd": ["run", "--config", "/etc/tanist/tanist.toml"],
+            "Cmd": ["watch"],
+            # A published port leads to the address of the container, not to its loopback interface.
+            "Env": ["TANIST_WATCH_BIND=0.0.0.0"],
+            "ExposedPorts": {"7403/tcp": {}},
             "Volumes": {"/var/lib/tanist": {}},
             "Labels": labels,
         },

@@ -131,6 +131,13 @@ def check_image(work: Path) -> None:
     tag = index["manifests"][0]["annotations"]["org.opencontainers.image.ref.name"]
     run("umoci", "unpack", "--image", f"{layout}:{tag}", bundle)
     starts("container image", bundle / "rootfs", "65532:65532")
+    # Without Kafka, it gets as far as the connection. For that, it must be able to write to /tmp.
+    process = json.loads((bundle / "config.json").read_text())["process"]
+    variables = dict(variable.split("=", 1) for variable in process["env"])
+    command = [shutil.which("chroot"), "--userspec=65532:65532", bundle / "rootfs", *process["args"]]
+    command += ["--bootstrap-server", f"127.0.0.1:{free_port()}", "--port", "0"]
+    watch = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+    assert watch.returncode == 3, watch.stderr
 
 
 def check_chart(work: Path) -> None:

@@ -30,6 +30,7 @@ mod simulate;
 mod simulated_nodes;
 #[cfg(test)]
 mod test_parts;
+mod watch;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -85,6 +86,7 @@ pub fn main() -> ExitStatus {
             Command::PrintConfig(file) => print_config(file.as_deref(), output),
             Command::ImportConfig { file, secrets, existing } => import::run(&file, &secrets, existing, output),
             Command::TestAlerts { config, level } => alerts::run_test(&load(&config)?, level, output).await,
+            Command::Watch(arguments) => watch::run(arguments, output).await,
             Command::Run(config) => node::run(load(&config)?, output).await,
             Command::Init { config, if_needed } => {
                 let settings = load(&config)?;
@@ -112,7 +114,8 @@ async fn run_doctor(kafka: KafkaSource, acls: bool, output: OutputFormat) -> any
             (config::load_kafka(&file, std::env::vars_os())?, ModeSource::SettingsFile, None)
         }
         KafkaSource::Servers { servers, properties } => {
-            let (settings, secrets) = import::settings_of(&servers, properties.as_deref())?;
+            let properties = properties.as_deref().map(import::Properties::read).transpose()?;
+            let (settings, secrets) = import::settings_of(&servers, properties.as_ref())?;
             (settings, ModeSource::Default, Some(secrets))
         }
     };

@@ -92,6 +92,19 @@ pub struct Access {
     pub local: Visitor,
     pub provider: Option<Arc<dyn IdentityProvider>>,
     pub sessions: Sessions,
+    /// The token that `tanist watch` prints at its start. It lets people read, also from other machines without TLS, because
+    /// in a container all visitors seem to come from there.
+    pub start_token: Option<StartToken>,
+}
+
+/// A token that is valid until the process ends. Only its digest is kept.
+#[derive(Debug, Clone)]
+pub struct StartToken(String);
+
+impl StartToken {
+    pub fn of(token: &str) -> Self {
+        Self(digest(token))
+    }
 }
 
 /// Why a request is refused before anybody reads it.
@@ -119,7 +132,7 @@ impl Denied {
 impl Access {
     pub(super) fn visitor(&self, client: &Client, headers: &HeaderMap) -> Result<Visitor, Denied> {
         let is_local = client.address.ip().to_canonical().is_loopback();
-        if !is_local && !client.is_encrypted {
+        if !self.accepts_tokens_from(client) {
             return Err(Denied::PlainText);
         }
         if let Some(token) = token_of_program(headers) {
@@ -138,6 +151,11 @@ impl Access {
         with_certificate.or_else(here).ok_or(Denied::Anonymous)
     }
 
+    /// Returns whether this client may send a token. Usually, it must be encrypted, or stay within this machine.
+    pub(super) fn accepts_tokens_from(&self, client: &Client) -> bool {
+        client.is_encrypted || client.address.ip().to_canonical().is_loopback() || self.start_token.is_some()
+    }
+
     /// Returns whether the visitor has signed in. Otherwise, it only is on this machine.
     pub(super) fn has_signed_in(&self, visitor: &Visitor) -> bool {
         *visitor != self.local
@@ -145,7 +163,12 @@ impl Access {
 
     /// Returns the owner of a token.
     pub(super) fn owner(&self, token: &str) -> Option<Visitor> {
-        self.people.owner_of(token).and_then(|person| self.visitor_named(person))
+        self.owner_of_start_token(token).or_else(|| self.visitor_named(self.people.owner_of(token)?))
+    }
+
+    pub(super) fn owner_of_start_token(&self, token: &str) -> Option<Visitor> {
+        let is_valid = self.start_token.as_ref().is_some_and(|valid| valid.0 == digest(token));
+        is_valid.then(|| Visitor { person: Person("somebody with the token".to_owned()), role: UserRole::Reader })
     }
 
     fn signed_in(&self, cookie: &str) -> Option<Visitor> {
@@ -236,7 +259,8 @@ mod tests {
         let (olga, token) = (Person("olga".to_owned()), create_token().unwrap());
         let (change, people) = one_person("olga", UserRole::Operator, &token);
         let local = Visitor { person: Person("somebody".to_owned()), role: UserRole::Reader };
-        let mut access = Access { people, local: local.clone(), provider: None, sessions: Sessions::default() };
+        let mut access =
+            Access { people, local: local.clone(), provider: None, sessions: Sessions::default(), start_token: None };
         let remote = client("192.0.2.1:5000", true);
         let bearer = headers(&[(AUTHORIZATION, &format!("Bearer {token}"))]);
         let operator = Visitor { person: olga.clone(), role: UserRole::Operator };

@@ -1,5 +1,6 @@
 //! The command line: clap parses the arguments, and [`Command`] says what they mean. The module `app` runs the command.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -44,7 +45,8 @@ pub struct Arguments {
 }
 
 const EXIT_HELP: &str = "\
-Begin with `tanist status`. It shows what is wrong, what happens next and which command to run.
+Begin with `tanist watch --bootstrap-server HOST:PORT`. If Tanist runs already, `tanist status` shows what is wrong,
+what happens next and which command to run.
 
 Exit status:
   0  success
@@ -86,6 +88,11 @@ pub enum OutputFormat {
 
 #[derive(Debug, Subcommand)]
 enum CommandArguments {
+    /// Open the web page for a Kafka cluster: read-only, and without any settings
+    ///
+    /// It needs only the right Describe, and writes only into a temporary folder. Without --bootstrap-server, it reads the
+    /// variables of kafka-ui, such as KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS.
+    Watch(WatchClusterArguments),
     /// Run the node that is described in --config FILE
     Run,
     /// Show what is wrong, what happens next, and the state of all brokers
@@ -254,6 +261,23 @@ enum CommandArguments {
     /// Decide what people and programs may do, and create their tokens
     #[command(subcommand)]
     People(PeopleArguments),
+}
+
+/// The arguments of `tanist watch`.
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
+pub struct WatchClusterArguments {
+    /// Addresses of brokers, as in Kafka's own tools
+    #[arg(long, value_name = "HOST:PORT")]
+    pub bootstrap_server: Option<String>,
+    /// Properties with the login, as in Kafka's own tools
+    #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
+    pub command_config: Option<PathBuf>,
+    /// Accept visitors at this address of the machine; 0.0.0.0 means all of them
+    #[arg(long, value_name = "IP", env = "TANIST_WATCH_BIND", default_value = "127.0.0.1")]
+    pub bind: IpAddr,
+    /// Port of the page [default: 7403; with the variables of kafka-ui, its port]
+    #[arg(long)]
+    pub port: Option<u16>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -484,6 +508,8 @@ enum NodeArguments {
 /// What a command line means.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
+    /// Run a single node that keeps nothing.
+    Watch(WatchClusterArguments),
     /// Run the node that has this settings file.
     Run(PathBuf),
     /// Prepare an empty data directory. With `if_needed`, accept one that is prepared already.
@@ -604,6 +630,7 @@ impl Arguments {
         let tls = tls_cert.zip(tls_key).zip(tls_ca).map(|((cert, key), ca)| TlsFiles { cert, key, ca });
         let config_for = |command| config.clone().ok_or(UsageError::NoConfig(command));
         let query = match self.command {
+            CommandArguments::Watch(arguments) => return Ok(Command::Watch(arguments)),
             CommandArguments::Run => return config_for("run").map(Command::Run),
             CommandArguments::Node(NodeArguments::Certificates { hosts, folder }) => {
                 return Ok(Command::CreateCertificates { hosts, folder });

@@ -29,6 +29,7 @@ use tokio_io_timeout::TimeoutStream;
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
+use super::access::Access;
 use super::metrics::TextFormat;
 use super::tls::{Acceptors, certificate_name};
 use tanist_model::ids::Person;
@@ -68,6 +69,8 @@ pub struct PageUnavailable(pub String);
 pub struct HttpServer {
     listener: TcpListener,
     tls: Option<Acceptors>,
+    /// Who may read the metrics. `None` means everybody.
+    metrics_access: Option<Access>,
     thread: WebThread,
 }
 
@@ -92,12 +95,22 @@ impl Drop for WebThread {
 
 impl HttpServer {
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
-        Ok(Self { listener: TcpListener::bind(address).await?, tls: None, thread: WebThread::start()? })
+        Ok(Self {
+            listener: TcpListener::bind(address).await?,
+            tls: None,
+            metrics_access: None,
+            thread: WebThread::start()?,
+        })
     }
 
     /// Uses HTTPS, with the newest certificate for each connection.
     pub fn with_tls(self, acceptors: Acceptors) -> Self {
         Self { tls: Some(acceptors), ..self }
+    }
+
+    /// Shows the metrics only to those who may read the web page.
+    pub fn with_private_metrics(self, access: Access) -> Self {
+        Self { metrics_access: Some(access), ..self }
     }
 
     /// Returns the address with the port that was actually bound.
@@ -116,7 +129,11 @@ impl HttpServer {
             get(move || async move { respond("text/plain; charset=utf-8", answer(page).await) })
         };
         let (live, ready) = (page(MonitoringPage::Live), page(MonitoringPage::Ready));
-        let metrics = get(move |headers: HeaderMap| async move {
+        let access = self.metrics_access.clone();
+        let metrics = get(move |ConnectInfo(client): ConnectInfo<Client>, headers: HeaderMap| async move {
+            if let Some(Err(denied)) = access.map(|access| access.visitor(&client, &headers)) {
+                return (StatusCode::UNAUTHORIZED, format!("{}\n", denied.text())).into_response();
+            }
             let accept = headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
             let format = TextFormat::accepted_by(accept);
             respond(format.content_type(), answer(MonitoringPage::Metrics(format)).await)

@@ -161,7 +161,7 @@ impl Browser {
 }
 
 /// Opens the page if there is a desktop. Otherwise, the address in the terminal must do.
-fn open_browser(address: &str) {
+pub(super) fn open_browser(address: &str) {
     let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
     let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
     if has_desktop || cfg!(target_os = "macos") {

@@ -1,8 +1,8 @@
 //! `tanist config import`: reads the file of a Kafka client, and writes the files with its secrets.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 use anyhow::Context;
@@ -37,11 +37,29 @@ pub(super) fn run(
 
 /// Reads the file of a Kafka client, and writes its secrets into a folder.
 fn import_file(file: &Path, secrets: &Path, existing: ExistingFiles) -> anyhow::Result<Imported> {
-    let name = file.display();
-    let content = read(file).map_err(|error| usage(format!("cannot read {name} ({error}): check the path")))?;
+    import_properties(&Properties::read(file)?, secrets, existing)
+}
+
+/// The properties of a Kafka client.
+pub(super) struct Properties {
+    /// Where they come from, for errors.
+    pub(super) source: String,
+    pub(super) content: Vec<u8>,
+}
+
+impl Properties {
+    pub(super) fn read(file: &Path) -> Result<Self, CommandError> {
+        let source = file.display().to_string();
+        let content = read(file).map_err(|error| usage(format!("cannot read {source} ({error}): check the path")))?;
+        Ok(Self { source, content })
+    }
+}
+
+fn import_properties(properties: &Properties, secrets: &Path, existing: ExistingFiles) -> anyhow::Result<Imported> {
+    let Properties { source: name, content } = properties;
     let folder = std::path::absolute(secrets).with_context(|| format!("cannot use {}", secrets.display()))?;
     let sources = Sources { file: &read, variable: &|name| std::env::var_os(name)?.into_string().ok() };
-    let imported = import(&content, &folder, &sources)
+    let imported = import(content, &folder, &sources)
         .map_err(|error| usage(format!("cannot import {name}; nothing was written:\n  {error}")))?;
     if !imported.files.is_empty() {
         write_files(&folder, &imported.files, existing)?;
@@ -51,9 +69,16 @@ fn import_file(file: &Path, secrets: &Path, existing: ExistingFiles) -> anyhow::
 
 /// Returns settings for a cluster that the command line names, as in Kafka's own tools. Keep the folder as long as the
 /// settings are used.
-pub(super) fn settings_of(servers: &str, properties: Option<&Path>) -> anyhow::Result<(Settings, TemporaryFolder)> {
-    let folder = TemporaryFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4())));
-    let imported = properties.map(|file| import_file(file, &folder.0, ExistingFiles::Keep)).transpose()?;
+pub(super) fn settings_of(
+    servers: &str,
+    properties: Option<&Properties>,
+) -> anyhow::Result<(Settings, TemporaryFolder)> {
+    let folder = TemporaryFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4().simple())));
+    DirBuilder::new().mode(0o700).create(&folder.0).with_context(|| {
+        format!("cannot create {}: set TMPDIR to a folder in which this user may write", folder.0.display())
+    })?;
+    let imported =
+        properties.map(|properties| import_properties(properties, &folder.0, ExistingFiles::Keep)).transpose()?;
     let login = imported.map(|imported| imported.settings).unwrap_or_default();
     let login = login.lines().filter(|line| !line.contains("kafka.bootstrap."));
     let text: String = login.map(|line| format!("{line}\n")).collect();

@@ -26,8 +26,7 @@ const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn init(settings: &Settings, output: OutputFormat) -> anyhow::Result<ExitStatus> {
     let (cluster, store_id) = (find_cluster_id(settings).await?, *Uuid::new_v4().as_bytes());
     ask_peers(settings, &cluster, store_id, |_| false).await?;
-    let voters = Members::voters(settings.node_ids());
-    prepare(settings, &cluster, store_id, &RecoveredState::bootstrap(voters))?;
+    prepare_new(settings, &cluster, store_id)?;
     let words = format!(
         "{} is ready for node {} of Kafka cluster {cluster}; start the node with `tanist run`",
         settings.node.data_dir.display(),
@@ -66,6 +65,11 @@ fn print_prepared(
     };
     write!(std::io::stdout(), "{text}")?;
     Ok(ExitStatus::Yes)
+}
+
+/// Writes the data directory of a new trio's node, or of a single node.
+pub(super) fn prepare_new(settings: &Settings, cluster: &ClusterId, store_id: [u8; 16]) -> anyhow::Result<()> {
+    prepare(settings, cluster, store_id, &RecoveredState::bootstrap(Members::voters(settings.node_ids())))
 }
 
 fn prepare(settings: &Settings, cluster: &ClusterId, store_id: [u8; 16], first: &RecoveredState) -> anyhow::Result<()> {

@@ -3,17 +3,15 @@
 use std::io;
 
 use tracing::Subscriber;
+use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
 use crate::api::cli::OutputFormat;
 
-/// Starts logging. The environment variable `TANIST_LOG` sets the filter.
-pub(super) fn start(output: OutputFormat) {
-    let filter = EnvFilter::builder()
-        .with_default_directive(tracing::level_filters::LevelFilter::INFO.into())
-        .with_env_var("TANIST_LOG")
-        .from_env_lossy();
+/// Starts logging from this level on. The environment variable `TANIST_LOG` sets another filter.
+pub(super) fn start(output: OutputFormat, level: LevelFilter) {
+    let filter = EnvFilter::builder().with_default_directive(level.into()).with_env_var("TANIST_LOG").from_env_lossy();
     // Fails if this process has set a logger already, as tests do. The first one stays in use.
     let _ = tracing::subscriber::set_global_default(lines(output, filter, io::stderr));
 }

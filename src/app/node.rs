@@ -10,6 +10,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
+use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
 use super::alerts::{self, start_notifier};
@@ -37,7 +38,7 @@ use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::adapters::store::events::EventFiles;
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
 use crate::adapters::vital::vital;
-use crate::api::access::{Access, IdentityProvider, Sessions, Visitor};
+use crate::api::access::{Access, IdentityProvider, Sessions, StartToken, Visitor};
 use crate::api::cli::OutputFormat;
 use crate::api::exit::{CommandError, ExitStatus};
 use crate::api::http::HttpServer;
@@ -72,7 +73,7 @@ pub(super) const AUDIT_QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a node until it receives a signal or cannot continue.
 pub(super) async fn run(settings: Settings, output: OutputFormat) -> anyhow::Result<ExitStatus> {
-    logging::start(output);
+    logging::start(output, LevelFilter::INFO);
     let cluster = read_cluster_id(&settings)?;
     let listen = settings.http.listen;
     let mut http_server = HttpServer::bind(listen).await.with_context(|| {
@@ -83,7 +84,18 @@ pub(super) async fn run(settings: Settings, output: OutputFormat) -> anyhow::Res
         http_server =
             http_server.with_tls(acceptors.context("http.tls needs api.tls.cert, api.tls.key and api.tls.ca")?);
     }
-    match run_node(&settings, cluster, http_server).await? {
+    exit_status(run_node(&settings, cluster, http_server, None).await?)
+}
+
+/// What is different in a node of `tanist watch`.
+pub(super) struct Watching {
+    pub(super) token: StartToken,
+    /// The arguments that name the cluster, as a shell reads them.
+    pub(super) arguments: String,
+}
+
+pub(super) fn exit_status(stopped: StopReason) -> anyhow::Result<ExitStatus> {
+    match stopped {
         StopReason::Requested => Ok(ExitStatus::Yes),
         stopped @ (StopReason::Faulted(_) | StopReason::LedgerEnded | StopReason::TaskPanicked(_)) => {
             Err(CommandError { status: ExitStatus::No, message: stopped.to_string() }.into())
@@ -104,7 +116,12 @@ pub(super) fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
 
 /// Starts all parts of a node, runs the event loop, and stops the parts when it ends.
 #[expect(clippy::too_many_lines, reason = "it shows in one place how all parts are connected")]
-async fn run_node(settings: &Settings, cluster: ClusterId, http: HttpServer) -> anyhow::Result<StopReason> {
+pub(super) async fn run_node(
+    settings: &Settings,
+    cluster: ClusterId,
+    mut http: HttpServer,
+    watching: Option<Watching>,
+) -> anyhow::Result<StopReason> {
     // Bind the socket first, so that a second node with the same settings fails before it opens any files.
     let socket = SocketServer::bind(&settings.api.socket).await?;
     let (me, data_dir) = (settings.node.id, &settings.node.data_dir);
@@ -209,7 +226,11 @@ async fn run_node(settings: &Settings, cluster: ClusterId, http: HttpServer) -> 
     let pages = MonitoringPages::new(Arc::clone(&handler), addresses, settings.metrics.topics);
     let answering = tokio::spawn(answer_about_replicas(handler, requests_to_monitor));
     let (stop_api, api_stopped) = oneshot::channel::<()>();
-    let (access, site) = (access(settings, people), site_options(settings));
+    let (mut access, mut site) = (access(settings, people), site_options(settings));
+    if let Some(Watching { token, arguments }) = watching {
+        (access.start_token, site.watch_arguments) = (Some(token), Some(arguments));
+        http = http.with_private_metrics(access.clone());
+    }
     let (socket, http) = start_servers((socket, http), access, site, pages, api_stopped.map(drop));
 
     let stopped = driver.run(async {
@@ -230,6 +251,7 @@ async fn run_node(settings: &Settings, cluster: ClusterId, http: HttpServer) -> 
 async fn start_ledger(settings: &Settings, cluster: &ClusterId) -> anyhow::Result<(StartedLedger, ChainHead)> {
     let owner = StoreOwner { cluster: cluster.clone(), node: settings.node.id };
     let store = RaftStore::open(&raft_dir(settings), &owner)?;
+    check_members(settings, &store.recover(0)?.snapshot.members)?;
     let checkpoint = ledger::read_checkpoint(&store)?.map_or(ChainHead::GENESIS, |checkpoint| checkpoint.head);
     let known = ledger::known_store_ids(&store, settings.other_peers().map(|peer| peer.id))?;
     let (events, inbound) = mpsc::channel(1024);
@@ -240,9 +262,7 @@ async fn start_ledger(settings: &Settings, cluster: &ClusterId) -> anyhow::Resul
         (Some(links), PeerOptions::for_trio(settings.node.id, Uuid::new_v4().as_u64_pair().0))
     };
     let options = LedgerOptions { peer, recover_bytes_max: RECOVER_BYTES_MAX, configured_members: settings.node_ids() };
-    let started = ledger::start(options, store, links, inbound)?;
-    check_members(settings, &started.members)?;
-    Ok((started, checkpoint))
+    Ok((ledger::start(options, store, links, inbound)?, checkpoint))
 }
 
 /// Refuses the data of a single node for a trio, and the other way round.
@@ -302,7 +322,7 @@ fn access(settings: &Settings, people: People) -> Access {
     let local = Visitor { person: Person("somebody on this machine".to_owned()), role };
     let provider =
         OpenIdConnect::from_settings(settings).map(|provider| Arc::new(provider) as Arc<dyn IdentityProvider>);
-    Access { people, local, provider, sessions: Sessions::default() }
+    Access { people, local, provider, sessions: Sessions::default(), start_token: None }
 }
 
 fn site_options(settings: &Settings) -> SiteOptions {
@@ -312,6 +332,7 @@ fn site_options(settings: &Settings) -> SiteOptions {
         receivers: alerts::levels(&settings.alerts),
         nodes: settings.other_nodes().map(|(node, address)| (node, format!("https://{address}"))).collect(),
         clusters: settings.api.clusters.clone(),
+        watch_arguments: None,
     }
 }
 

@@ -156,7 +156,7 @@ impl SimulatedNodes {
 /// Lets everybody on this machine do everything.
 pub(super) fn access(people: People) -> Access {
     let local = Visitor { person: Person("you".to_owned()), role: UserRole::Admin };
-    Access { people, local, provider: None, sessions: Sessions::default() }
+    Access { people, local, provider: None, sessions: Sessions::default(), start_token: None }
 }
 
 fn cluster() -> ClusterId {

@@ -29,3 +29,4 @@ mod succession;
 mod test_trio;
 mod testbed;
 mod unfit_to_lead;
+mod watch;

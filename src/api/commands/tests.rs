@@ -40,7 +40,7 @@ async fn port(tls: Option<TlsFiles>, local: UserRole) -> (ApiAddress, Asked) {
     let people = People::from(BTreeMap::from([(Person("olga".to_owned()), UserRole::Operator)]));
     let (local, (answer, asked)) = (Visitor { person: Person("somebody".to_owned()), role: local }, recorder());
     let site = Site::new(Arc::clone(&answer), local.clone(), SiteOptions::default());
-    let access = Access { people, local, provider: None, sessions: Sessions::default() };
+    let access = Access { people, local, provider: None, sessions: Sessions::default(), start_token: None };
     tokio::spawn(server.serve(|_| async { Ok(Bytes::new()) }, routes(site, answer, access)));
     (address, asked)
 }

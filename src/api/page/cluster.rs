@@ -6,6 +6,7 @@ use maud::{Markup, html};
 
 use super::frame::Tab;
 use super::parts::{self, Sign, broker_link, dot, view};
+use super::single_node;
 use super::site::{Page, Site};
 use crate::api::access::Visitor;
 use tanist_model::change::ChangeStatus;
@@ -38,7 +39,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let data = ClusterData { status, partitions, brokers, risks };
     let failures = data.risks.as_ref().map_or(&[][..], |risks| &risks.failures);
     let overview = render::overview(status, partitions.map(|counts| counts.partitions), failures);
-    let parts = vec![
+    let mut parts = vec![
         verdict(&overview),
         answers(&overview, &data, &site.visitor),
         html! { section.part id="brokers" aria-label="Racks and brokers" { (racks(&data)) (legend(&status.nodes)) } },
@@ -54,6 +55,11 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
             section.part { h2 { "Nodes" } (nodes(status)) }
         } },
     ];
+    if status.is_single_node() {
+        // People must know it before they trust the rest of the page.
+        parts.insert(1, single_node::hidden(site, status, partitions.map(|counts| counts.partitions)));
+        parts.push(single_node::next_steps(site));
+    }
     Page { title: overview.headline.trim_end_matches('.').to_owned(), tab: Tab::Cluster, parts }
 }
 

@@ -17,6 +17,7 @@ mod parts;
 mod people;
 mod settings;
 mod sign_in;
+mod single_node;
 pub mod site;
 #[cfg(test)]
 mod tests;

@@ -32,8 +32,12 @@ pub(super) async fn page(
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
-    if !is_private(&client) {
+    if !access.accepts_tokens_from(&client) {
         return frame::problem(StatusCode::FORBIDDEN, Denied::PlainText.text());
+    }
+    // Only this token may stand in an address. Browsers keep addresses, and other tokens stay valid for a long time.
+    if let Some(visitor) = parameter(&uri, "token").and_then(|token| access.owner_of_start_token(&token)) {
+        return begin_session(&access, &visitor.person, &client, &next_page(&uri));
     }
     let start = format!("/sign-in/start?{}", encode(&[("next", &next_page(&uri))]));
     let visitor = access.visitor(&client, &headers).ok();
@@ -46,7 +50,7 @@ pub(super) async fn page(
         }
         @if access.provider.is_some() { p { a.button.main href=(start) { "Sign in with your company's account" } } }
     };
-    Html(form(&known, None).into_string()).into_response()
+    Html(form(&access, &known, None).into_string()).into_response()
 }
 
 fn encode(pairs: &[(&str, &str)]) -> String {
@@ -60,7 +64,7 @@ pub(super) async fn start(
     uri: Uri,
     headers: HeaderMap,
 ) -> Response {
-    let Some(provider) = access.provider.as_ref().filter(|_| is_private(&client)) else {
+    let Some(provider) = access.provider.as_ref().filter(|_| access.accepts_tokens_from(&client)) else {
         return Problem::NotFound.into_response();
     };
     let SignIn { page, secrets } = match provider.begin(callback(&client, &headers)).await {
@@ -132,11 +136,6 @@ fn provider_problem(why: &str) -> Response {
     frame::problem(StatusCode::BAD_GATEWAY, &text)
 }
 
-/// Returns whether a token is safe on its way: encrypted, or within this machine.
-fn is_private(client: &Client) -> bool {
-    client.is_encrypted || client.address.ip().to_canonical().is_loopback()
-}
-
 pub(super) async fn sign_in(
     State(access): State<Arc<Access>>,
     ConnectInfo(client): ConnectInfo<Client>,
@@ -147,12 +146,12 @@ pub(super) async fn sign_in(
     if !forms::is_own(&headers) {
         return forms::foreign();
     }
-    if !is_private(&client) {
+    if !access.accepts_tokens_from(&client) {
         return frame::problem(StatusCode::FORBIDDEN, Denied::PlainText.text());
     }
     let Some(visitor) = forms::field(&body, "token").and_then(|token| access.owner(&token)) else {
         tokio::time::sleep(WRONG_TOKEN_DELAY).await;
-        return (StatusCode::UNAUTHORIZED, Html(form(&html! {}, Some(Denied::WrongToken)).into_string()))
+        return (StatusCode::UNAUTHORIZED, Html(form(&access, &html! {}, Some(Denied::WrongToken)).into_string()))
             .into_response();
     };
     begin_session(&access, &visitor.person, &client, &next_page(&uri))
@@ -199,7 +198,7 @@ fn cookie_text(name: &str, value: &str, lasts: Duration, client: &Client) -> Str
     format!("{name}={value}; Path=/; Max-Age={}; HttpOnly; SameSite=Lax{secure}", lasts.as_secs())
 }
 
-fn form(known: &Markup, problem: Option<Denied>) -> Markup {
+fn form(access: &Access, known: &Markup, problem: Option<Denied>) -> Markup {
     let content = html! {
         main.page.sign-in id="main" {
             svg.mark aria-hidden="true" { use href="#mark" {} }
@@ -210,10 +209,16 @@ fn form(known: &Markup, problem: Option<Denied>) -> Markup {
                 label.field { "Token "
                     input name="token" type="password" autocomplete="current-password" required autofocus;
                 }
-                @if let Some(problem) = problem { p.bad role="alert" { (problem.text()) } }
+                @if let Some(problem) = problem {
+                    p.bad role="alert" { @if access.start_token.is_some() { "This token is not valid." } @else { (problem.text()) } }
+                }
                 button.button.main { "Sign in" }
             }
-            p.soft { "No token? On a machine that runs Tanist, type " code { "tanist people token NAME" } "." }
+            @if access.start_token.is_some() {
+                p.soft { "Open the address that " code { "tanist watch" } " has printed. Each start has a new token. In Docker, " code { "docker logs" } " shows it." }
+            } @else {
+                p.soft { "No token? On a machine that runs Tanist, type " code { "tanist people token NAME" } "." }
+            }
         }
     };
     frame::document(&html! { title { "Sign in | Tanist" } }, &content)

@@ -41,6 +41,8 @@ pub struct SiteOptions {
     pub nodes: BTreeMap<NodeId, String>,
     /// The addresses of the pages for other clusters, by their names.
     pub clusters: BTreeMap<String, String>,
+    /// For `tanist watch`: its arguments that name the cluster.
+    pub watch_arguments: Option<String>,
 }
 
 /// A page, with what its address names.

@@ -31,7 +31,8 @@ fn node(token: &str) -> Router {
         };
         Box::pin(async move { answer })
     });
-    let access = Access { people, local: local.clone(), provider: None, sessions: Sessions::default() };
+    let access =
+        Access { people, local: local.clone(), provider: None, sessions: Sessions::default(), start_token: None };
     routes(Site::new(answer.clone(), local, SiteOptions::default()), answer, access)
 }
 
@@ -154,7 +155,8 @@ async fn endless_answers_end_when_the_token_is_revoked() {
     let local = Visitor { person: Person("somebody".to_owned()), role: UserRole::Excluded };
     let endless = || async { Body::from_stream(futures::stream::pending::<std::io::Result<String>>()) };
     let records = Router::new().route("/api/v1/records", axum::routing::get(endless));
-    let node = secure(records, Access { people, local, provider: None, sessions: Sessions::default() });
+    let node =
+        secure(records, Access { people, local, provider: None, sessions: Sessions::default(), start_token: None });
     let client = Client { address: HERE.parse().unwrap(), is_encrypted: true, person: None };
     let request = get("/api/v1/records").header(AUTHORIZATION, format!("Bearer {token}"));
     let request = request.extension(ConnectInfo(client)).body(Body::empty()).unwrap();

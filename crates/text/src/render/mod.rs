@@ -47,7 +47,7 @@ pub use incident::{
     outage_text, record_texts, response_text, totals,
 };
 pub use overview::{IncidentAnswers, Overview, Urgency, overview};
-pub use probe_errors::probe_error_line;
+pub use probe_errors::{hidden_by_kafka, probe_error_line};
 pub use requests::request_text;
 pub use restart_check::restart_objections;
 pub use review::{no_review, review_lines};

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use tanist_model::ids::ClusterId;
 use tanist_model::observation::{ProbeError, ProbeKind};
-use tanist_model::operator::view::UnavailableProbe;
+use tanist_model::operator::view::{StatusView, UnavailableProbe};
+use tanist_model::snapshot::MissingData;
 
-use super::formatting::{escape, join_and, join_commas};
+use super::formatting::{capitalized, escape, join_and, join_commas};
 
 /// Returns one line for each reason, with the remedy.
 pub(super) fn probe_error_lines(unavailable: &BTreeSet<UnavailableProbe>, cluster: Option<&ClusterId>) -> Vec<String> {
@@ -20,6 +21,28 @@ pub(super) fn probe_error_lines(unavailable: &BTreeSet<UnavailableProbe>, cluste
         format!("{}{brokers} ({}): {remedy}", join_commas(subjects), probe_error_name(why))
     };
     reasons.into_iter().map(line).collect()
+}
+
+/// Says what Kafka does not show to this node's user. `partition_count` is the number of partitions that it sees.
+pub fn hidden_by_kafka(view: &StatusView, partition_count: Option<u32>) -> Vec<String> {
+    let subjects = |why: ProbeError| {
+        let probes = view.unavailable_probes.iter().filter(|failed| failed.error == why);
+        let subjects: BTreeSet<&str> = probes.map(|failed| probe_subject(failed.probe)).collect();
+        (!subjects.is_empty()).then(|| capitalized(&join_commas(subjects)))
+    };
+    let lines = [
+        (partition_count == Some(0))
+            .then(|| "Any topic. Either there is none, or this user lacks Describe on them.".to_owned()),
+        subjects(ProbeError::Denied).map(|subjects| format!("{subjects}. This user lacks Describe on the cluster.")),
+        subjects(ProbeError::Unsupported)
+            .map(|subjects| format!("{subjects}. This cluster does not offer the requests.")),
+        view.missing.contains(&MissingData::MinIsr).then(|| {
+            "The settings of some topics, so it cannot tell whether they have enough replicas in sync for writes with \
+             acks=all. This needs DescribeConfigs on them."
+                .to_owned()
+        }),
+    ];
+    lines.into_iter().flatten().collect()
 }
 
 /// Returns one line that says what a node cannot check, why, and how to fix it.

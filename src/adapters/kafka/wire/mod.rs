@@ -32,7 +32,7 @@ mod versions;
 #[cfg(test)]
 mod decoding_tests;
 #[cfg(test)]
-pub(in crate::adapters::kafka) mod fake_broker;
+pub(crate) mod fake_broker;
 #[cfg(test)]
 mod samples;
 #[cfg(test)]
