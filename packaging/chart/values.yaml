@@ -34,8 +34,10 @@ resources:
   requests: { cpu: 100m, memory: 64Mi }
   limits: { memory: 1Gi }
 
-# The three nodes run in different zones. Pods of the brokers should run on other machines.
+# The three nodes prefer different zones and machines. Pods of the brokers should run on other machines.
 topologyKey: topology.kubernetes.io/zone
+# Whether a node waits if it would share a zone with another one. If your machines have no zone label, no node starts then.
+requireZones: false
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

@@ -36,9 +36,17 @@ spec:
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: {{ .Values.topologyKey }}
-          whenUnsatisfiable: DoNotSchedule
+          whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" .Values.requireZones }}
           labelSelector:
             matchLabels: {{- include "tanist.selector" . | nindent 14 }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "tanist.selector" . | nindent 20 }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
