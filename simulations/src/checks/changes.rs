@@ -20,6 +20,10 @@ use super::{Checks, Scene, Violation};
 /// Tanist can only add the replica again later, and the check of the replicas at the end covers that.
 const CANCELLED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 
+/// The same holds if a broker is cut off from the controllers. It shows old metadata, and forwards a failover when it is
+/// connected again, long after Tanist has stopped waiting.
+const LATE_REQUEST_ENDS_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// What the records say about a change.
 #[derive(Debug)]
 pub(super) struct RequestedChange {
@@ -78,6 +82,11 @@ impl Checks {
         self.reassigned_by_others.insert(partition);
     }
 
+    /// Returns whether another tool has taken a replica from this partition, and Tanist has asked people what they want.
+    pub(crate) fn waits_for_people(&self, scene: Scene<'_>, partition: PartitionId) -> bool {
+        self.reassigned_by_others.contains(&partition) && scene.inbox.active().any(|alert| alert.key == "lost-replicas")
+    }
+
     /// Checks that somebody wanted to remove each replica that Kafka has removed.
     pub(super) fn check_removed_replicas(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         let truth = scene.kafka.truth();
@@ -99,7 +108,8 @@ impl Checks {
         };
         let lost = new.iter().find(|removed| {
             let was_too_quick = removed.cancellable_for.is_some_and(|span| span < CANCELLED_WITHIN);
-            !was_too_quick && !is_wanted(&removed.partition, &removed.broker)
+            let was_unseen = scene.fault_history.had_controller_cut(scene.now, LATE_REQUEST_ENDS_WITHIN);
+            !was_too_quick && !was_unseen && !is_wanted(&removed.partition, &removed.broker)
         });
         lost.map_or(Ok(()), |removed| {
             let (id, broker) = (removed.partition, removed.broker);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::checks::{AFTEREFFECTS_MAX, ExpectedFinding, finding_deadlines};
-use crate::kafka::fault::{Fault, FaultTarget, ImpossibleFault};
+use crate::kafka::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
 use crate::node::Machine;
 use tanist_core::decide::policy::DetectPolicy;
@@ -40,6 +40,9 @@ impl World {
             self.fault_history.last_changes.insert(key, self.now);
             self.fault_history.last_durations.remove(&key);
         }
+        if cuts_off_controllers(fault) {
+            self.fault_history.controller_cuts.0 = self.fault_history.controller_cuts.0.saturating_add(1);
+        }
         if let Some((broker, expected)) = expected {
             self.checks.expect_finding(broker, expected);
         }
@@ -63,6 +66,10 @@ impl World {
             }
             let before = self.fault_history.last_changes.insert(*key, self.now);
             self.fault_history.last_durations.insert(*key, before.map_or(Duration::MAX, |began| self.now.since(began)));
+        }
+        if cuts_off_controllers(fault) {
+            self.fault_history.controller_cuts =
+                (self.fault_history.controller_cuts.0.saturating_sub(1), Some(self.now));
         }
         for broker in keys.into_iter().flatten() {
             self.checks.on_fault_ended(broker, self.now);
@@ -151,6 +158,10 @@ impl World {
         let most = self.machines.values().filter_map(timeout).max().unwrap_or_default();
         most.saturating_sub(DetectPolicy::default().timeout)
     }
+}
+
+fn cuts_off_controllers(fault: &Fault) -> bool {
+    matches!(fault.kind, FaultKind::ControllerCut | FaultKind::ControllerFreeze(_))
 }
 
 #[cfg(test)]

@@ -406,7 +406,7 @@ impl World {
         let truth = self.kafka.truth();
         let wrong = self.initial_orders.iter().find_map(|(id, order)| {
             let replicas = truth.replicas(*id)?;
-            (!self.checks.has_wanted_replicas(*id, order, replicas))
+            (!self.checks.has_wanted_replicas(*id, order, replicas) && !self.checks.waits_for_people(scene, *id))
                 .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
         });
         wrong.and_then(|what| scene.violation("L5", what))
