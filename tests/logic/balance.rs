@@ -52,14 +52,16 @@ fn plans_are_close_to_the_best_possible_ones() {
 
         let fullest =
             fullest_percent(&balance_leaders(&cluster, &BalanceLimits::default()), &[Goal::BytesOut, Goal::Leaders]);
-        let best = solve(&solver, &fairest_leaders(&cluster)).expect("there is always a solution") / 10_000;
+        let best = solve(&solver, &fairest_leaders(&cluster)).expect("there is always a solution").lower_bound / 10_000;
         println!("{name}: the fullest leader has {fullest} % of the mean, at best {best} %");
         assert!(fullest <= best + best / 10, "{name}");
 
         let plan = balance_replicas(&cluster, &BalanceLimits::default());
         let fullest = fullest_percent(&plan, &Goal::ALL);
-        let Some(best) = solve(&solver, &fewest_copies(&cluster)) else {
-            println!("{name}: no plan brings all brokers within 10 % of the mean; this one reaches {fullest} %");
+        // Without a solution, the solver may only have had too little time to prove that there is none.
+        let solved = solve(&solver, &fewest_copies(&cluster)).filter(|solved| solved.has_solution);
+        let Some(Solved { lower_bound: best, .. }) = solved else {
+            println!("{name}: no known plan brings all brokers within 10 % of the mean; this one reaches {fullest} %");
             continue;
         };
         let copied = plan.copied_bytes() >> 20;
@@ -175,8 +177,14 @@ fn fewest_copies(cluster: &BalanceInput) -> String {
     equations.minimise(&copied)
 }
 
-/// Returns the lower bound that the solver proves. `None` if there is no solution.
-fn solve(solver: &Path, equations: &str) -> Option<u64> {
+struct Solved {
+    /// No solution is better than this.
+    lower_bound: u64,
+    has_solution: bool,
+}
+
+/// Returns `None` if the solver proves that there is no solution.
+fn solve(solver: &Path, equations: &str) -> Option<Solved> {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("equations.lp");
     std::fs::write(&file, equations).unwrap();
@@ -196,7 +204,10 @@ fn solve(solver: &Path, equations: &str) -> Option<u64> {
     let digits = |number: &str| number.split('.').next().and_then(|whole| whole.parse().ok());
     match value("Status").as_str() {
         "Infeasible" => None,
-        "Optimal" | "Time limit reached" => Some(digits(&bound).unwrap_or_else(|| panic!("{bound} is no number"))),
+        "Optimal" | "Time limit reached" => Some(Solved {
+            lower_bound: digits(&bound).unwrap_or_else(|| panic!("{bound} is no number")),
+            has_solution: value("Primal bound") != "inf",
+        }),
         other => panic!("HiGHS says {other}"),
     }
 }
