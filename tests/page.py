@@ -48,11 +48,12 @@ def open_page(browser: Browser, address: str, width: int = 1440, scheme: str = "
 def watch_a_failover(browser: Browser) -> None:
     """The first broker dies two seconds after somebody has opened the page."""
     page = open_page(browser, DEMO)
-    expect(page.locator("h1")).to_have_text(re.compile("b2 died. Writes were back after"), timeout=20_000)
+    expect(page.locator("h1")).to_have_text(re.compile("b2 died, and writes were back after"), timeout=20_000)
     expect(page.locator("#alone .stopped").first).to_be_visible()
+    # It starts again by itself, and the measurement stays.
+    expect(page.locator("h1")).to_have_text(re.compile("Writes stopped for .* with Tanist, and for"), timeout=20_000)
+    expect(page.get_by_role("button", name="Kill b2")).to_be_visible()
     # After the end of the last change, the page must not seem dead.
-    page.get_by_role("button", name="Start b2").click()
-    expect(page.locator("h1")).to_have_text("b2 is back.")
     page.wait_for_timeout(7_000)
     expect(page.locator("#notice")).to_be_hidden()
     page.get_by_role("link", name="Open the incident").click()

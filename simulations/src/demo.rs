@@ -1,5 +1,6 @@
 //! `tanist demo` without clock, terminal and browser: the caller advances the time and passes on what a person does.
 
+mod example;
 mod race;
 mod view;
 
@@ -19,6 +20,7 @@ use super::kafka::fault::{Fault, FaultTarget};
 use super::kafka::protocol::Acks;
 use super::net::Cut;
 use super::scenario::{Command, CommandParser, NodeAction, Player, ScenarioError, WorldSettings};
+use example::Example;
 pub use race::{Race, WritePause};
 pub use view::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState};
 
@@ -46,7 +48,8 @@ pub struct Demo {
     alone: Player,
     race: Option<Race>,
     race_began_wall_ms: u64,
-    /// How long writes stopped, by the name of the fault.
+    example: Option<Example>,
+    /// The last finished measurement, by the name of the fault.
     results: BTreeMap<&'static str, [WritePause; 2]>,
     /// The Tanist nodes that are cut off from the others.
     isolated: BTreeSet<NodeId>,
@@ -67,14 +70,24 @@ pub enum DemoReply {
     Quit,
 }
 
+impl DemoReply {
+    fn into_lines(self) -> Vec<String> {
+        match self {
+            Self::Lines(lines) => lines,
+            Self::Invalid(why) => vec![why],
+            Self::Quit => Vec::new(),
+        }
+    }
+}
+
 impl Demo {
-    /// Starts a cluster with four brokers and six partitions. Short waits let people watch the failback. Wall clocks show
-    /// `wall_ms` at the start.
-    pub fn new(seed: u64, wall_ms: u64) -> Self {
+    /// Starts a cluster with four brokers. Short waits let people watch the failback. Wall clocks show `wall_ms` at the
+    /// start.
+    pub fn new(seed: u64, wall_ms: u64, partitions: u32) -> Self {
         let setting = WorldSettings {
             seed,
             brokers: 4,
-            partitions: 6,
+            partitions,
             failback_after: Duration::from_secs(20),
             cool_down: Duration::from_secs(10),
             writes: 20,
@@ -93,6 +106,7 @@ impl Demo {
             alone: start(WorldSettings { mode: Mode::Observe, ..setting.clone() }),
             race: None,
             race_began_wall_ms: 0,
+            example: None,
             results: BTreeMap::new(),
             isolated: BTreeSet::new(),
             interpreter: CommandParser::for_world(&setting),
@@ -106,11 +120,12 @@ impl Demo {
     pub fn advance(&mut self, span: Duration) -> Vec<String> {
         // Only the first cluster is described in the terminal.
         let _ = self.alone.advance(span);
-        let lines = self.player.advance(span);
+        let mut lines = self.player.advance(span);
         if let (Some(race), Some(with), Some(alone)) = (&mut self.race, self.player.world(), self.alone.world()) {
             race.measure([with, alone]);
-            self.results.insert(race.kind.into(), race.pauses);
+            race.record(&mut self.results);
         }
+        lines.extend(self.continue_example());
         lines
     }
 
@@ -195,6 +210,9 @@ impl Demo {
             }
         };
         if let Command::Inflict(fault) = &command {
+            if let Some(reply) = self.postpone(line) {
+                return reply;
+            }
             if self.active_faults.contains(fault) {
                 return DemoReply::Invalid("this fault is already there".to_owned());
             }
@@ -228,7 +246,7 @@ impl Demo {
         });
         let began = self.time_of(self.node_to_ask()).wall_ms;
         if let (Some(broker), Some(with), Some(alone)) = (broker, self.player.world_mut(), self.alone.world_mut()) {
-            self.race = Some(Race::begin(fault, broker, [with, alone]));
+            self.race = Some(Race::begin(fault, broker, !self.active_faults.is_empty(), [with, alone]));
             self.race_began_wall_ms = began;
         }
     }
@@ -324,7 +342,7 @@ mod tests {
 
     #[test]
     fn killed_broker_gets_its_partitions_back() {
-        let mut demo = Demo::new(1, 0);
+        let mut demo = Demo::new(1, 0, 6);
         demo.advance(Duration::from_secs(30));
         assert!(lines(demo.execute("kill b1")).contains("begins: kill b1"));
         let told = demo.advance(Duration::from_secs(5)).join("\n");
@@ -338,7 +356,7 @@ mod tests {
 
     #[test]
     fn invalid_command_is_explained() {
-        let mut demo = Demo::new(1, 0);
+        let mut demo = Demo::new(1, 0, 6);
         demo.advance(Duration::from_secs(5));
         for (line, why) in [
             ("kill b9", "b1 to b4"),
@@ -357,7 +375,7 @@ mod tests {
 
     #[test]
     fn pause_stops_automatic_changes() {
-        let mut demo = Demo::new(1, 0);
+        let mut demo = Demo::new(1, 0, 6);
         demo.advance(Duration::from_secs(10));
         assert!(lines(demo.execute("pause")).contains("paused"));
         assert!(lines(demo.execute("status")).contains("Tanist is paused"));

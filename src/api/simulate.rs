@@ -19,6 +19,9 @@ pub struct DemoArguments {
     /// Speed of the simulation as a multiple of real time
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub speed: u32,
+    /// Simulate this many partitions
+    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(4..=2000))]
+    pub partitions: u32,
 }
 
 /// The options of `tanist simulate`.

@@ -30,8 +30,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(10);
 const WARM_UP: Duration = Duration::from_secs(12);
 
 /// After somebody has opened the page, the first broker dies, so that they see what Tanist does before they touch anything.
-const FIRST_FAULT_AFTER: Duration = Duration::from_secs(2);
-const FIRST_FAULT: &str = "kill b2";
+const EXAMPLE_AFTER: Duration = Duration::from_secs(2);
 
 /// How often the page gets the state of the simulation.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
@@ -46,9 +45,12 @@ pub(super) async fn run_demo(
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
     let start_wall_ms = clock::wall_ms().saturating_sub(u64::try_from(WARM_UP.as_millis()).unwrap_or_default());
-    let mut demo = Demo::new(show.seed, start_wall_ms);
+    let mut demo = Demo::new(show.seed, start_wall_ms, show.partitions);
     let mut page = DemoOutput { output, to };
-    page.write_line("A simulated Kafka cluster with 4 brokers, 6 partitions, busy clients and 3 Tanist nodes:")?;
+    page.write_line(&format!(
+        "A simulated Kafka cluster with 4 brokers, {} partitions, busy clients and 3 Tanist nodes:",
+        show.partitions
+    ))?;
     demo.advance(WARM_UP);
     let mut nodes = SimulatedNodes::start(&demo).await?;
     let mut browser = Browser::serve(&demo, &nodes).await?;
@@ -70,7 +72,7 @@ pub(super) async fn run_demo(
                 if has_input || terminal::is_stdin() { Some(line) } else { None }
             }
             () = &mut stop => break,
-            _ = ticks.tick() => browser.next_command().map(Some),
+            _ = ticks.tick() => browser.commands.try_recv().ok().map(Some),
         };
         let now = clock::now();
         let passed = now.saturating_duration_since(seen).saturating_mul(show.speed);
@@ -85,6 +87,9 @@ pub(super) async fn run_demo(
                 DemoReply::Invalid(why) => page.write_line(&why)?,
                 DemoReply::Quit => break,
             },
+        }
+        if browser.is_example_due() {
+            page.write_lines(&demo.begin_example())?;
         }
         browser.show(&demo);
         if demo.violation().is_some() {
@@ -112,8 +117,7 @@ struct Browser {
     commands: Receiver<String>,
     /// Whether somebody has opened the page.
     opened: watch::Receiver<bool>,
-    first_fault_at: Option<Instant>,
-    has_first_fault: bool,
+    example_at: Option<Instant>,
 }
 
 impl Browser {
@@ -127,28 +131,13 @@ impl Browser {
         let no_monitoring = |_| async { Err(PageUnavailable("The nodes have their own pages.".to_owned())) };
         // The server runs until the process ends.
         tokio::spawn(http.serve(no_monitoring, router(page, access(People::from(BTreeMap::new())))));
-        Ok(Self {
-            address,
-            view,
-            shown_at: clock::now(),
-            commands,
-            opened,
-            first_fault_at: None,
-            has_first_fault: false,
-        })
+        Ok(Self { address, view, shown_at: clock::now(), commands, opened, example_at: None })
     }
 
-    /// Returns the next command of a visitor, if there is one. The first one comes by itself.
-    fn next_command(&mut self) -> Option<String> {
+    /// Returns whether the page has been open for long enough to show the first failure.
+    fn is_example_due(&mut self) -> bool {
         let now = clock::now();
-        if self.first_fault_at.is_none() && *self.opened.borrow() {
-            self.first_fault_at = Some(now + FIRST_FAULT_AFTER);
-        }
-        let clicked = self.commands.try_recv().ok();
-        let is_due = !self.has_first_fault && self.first_fault_at.is_some_and(|at| at <= now);
-        let next = clicked.or_else(|| is_due.then(|| FIRST_FAULT.to_owned()));
-        self.has_first_fault |= next.is_some();
-        next
+        *self.opened.borrow() && *self.example_at.get_or_insert(now + EXAMPLE_AFTER) <= now
     }
 
     fn show(&mut self, demo: &Demo) {

@@ -24,6 +24,8 @@ pub struct Race {
     pub kind: FaultKind,
     pub broker: BrokerId,
     pub is_repaired: bool,
+    /// Whether other faults were there already. The times then say little about this one.
+    has_other_faults: bool,
     /// With Tanist, and with Kafka alone.
     pub pauses: [WritePause; 2],
     /// The leaders before the fault.
@@ -32,12 +34,25 @@ pub struct Race {
 
 impl Race {
     /// Begins to measure.
-    pub(super) fn begin(fault: &Fault, broker: BrokerId, worlds: [&mut World; 2]) -> Self {
+    pub(super) fn begin(fault: &Fault, broker: BrokerId, has_other_faults: bool, worlds: [&mut World; 2]) -> Self {
         let [with, _] = &worlds;
         let truth = with.kafka().truth();
         let leaders = truth.partitions().map(|id| (id, truth.leader(id))).collect();
         worlds.into_iter().for_each(World::measure_outages);
-        Self { kind: fault.kind, broker, is_repaired: false, pauses: [WritePause::None; 2], leaders }
+        Self { kind: fault.kind, broker, is_repaired: false, has_other_faults, pauses: [WritePause::None; 2], leaders }
+    }
+
+    /// Returns whether both clusters accept writes again without a repair.
+    pub(super) fn is_finished(&self) -> bool {
+        matches!(self.pauses, [WritePause::None | WritePause::Over(_), WritePause::Over(_)])
+    }
+
+    /// Stores the times of a single fault. Those that a repair has cut short replace no others.
+    pub(super) fn record(&self, results: &mut BTreeMap<&'static str, [WritePause; 2]>) {
+        let name: &'static str = self.kind.into();
+        if !self.has_other_faults && (self.is_finished() || self.is_repaired && !results.contains_key(name)) {
+            results.insert(name, self.pauses);
+        }
     }
 
     pub(super) fn measure(&mut self, worlds: [&World; 2]) {

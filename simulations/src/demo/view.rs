@@ -16,12 +16,14 @@ use tanist_text::render::{IncidentStory, incident_story};
 #[derive(Debug, Clone)]
 pub struct DemoView {
     pub race: Option<Race>,
+    /// The broker that must be in sync again before the fault of a visitor begins.
+    pub awaited_broker: Option<BrokerId>,
     /// With Tanist, and with Kafka alone.
     pub clusters: [DemoCluster; 2],
     pub nodes: Vec<(NodeId, NodeState)>,
     /// What Tanist has recorded about the last fault.
     pub story: Option<Box<IncidentStory>>,
-    /// How long writes stopped, by the name of the fault.
+    /// The last finished measurement, by the name of the fault.
     pub results: BTreeMap<&'static str, [WritePause; 2]>,
 }
 
@@ -63,6 +65,7 @@ impl Demo {
         let clusters = [&self.player, &self.alone].map(|player| self.cluster(player.world()));
         DemoView {
             race: self.race.clone(),
+            awaited_broker: self.awaited_broker(),
             clusters,
             nodes: NODES.map(|id| (id, self.node_state(id))).to_vec(),
             story: self.story().map(Box::new),

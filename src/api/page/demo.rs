@@ -21,11 +21,15 @@ use tanist_model::ids::NodeId;
 use tanist_model::operator::incident::IncidentResponse;
 use tanist_sim::demo::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, WritePause};
 use tanist_text::render;
+use tanist_text::render::formatting::join_and;
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Visitors see what happens for so long.
 const SCALE: Scale = Scale { step: Duration::from_secs(2) };
+
+/// The card of a broker shows at most this many partitions.
+const TILES_MAX: usize = 6;
 
 /// A fault that visitors can cause.
 struct FaultText {
@@ -198,16 +202,31 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
         let more = "Tanist gives its partitions to the other brokers. Kafka alone first waits for 9 s.";
         return (Sign::Waiting, "Break a Kafka broker, and compare.".to_owned(), more.to_owned());
     };
+    if let Some(broker) = view.awaited_broker {
+        let more = "Your fault follows in a few seconds, when its replicas are in sync.";
+        return (Sign::Waiting, format!("{broker} starts again first."), more.to_owned());
+    }
     let (broker, [with, alone]) = (race.broker, race.pauses);
+    let [cluster, _] = &view.clusters;
+    let broken: Vec<_> = cluster.brokers.iter().filter(|one| one.fault.is_some()).map(|one| one.id).collect();
+    if 1 < broken.len() && 0 < cluster.refusing {
+        let more =
+            "Kafka needs two replicas in sync for each write, so a failover cannot always help: repair a broker.";
+        return (Sign::Bad, format!("{} are broken at once.", join_and(broken)), more.to_owned());
+    }
     let happened = happened(race);
     if race.is_repaired {
-        let leads = view.clusters.first().and_then(|with| with.brokers.iter().find(|listed| listed.id == broker));
-        let more = if leads.is_some_and(|broker| !broker.leads.is_empty()) {
-            "It leads partitions again.".to_owned()
-        } else {
-            "Tanist returns its partitions when it has been healthy for 20 s.".to_owned()
+        let leads = cluster.brokers.iter().any(|one| one.id == broker && !one.leads.is_empty());
+        let next =
+            if leads { "leads partitions again" } else { "gets its partitions when it has been healthy for 20 s" };
+        return match (with, alone) {
+            (WritePause::Over(with), WritePause::Over(alone)) => (
+                Sign::Good,
+                format!("Writes stopped for {} with Tanist, and for {} without.", short(with), short(alone)),
+                format!("{broker} is back, and {next}."),
+            ),
+            _ => (Sign::Good, format!("{broker} is back."), format!("It {next}.")),
         };
-        return (Sign::Good, format!("{broker} is back."), more);
     }
     let kafka = match alone {
         WritePause::None => String::new(),
@@ -215,7 +234,7 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
         WritePause::Over(time) | WritePause::UntilRepaired(time) => format!("Kafka alone needed {}.", short(time)),
     };
     match with {
-        WritePause::None => (Sign::Good, format!("{happened} Writes go on."), kafka),
+        WritePause::None => (Sign::Good, format!("{happened}, but writes go on."), kafka),
         WritePause::Over(time) | WritePause::UntilRepaired(time) => {
             let response = view.story.as_ref().map(|story| &story.report.response);
             let who = match response {
@@ -226,20 +245,20 @@ fn verdict(view: &DemoView) -> (Sign, String, String) {
                 Some(_) => "Kafka itself did that: Tanist did not act.".to_owned(),
             };
             let more = format!("{who} {kafka}");
-            (Sign::Good, format!("{happened} Writes were back after {}.", short(time)), more)
+            (Sign::Good, format!("{happened}, and writes were back after {}.", short(time)), more)
         }
-        WritePause::Ongoing(_) => (Sign::Bad, format!("{happened} Some partitions refuse writes."), kafka),
+        WritePause::Ongoing(_) => (Sign::Bad, format!("{happened}, and some partitions refuse writes."), kafka),
     }
 }
 
 fn happened(race: &Race) -> String {
     let broker = race.broker;
     match <&str>::from(race.kind) {
-        "kill" => format!("{broker} died."),
-        "stop" => format!("{broker} hangs."),
-        "client-cut" => format!("Clients cannot connect to {broker}."),
-        "disk-stall" => format!("The disk of {broker} hangs."),
-        other => format!("{broker} has a fault ({other})."),
+        "kill" => format!("{broker} died"),
+        "stop" => format!("{broker} hangs"),
+        "client-cut" => format!("Clients cannot connect to {broker}"),
+        "disk-stall" => format!("The disk of {broker} hangs"),
+        other => format!("{broker} has a fault ({other})"),
     }
 }
 
@@ -278,7 +297,7 @@ fn cluster(id: &str, name: &str, cluster: &DemoCluster, pause: WritePause, race:
     let note = match (pause, race) {
         (WritePause::Ongoing(_), Some(race)) => format!("still waiting for {}", race.broker),
         (WritePause::Over(_), _) => "writes are back".to_owned(),
-        (WritePause::UntilRepaired(_), _) => "until you repaired it".to_owned(),
+        (WritePause::UntilRepaired(_), _) => "until the repair".to_owned(),
         _ => String::new(),
     };
     let head = format!("{id}-head");
@@ -324,7 +343,7 @@ fn broker(one: &DemoBroker, cluster: &DemoCluster) -> Markup {
                 }
             }
             @if one.fault.is_some() && one.leads.is_empty() { p.soft { (new_leaders_text(cluster)) } }
-            p.tiles { @for (number, state) in &one.leads {
+            p.tiles { @for (number, state) in one.leads.iter().take(TILES_MAX) {
                 @match state {
                     PartitionState::Serves => b.tile { "p" (number) },
                     PartitionState::ServesElsewhere => b.tile.did { "p" (number) span.visually-hidden { " moved" } },
@@ -334,6 +353,7 @@ fn broker(one: &DemoBroker, cluster: &DemoCluster) -> Markup {
                 }
                 " "
             } }
+            @if TILES_MAX < one.leads.len() { p.soft { "and " (one.leads.len() - TILES_MAX) " more" } }
         }
     }
 }
@@ -409,7 +429,9 @@ fn nodes(view: &DemoView) -> Markup {
 
 /// What visitors have measured so far.
 fn results(view: &DemoView) -> Markup {
-    let measured = |name: &str, place: usize| match view.results.get(name).and_then(|pauses| pauses.get(place)) {
+    let running = |name: &str| view.race.as_ref().filter(|race| !race.is_repaired && <&str>::from(race.kind) == name);
+    let times = |name: &str| view.results.get(name).or_else(|| Some(&running(name)?.pauses));
+    let measured = |name: &str, place: usize| match times(name).and_then(|pauses| pauses.get(place)) {
         None => html! { span.soft { "try it" } },
         Some(WritePause::None) => html! { "not at all" },
         Some(WritePause::Ongoing(_)) => html! { "still waiting" },
@@ -418,12 +440,12 @@ fn results(view: &DemoView) -> Markup {
         Some(WritePause::UntilRepaired(time)) if matches!(name, "kill" | "stop") => {
             html! { "more than " (short(*time)) }
         }
-        Some(WritePause::UntilRepaired(_)) => html! { "until you repaired it" },
+        Some(WritePause::UntilRepaired(_)) => html! { "until the repair" },
     };
     html! {
         section.part id="results" {
             (parts::heading("How long writes stop",
-                "Measured while you watch. A write counts if all in-sync replicas have it."))
+                "The last measurement with one fault at a time. A write counts if all in-sync replicas have it."))
             table.table {
                 thead { tr {
                     th scope="col" { "Fault" }
