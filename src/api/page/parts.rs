@@ -7,6 +7,7 @@ use tanist_model::ids::BrokerId;
 use tanist_model::observation::Reachability;
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody};
 use tanist_model::plan::PlanDigest;
+use tanist_text::render::formatting;
 
 /// The sign beside the first sentence of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +46,18 @@ pub(super) fn verdict_with(sign: Sign, headline: &str, more: &Markup, actions: &
             @if !actions.0.is_empty() { div.actions { (actions) } }
         }
     }
+}
+
+/// Splits a text into a headline and the rest, at the first full stop, colon or semicolon.
+pub(super) fn first_sentence(text: &str) -> (String, String) {
+    let ends = [". ", ": ", "; ", "\n"].into_iter().filter_map(|end| text.split_once(end));
+    let (first, more) = ends.min_by_key(|(first, _)| first.len()).unwrap_or((text, ""));
+    (full_sentence(first), full_sentence(more))
+}
+
+/// Turns a text of the command line into a sentence.
+pub(super) fn full_sentence(text: &str) -> String {
+    formatting::full_sentence(text.trim().trim_end_matches('.'))
 }
 
 /// The heading of a section, with a sentence beside it.

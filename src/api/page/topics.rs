@@ -14,16 +14,19 @@ pub(super) async fn page(site: &Site) -> Result<Page, Problem> {
         OperatorResponse::Capacity(view) => view,
         other => return Err(Problem::Unanswered(Box::new(other))),
     };
-    let headline = if view.disks.is_empty() {
+    let (headline, more) = if view.disks.is_empty() {
         let count = view.topics.len().saturating_add(usize::try_from(view.more_topics).unwrap_or_default());
-        format!("The cluster has {}.", render::count_text(count, "topic"))
+        (format!("The cluster has {}.", render::count_text(count, "topic")), String::new())
     } else {
-        render::capacity_headline(&view)
+        parts::first_sentence(&render::capacity_headline(&view))
     };
-    let is_full_soon = view.disks.iter().any(|disk| disk.full_after.is_some());
-    let sign = if is_full_soon { Sign::Warning } else { Sign::Good };
+    let sign = match view.disks.first().map(|first| first.forecast) {
+        Some(None) => Sign::Waiting,
+        Some(Some(forecast)) if forecast.full_after.is_some() => Sign::Warning,
+        _ => Sign::Good,
+    };
     let parts = vec![
-        parts::verdict(sign, &headline, ""),
+        parts::verdict(sign, &headline, &more),
         html! { section.part id="topics" { (topics(&view)) } },
         disks(&view.disks),
     ];
@@ -69,17 +72,17 @@ pub(super) fn disks(disks: &[DiskView]) -> Markup {
         table.table {
             thead { tr {
                 th scope="col" { "Broker" } th scope="col" { "Used" }
-                th.num scope="col" { "Free" } th.num scope="col" { "Full after" }
+                th.num scope="col" { "Free" } th.num scope="col" { "Full in" }
             } }
             tbody { @for disk in disks {
-                @let used = 100 - disk.free_bytes.saturating_mul(100) / disk.total_bytes.max(1);
+                @let used = disk.used_percent();
                 tr {
                     th scope="row" { (broker_link(disk.broker)) }
                     td { svg.bar.thick role="img" aria-label={ (used) " % used" } {
                         rect.all width="100%" height="100%" {} rect.used width={ (used) "%" } height="100%" {}
                     } }
                     td.num { (render::bytes(disk.free_bytes)) " of " (render::bytes(disk.total_bytes)) }
-                    td.num { @match disk.full_after { Some(time) => (render::duration(time)), None => "never" } }
+                    td.num { (render::full_in(disk)) }
                 }
             } }
         }

@@ -56,6 +56,8 @@ const NEW_TOPIC_REPLICAS: u64 = 3;
 const NEW_TOPIC_KEPT_S: u64 = 7 * 86_400;
 
 /// Forecasts each disk if this traffic arrives, and if Kafka keeps topics as `retention` says.
+///
+/// During the first day of a node, this is only a guess: see [`super::readings::DailyTraffic::known_in`].
 pub fn disk_outlooks(
     readings: &Readings,
     traffic: Traffic,
@@ -74,7 +76,8 @@ pub fn disk_outlooks(
         let mut growths: Vec<Vec<Growth>> = vec![vec![new_topic]; disks.volumes().len()];
         for (id, bytes) in dirs.replica_sizes().iter() {
             let now = settings(&id.topic);
-            let bytes_per_s = dirs.arriving_bytes_per_s(id, now.time).saturating_mul(traffic.times.into());
+            let bytes_per_s = readings.daily_traffic.arriving_bytes_per_s(id, *bytes, now.time);
+            let bytes_per_s = bytes_per_s.saturating_mul(traffic.times.into());
             let final_bytes = retention(&id.topic, now).final_bytes(bytes_per_s);
             let left = final_bytes.map(|then| then.saturating_sub(*bytes));
             if let Some(growths) = disks.volume_of(dirs.dir_of(id)).and_then(|volume| growths.get_mut(volume)) {

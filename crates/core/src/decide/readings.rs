@@ -1,5 +1,6 @@
 //! The newest readings of the whole cluster that one node has.
 
+mod daily_traffic;
 mod disks;
 mod log_dirs;
 mod log_ends;
@@ -13,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
 pub use self::log_dirs::BrokerLogDirs;
 pub use self::log_ends::BrokerLogEnds;
@@ -53,6 +55,7 @@ pub struct Readings {
     pub lost_records: BTreeMap<PartitionId, LostRecords>,
     /// Shared, so that copying the readings costs little.
     pub log_dirs: BTreeMap<BrokerId, Arc<BrokerLogDirs>>,
+    pub daily_traffic: Arc<DailyTraffic>,
     /// With the time of the request.
     pub reassigning: Option<(Timestamp, BTreeMap<PartitionId, OngoingReassignment>)>,
     /// With the time of the request that named the controller.
@@ -281,6 +284,9 @@ impl Readings {
         // Calculated here because log directories are read only every 30 s, but snapshots are taken all the time.
         let growth = self.topology().and_then(|topology| fresh.led_growth_bytes_per_s(reading.broker, topology));
         self.disk_usage.insert(reading.broker, (fresh.total_replica_bytes(), growth));
+        if let Some(current) = &self.topology {
+            Arc::make_mut(&mut self.daily_traffic).note(reading.broker, reading.sent_at, &fresh, &current.topology);
+        }
         self.log_dirs.insert(reading.broker, Arc::new(fresh));
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::Monitor;
 use crate::decide::disk_growth::{DiskOutlook, Retention, disk_outlooks};
 use tanist_model::ids::{PartitionId, TopicId};
-use tanist_model::operator::capacity::{CapacityView, DiskView, TopicSize, Traffic};
+use tanist_model::operator::capacity::{CapacityView, DiskFilling, DiskView, TopicSize, Traffic};
 use tanist_model::topic_setting::RETENTION_MS;
 use tanist_model::topology::Topic;
 
@@ -18,11 +18,23 @@ impl Monitor {
     pub fn capacity(&self, traffic: Traffic) -> Option<CapacityView> {
         let readings = &self.readings;
         let topology = readings.topology()?;
-        let mut disks: Vec<DiskView> = disk_outlooks(readings, traffic, |_, own| own).iter().map(disk_view).collect();
-        disks.sort_by_key(|disk| {
-            let percent = disk.percent_then.unwrap_or(u16::MAX);
-            (disk.full_after.is_none(), disk.full_after, Reverse(percent), disk.broker)
-        });
+        let known_in = readings.daily_traffic.known_in();
+        let mut outlooks = disk_outlooks(readings, traffic, |_, own| own);
+        if known_in.is_some() {
+            outlooks.sort_by_key(|disk| (Reverse(disk.volume.percent()), disk.broker));
+        } else {
+            outlooks.sort_by_key(|disk| {
+                let percent = disk.percent_then.unwrap_or(u16::MAX);
+                (disk.full_after.is_none(), disk.full_after, Reverse(percent), disk.broker)
+            });
+        }
+        let view = |&DiskOutlook { broker, volume, percent_then, full_after }: &DiskOutlook| DiskView {
+            broker,
+            total_bytes: volume.total,
+            free_bytes: volume.free(),
+            forecast: known_in.is_none().then_some(DiskFilling { percent_then, full_after }),
+        };
+        let disks = outlooks.iter().map(view).collect();
         let mut sizes: BTreeMap<TopicId, (u64, u64)> = BTreeMap::new();
         for (broker, dirs) in &readings.log_dirs {
             let leads = |id: &PartitionId| {
@@ -39,8 +51,7 @@ impl Monitor {
         topics.sort_by_key(|topic| (Reverse(topic.bytes), Reverse(topic.bytes_in_per_s), topic.name.clone()));
         let more_topics = u32::try_from(topics.len().saturating_sub(TOPICS_MAX)).unwrap_or(u32::MAX);
         topics.truncate(TOPICS_MAX);
-        let is_traffic_known = readings.log_dirs.values().all(|dirs| dirs.knows_rates());
-        Some(CapacityView { traffic, is_traffic_known, disks, topics, more_topics })
+        Some(CapacityView { traffic, known_in, disks, topics, more_topics })
     }
 
     fn topic_size(&self, id: TopicId, topic: &Topic, size: Option<(u64, u64)>) -> TopicSize {
@@ -60,15 +71,5 @@ impl Monitor {
             retention: retention.time,
             settings,
         }
-    }
-}
-
-fn disk_view(outlook: &DiskOutlook) -> DiskView {
-    DiskView {
-        broker: outlook.broker,
-        total_bytes: outlook.volume.total,
-        free_bytes: outlook.volume.free(),
-        percent_then: outlook.percent_then,
-        full_after: outlook.full_after,
     }
 }

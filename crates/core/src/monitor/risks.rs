@@ -240,25 +240,20 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
     let is_listed = |broker: BrokerId, risks: &[Risk]| {
         risks.iter().any(|risk| matches!(risk, Risk::VolumeFull { broker: full, .. } if *full == broker))
     };
-    // A broker that copies what it has missed grows fast, but only for a while.
-    let out_of_sync = topology
-        .partitions
-        .values()
-        .flat_map(|partition| partition.replicas.iter().copied().filter(|broker| !partition.isr.contains(broker)));
-    let catching_up: BTreeSet<BrokerId> = out_of_sync.collect();
+    if readings.daily_traffic.known_in().is_some() {
+        return risks;
+    }
     for outlook in disk_outlooks(readings, Traffic::PRESENT, |_, own| own) {
         let (broker, volume) = (outlook.broker, outlook.volume);
         if let Some(within) = outlook.full_after.filter(|after| *after < FILLS_WITHIN)
             && !is_listed(broker, &risks)
-            && !catching_up.contains(&broker)
             && !readings.topic_settings.is_empty()
         {
             let free_bytes = volume.free();
             let mut growths: BTreeMap<_, u64> = BTreeMap::new();
-            for (id, bytes_per_s) in readings.log_dirs.get(&broker).map(|dirs| dirs.rates()).unwrap_or_default().iter()
-            {
+            for (id, _) in readings.log_dirs.get(&broker).map(|dirs| dirs.replica_sizes()).unwrap_or_default().iter() {
                 let growth = growths.entry(id.topic).or_default();
-                *growth = growth.saturating_add(*bytes_per_s);
+                *growth = growth.saturating_add(readings.daily_traffic.bytes_per_s(id));
             }
             let fastest = growths.into_iter().max_by_key(|(_, growth)| *growth);
             let fastest = fastest.and_then(|(id, growth)| Some((topology.topics.get(&id)?.name.clone(), growth)));

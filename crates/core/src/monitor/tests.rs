@@ -12,6 +12,7 @@ use tanist_model::ids::{BrokerId, ControllerId, LeaderEpoch, Offset};
 use tanist_model::login::CertificateExpiry;
 use tanist_model::observation::{Fact, LogDirState, LogEnd, Observation, ProbeError, ProbeKind, QuorumReading};
 use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::risk::{FailureTarget, Risk, RisksView};
 use tanist_model::operator::view::StatusView;
 use tanist_model::time::Timestamp;
@@ -207,6 +208,32 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
                 node's user the missing rights
         "#]],
     );
+}
+
+#[test]
+fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
+    const TOTAL: u64 = 500_000_000_000;
+    let mut monitor = monitor_at(START, &format!("{THREE_RACKS}p0 led b1 of 1,2 isr 1,2 min 1\n"));
+    let effective = Arc::new([(topic(1), BTreeMap::new())].into());
+    note(&mut monitor, START, Fact::TopicSettings { effective, own: Arc::default() });
+    let id = *monitor.readings.topology().unwrap().partitions.keys().next().unwrap();
+    // Producers send 1 MB/s. The disk of b2 hangs for most of the day, and b2 then copies everything within a minute.
+    let mut measure = |minutes: std::ops::RangeInclusive<u32>| {
+        let mut at = START;
+        for minute in minutes {
+            at = START.plus(MINUTE * minute);
+            let bytes = u64::from(minute) * 60_000_000;
+            for (broker, bytes) in [(1, bytes), (2, if minute < 1440 { 0 } else { bytes })] {
+                let dirs = vec![log_dir("/data", Some((TOTAL, TOTAL - bytes)))];
+                note(&mut monitor, at, Fact::LogDirs(log_dirs_reading(broker, at, dirs, [(id, bytes)].into())));
+            }
+        }
+        let fills = risks(&monitor, at, 1).risks.iter().filter(|risk| matches!(risk, Risk::VolumeFills { .. })).count();
+        let view = Box::new(monitor.capacity(Traffic::PRESENT).unwrap());
+        format!("{fills} risks\n{}", answer(&OperatorResponse::Capacity(view), Style::plain(110)))
+    };
+    expect![[r#""#]].assert_eq(&measure(0..=1380));
+    expect![[r#""#]].assert_eq(&measure(1381..=1440));
 }
 
 #[test]

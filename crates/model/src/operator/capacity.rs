@@ -28,9 +28,10 @@ impl Traffic {
 pub struct CapacityView {
     #[serde(flatten)]
     pub traffic: Traffic,
-    /// The traffic is known only after the sizes of all replicas have been read twice.
-    pub is_traffic_known: bool,
-    /// The disk that fills up first comes first.
+    /// A forecast needs the traffic of a whole day. This is the time that the node must still measure, if any.
+    #[serde(with = "OptionalMillis", rename = "known_in_ms")]
+    pub known_in: Option<Duration>,
+    /// The disk that fills up first comes first. Without a forecast, the fullest one does.
     pub disks: Vec<DiskView>,
     /// The largest topic comes first.
     pub topics: Vec<TopicSize>,
@@ -42,6 +43,19 @@ pub struct DiskView {
     pub broker: BrokerId,
     pub total_bytes: u64,
     pub free_bytes: u64,
+    /// `None` if it is not known yet.
+    pub forecast: Option<DiskFilling>,
+}
+
+impl DiskView {
+    pub fn used_percent(&self) -> u64 {
+        self.total_bytes.saturating_sub(self.free_bytes).saturating_mul(100) / self.total_bytes.max(1)
+    }
+}
+
+/// What becomes of a disk at the mean traffic of the last one or two days.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DiskFilling {
     /// The used share when Kafka deletes as much as arrives. `None` if something grows forever.
     pub percent_then: Option<u16>,
     /// `None` if the disk does not fill up.

@@ -1,12 +1,18 @@
 //! `tanist capacity`: first whether a disk fills up, then the disks, then the topics.
 
-use tanist_model::operator::capacity::{CapacityView, DiskView, TopicSize, Traffic};
+use std::time::Duration;
+
+use tanist_model::operator::capacity::{CapacityView, DiskFilling, DiskView, TopicSize, Traffic};
 
 use super::Style;
-use super::formatting::{bytes_text, count_text, duration_text, escape, join_commas, table, table_text, wrap};
+use super::formatting::{
+    bytes_text, capitalized, count_text, duration_text, escape, join_commas, table, table_text, wrap,
+};
 
 /// From this share on, a disk is too full for new replicas.
 const FULL_PERCENT: u16 = 85;
+
+const NOT_KNOWN_YET: &str = "not known yet";
 
 /// The text lists so many topics.
 const TOPICS_MAX: usize = 20;
@@ -22,12 +28,13 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> String {
             disk.broker.to_string(),
             bytes_text(disk.total_bytes),
             bytes_text(disk.free_bytes),
-            match disk.percent_then {
-                None => "grows forever".to_owned(),
-                Some(101..) => "more than it has".to_owned(),
-                Some(percent) => format!("{percent} %"),
+            match disk.forecast.map(|forecast| forecast.percent_then) {
+                None => NOT_KNOWN_YET.to_owned(),
+                Some(None) => "grows forever".to_owned(),
+                Some(Some(101..)) => "more than it has".to_owned(),
+                Some(Some(percent)) => format!("{percent} %"),
             },
-            disk.full_after.map_or_else(|| "-".to_owned(), duration_text),
+            full_in(disk),
         ]);
     }
     let mut topics = table(style, &["topic", "partitions", "size", "arrives", "kept for", "other own settings"]);
@@ -42,30 +49,46 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> String {
     format!("{text}\n{}\n{}{more}", table_text(&disks), table_text(&topics))
 }
 
-/// Says in one sentence whether a disk fills up.
+/// Says when a disk is full.
+pub fn full_in(disk: &DiskView) -> String {
+    match disk.forecast {
+        None => NOT_KNOWN_YET.to_owned(),
+        Some(forecast) => forecast.full_after.map_or_else(|| "never".to_owned(), duration_text),
+    }
+}
+
+/// Says whether a disk fills up. Before that is known, says how full the fullest one is, and when to ask again.
 pub fn capacity_headline(view: &CapacityView) -> String {
     let mut traffic = match view.traffic.times {
-        1 => "At the present traffic".to_owned(),
-        times => format!("At {times} times the present traffic"),
+        1 => "at the present traffic".to_owned(),
+        times => format!("at {times} times the present traffic"),
     };
     if 0 < view.traffic.new_topic_bytes_per_s {
         let bytes = bytes_text(view.traffic.new_topic_bytes_per_s);
         traffic += &format!(" and with a new topic that receives {bytes}/s (3 replicas, kept for 7 days)");
     }
-    let fullest = |disk: &&DiskView| disk.percent_then.is_some_and(|percent| FULL_PERCENT <= percent);
-    match (view.disks.first(), view.disks.iter().find(fullest)) {
-        (None, _) => "This node does not know how full the disks are: see `tanist status`.".to_owned(),
-        (Some(DiskView { broker, full_after: Some(after), .. }), _) => {
-            format!("{traffic}, the disk of {broker} is full in {}.", duration_text(*after))
+    let Some(first) = view.disks.first() else {
+        return "This node does not know how full the disks are: see `tanist status`.".to_owned();
+    };
+    if let Some(left) = view.known_in {
+        return format!(
+            "The fullest disk, that of {}, is {} % full. When disks are full {traffic} is {NOT_KNOWN_YET}: ask again in {}, \
+             when Tanist has measured a whole day.",
+            first.broker,
+            first.used_percent(),
+            duration_text(Duration::from_secs(left.as_secs().next_multiple_of(60)))
+        );
+    }
+    let traffic = capitalized(&traffic);
+    let too_full = view.disks.iter().find_map(|disk| {
+        let percent = disk.forecast?.percent_then.filter(|percent| FULL_PERCENT <= *percent)?;
+        Some((disk.broker, percent))
+    });
+    match (first.forecast, too_full) {
+        (Some(DiskFilling { full_after: Some(after), .. }), _) => {
+            format!("{traffic}, the disk of {} is full in {}.", first.broker, duration_text(after))
         }
-        (_, Some(disk)) => format!(
-            "{traffic}, the disk of {} will be {} % full.",
-            disk.broker,
-            disk.percent_then.unwrap_or(FULL_PERCENT)
-        ),
-        _ if !view.is_traffic_known => {
-            format!("{traffic}, Tanist cannot tell yet whether a disk fills up: ask again in a minute.")
-        }
+        (_, Some((broker, percent))) => format!("{traffic}, the disk of {broker} will be {percent} % full."),
         _ => format!("{traffic}, all disks have enough space."),
     }
 }

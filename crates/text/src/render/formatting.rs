@@ -46,7 +46,7 @@ pub(super) fn shell_word(text: &str) -> String {
 }
 
 /// Turns a part of a sentence into a sentence.
-pub(super) fn full_sentence(text: &str) -> String {
+pub fn full_sentence(text: &str) -> String {
     if text.is_empty() { String::new() } else { capitalized(text) + "." }
 }
 

@@ -34,7 +34,7 @@ pub use acls::acls;
 pub use advice::advice_text;
 pub use alerts::open_alerts;
 pub use answer::{answer, model_turn, role_source};
-pub use capacity::{capacity_headline, kept_for};
+pub use capacity::{capacity_headline, full_in, kept_for};
 pub use change_effect::effect_table;
 pub use change_status::{change_line, change_record, change_status, requester};
 pub use changes::{change_facts, refusal_text, request_command};

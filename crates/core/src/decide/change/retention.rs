@@ -107,7 +107,7 @@ impl Planner<'_> {
             RetentionForecast { bytes_now: 0, bytes_then: Some(0), bytes_per_s: 0, deleted_bytes_max: None };
         for dirs in self.cluster.readings.log_dirs.values() {
             for (id, bytes) in dirs.replica_sizes().iter().filter(|(id, _)| id.topic == topic) {
-                let bytes_per_s = dirs.arriving_bytes_per_s(id, now.time);
+                let bytes_per_s = self.cluster.readings.daily_traffic.arriving_bytes_per_s(id, *bytes, now.time);
                 forecast.bytes_now = forecast.bytes_now.saturating_add(*bytes);
                 forecast.bytes_per_s = forecast.bytes_per_s.saturating_add(bytes_per_s);
                 let then = forecast.bytes_then.zip(final_bytes(*bytes, bytes_per_s));

@@ -149,10 +149,6 @@ impl BrokerLogDirs {
         self.reading.replica_bytes.values().fold(0, |sum, bytes| u64::saturating_add(sum, *bytes))
     }
 
-    pub fn knows_rates(&self) -> bool {
-        self.bytes_per_s.is_some()
-    }
-
     /// Returns the growth of each replica in bytes per second. Empty before the second reading.
     pub fn rates(&self) -> BrokerValues<u64> {
         self.bytes_per_s.clone().unwrap_or_default()
@@ -163,14 +159,6 @@ impl BrokerLogDirs {
         let rates = self.bytes_per_s.as_ref()?;
         let position = rates.binary_search_by_key(partition, |(id, _)| *id).ok()?;
         rates.get(position).map(|(_, rate)| *rate)
-    }
-
-    /// Returns how fast a replica would grow if Kafka deleted nothing. While it deletes records after `kept_for`, the size
-    /// does not show that.
-    pub fn arriving_bytes_per_s(&self, partition: &PartitionId, kept_for: Option<Duration>) -> u64 {
-        let on_average =
-            self.replica_bytes(partition).unwrap_or(0).checked_div(kept_for.map_or(0, |time| time.as_secs()));
-        self.rate(partition).unwrap_or(0).max(on_average.unwrap_or(0))
     }
 
     /// Returns the growth of all partitions that `broker` leads, in bytes per second. `None` before the second reading.
