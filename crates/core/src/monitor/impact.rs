@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Monitor;
 use crate::decide::partition_health::{Blame, FreshFailures, UnhealthyPartition};
 use crate::decide::readings::Readings;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact, PartitionsAtRisk};
 use tanist_model::operator::view::{BrokerView, StatusView};
@@ -93,6 +94,8 @@ impl Monitor {
         let failures = FreshFailures::of(&status.brokers, &self.readings);
         let failed_at = |broker: &BrokerView| Some((broker.id, now.minus(trouble_time(broker, status)?)));
         let failed_since: BTreeMap<BrokerId, Timestamp> = status.brokers.iter().filter_map(failed_at).collect();
+        let hung = status.incidents.iter().filter(|incident| incident.kind == FindingKind::BrokerUnresponsive);
+        let hung: BTreeSet<BrokerId> = hung.map(|incident| incident.broker).collect();
         let mut impacts: BTreeMap<(Availability, Blame), Impact> = BTreeMap::new();
         for UnhealthyPartition { id, availability, blame, .. } in failures.unhealthy_partitions(topology) {
             if availability.accepts_writes() {
@@ -103,6 +106,7 @@ impl Monitor {
             let impact = impacts.entry((availability, blame)).or_insert_with_key(|(effect, blame)| Impact {
                 effect: *effect,
                 down: blame.down.clone(),
+                hung: &blame.down & &hung,
                 trouble: shared_trouble(&blame.down, &failures),
                 followers: blame.followers.clone(),
                 leaders: BTreeSet::new(),
@@ -229,7 +233,7 @@ mod tests {
         let one_down = "broker b3 fenced\np0 led b1 of 1,2,3 isr 1,2 min 2";
         let two_down = "broker b2 fenced\nbroker b3 fenced\np0 led b1 of 1,2,3 isr 1 min 2";
         let expected = "1 partition of t1 refuses writes with acks=all since 02:46:45 UTC, because b2 and b3 are down. \
-                        Start them.";
+                        Start b2 and b3.";
         assert_eq!(impacts(&[one_down, two_down], &[(3, 3600), (2, 10)]), [expected]);
     }
 

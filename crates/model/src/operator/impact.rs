@@ -14,6 +14,9 @@ pub struct Impact {
     pub effect: Availability,
     /// The brokers that have to come back.
     pub down: BTreeSet<BrokerId>,
+    /// Those of them whose process may still exist, so that they need a restart.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub hung: BTreeSet<BrokerId>,
     /// What is wrong with these brokers.
     pub trouble: BrokerTrouble,
     /// Followers that run but are not in sync. Empty if the leaders are the reason.

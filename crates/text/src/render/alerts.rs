@@ -183,7 +183,9 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     let down: Vec<&FailedBroker> = outage.brokers.iter().filter(|broker| broker.recovery == Recovery::Down).collect();
     let has_failed_over = matches!(outage.response, Response::FailedOver { .. });
     let effect = effect(&outage.partitions, outage.topology);
-    let mut details = partition_details(&outage.partitions);
+    let hung = down.iter().filter(|failed| failed.kind == FindingKind::BrokerUnresponsive);
+    let hung: BTreeSet<BrokerId> = hung.map(|failed| failed.broker).collect();
+    let mut details = partition_details(&outage.partitions, &hung);
     if !has_failed_over || effect.is_none() && !down.is_empty() {
         details.extend(response(outage));
     }
@@ -216,7 +218,7 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         None => cause,
     };
     details.extend(outage.errors.iter().map(|error| error_text(*error)));
-    details.extend(next_step(&down, outage));
+    details.extend(next_step(&down, &hung, outage));
     details.push(format!("Details: tanist why {}", outage.incident));
     AlertText::new(title, details)
 }
@@ -310,14 +312,15 @@ fn recovery_title(brokers: &[FailedBroker]) -> String {
     }
 }
 
-fn partition_details(partitions: &AffectedPartitions) -> Vec<String> {
+fn partition_details(partitions: &AffectedPartitions, hung: &BTreeSet<BrokerId>) -> Vec<String> {
     let mut details = Vec::new();
     if !partitions.offline.is_empty() {
         let copies = join_and(&partitions.last_copies);
+        let start = sentences::start_or_restart(&partitions.last_copies, hung);
         details.push(match partitions.last_copies.len() {
-            0 => "Kafka knows no broker with a complete copy. Start all brokers that are down.".to_owned(),
-            1 => format!("Only {copies} has a complete copy. Start {copies} first, and do not replace its disks."),
-            _ => format!("Only {copies} have complete copies. Start them first, and do not replace their disks."),
+            0 => "Kafka knows no broker with a complete copy. Bring back all brokers that are down.".to_owned(),
+            1 => format!("Only {copies} has a complete copy. {start} first, and do not replace its disks."),
+            _ => format!("Only {copies} have complete copies. {start} first, and do not replace their disks."),
         });
     }
     if !partitions.under_min_isr.is_empty() {
@@ -370,7 +373,7 @@ fn response(outage: &Outage<'_>) -> Option<String> {
 }
 
 /// Says what the reader should do with the brokers.
-fn next_step(down: &[&FailedBroker], outage: &Outage<'_>) -> Vec<String> {
+fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<String> {
     let mut steps = Vec::new();
     let stops_often = |broker: &FailedBroker| 2 < broker.failures && broker.kind == FindingKind::BrokerUnresponsive;
     let must_start = |broker: &&&FailedBroker| {
@@ -383,7 +386,12 @@ fn next_step(down: &[&FailedBroker], outage: &Outage<'_>) -> Vec<String> {
         // The alert already says which broker to start first.
         _ if !outage.partitions.offline.is_empty() => {}
         [] => {}
+        [one] if hung.contains(one) => steps.push(format!("Restart {one}, or replace it.")),
         [one] => steps.push(format!("Start {one} again, or replace it.")),
+        [..] if dead.iter().any(|broker| hung.contains(broker)) => {
+            let start = sentences::start_or_restart(&dead.iter().copied().collect(), hung);
+            steps.push(format!("{start}, or replace them."));
+        }
         [..] => steps.push("Start these brokers again, or replace them.".to_owned()),
     }
     let keeps_pausing = |broker: &FailedBroker| {
@@ -444,7 +452,7 @@ pub fn cluster(
     topology: &Topology,
 ) -> AlertText {
     let effect = effect(partitions, topology);
-    let mut details = partition_details(partitions);
+    let mut details = partition_details(partitions, &BTreeSet::new());
     let cause = if partitions.offline.is_empty() { stuck_title(stuck) } else { None };
     let title = match (effect, error) {
         (Some(effect), Some(ProbeError::NoAnswer)) => format!("{effect}, and no broker answers"),
@@ -562,7 +570,7 @@ pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
         _ => format!("the Kafka controllers {names} are down"),
     };
     let risk = "If one more controller fails, no partition can get a new leader.".to_owned();
-    let next = format!("Start {names} again, or check the network between the controllers.");
+    let next = format!("Start or restart {names}, or check the network between the controllers.");
     AlertText::new(title, (!has_spare).then_some(risk).into_iter().chain([next]).collect())
 }
 
@@ -609,7 +617,7 @@ pub fn silent_node(node: NodeId) -> AlertText {
         format!("the Tanist node {node} does not report"),
         vec![
             "If one more Tanist node fails, Tanist cannot act.".to_owned(),
-            format!("Start {node} again, or replace it."),
+            format!("Start or restart {node}, or replace it."),
         ],
     )
 }

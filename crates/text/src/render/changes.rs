@@ -611,8 +611,8 @@ fn reason(refusal: &ChangeRefusal) -> String {
             named_partitions(partitions)
         ),
         ChangeRefusal::ReplicaDown { broker, partitions, .. } => format!(
-            "{broker} is down and has a replica of {}. Kafka could not finish this change until {broker} returns. Start \
-             {broker} again, or replace its replicas first.",
+            "{broker} is down and has a replica of {}. Kafka could not finish this change until {broker} returns. Bring \
+             {broker} back, or replace its replicas first.",
             named_partitions(partitions)
         ),
         ChangeRefusal::ChangedSince(since) => {

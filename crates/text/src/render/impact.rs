@@ -7,6 +7,7 @@ use tanist_model::operator::{AnswerFound, Explanation};
 use super::Style;
 use super::formatting::{count_text, full_sentence, join_and, time_text, wrap};
 use super::risks::{have, partitions, refuse};
+use super::sentences::start_or_restart;
 
 /// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is down. Start b2."
 pub fn impact_text(impact: &Impact, now_wall_ms: u64) -> String {
@@ -49,7 +50,7 @@ fn what(Impact { effect, topics, .. }: &Impact) -> String {
 
 /// Says since when and why, and what to do.
 fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, String) {
-    let Impact { down, trouble, followers, leaders, since_wall_ms, .. } = impact;
+    let Impact { down, hung, trouble, followers, leaders, since_wall_ms, .. } = impact;
     let since = since_wall_ms.map(|since| format!(" since {}", time_text(since, now_wall_ms))).unwrap_or_default();
     let is = |count: usize| if count == 1 { "is" } else { "are" };
     let (cause, next) = match (down.len(), followers.len()) {
@@ -87,8 +88,7 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, String) {
             (format!(", because {brokers} {does} not respond"), format!(" Check the host and the disk of {brokers}."))
         }
         (count, _) => {
-            let them = if count == 1 { join_and(down) } else { "them".to_owned() };
-            (format!(", because {} {} down", join_and(down), is(count)), format!(" Start {them}."))
+            (format!(", because {} {} down", join_and(down), is(count)), format!(" {}.", start_or_restart(down, hung)))
         }
     };
     (since + &cause, next)

@@ -186,6 +186,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         _ if *kind == FindingKind::ClientListenerUnreachable => {
             format!("Check the client listener and the network of {broker}.")
         }
+        _ if *kind == FindingKind::BrokerUnresponsive => format!("Restart {broker}, or check its host."),
         _ if kind.has_stopped() => format!("Start {broker} again."),
         _ => format!("Check {broker}."),
     };
@@ -223,6 +224,7 @@ mod tests {
         view.impacts.push(Impact {
             effect: Availability::RefusesWrites,
             down: BTreeSet::from([BrokerId(1), BrokerId(2)]),
+            hung: BTreeSet::from([BrokerId(2)]),
             trouble: BrokerTrouble::Down,
             followers: BTreeSet::new(),
             leaders: BTreeSet::new(),
@@ -230,8 +232,9 @@ mod tests {
             since_wall_ms: None,
         });
         let text = lines(&overview(&view, Some(6), &[]));
-        let expected = "3 partitions of orders refuse writes with acks=all.|Because b1 and b2 are down. Start them.|";
+        let expected =
+            "3 partitions of orders refuse writes with acks=all.|Because b1 and b2 are down. Start b1 and restart b2.|";
         assert!(text.starts_with(expected) && text.contains("Tanist cannot act:"), "{text}");
-        assert!(text.ends_with("|Start them."), "{text}");
+        assert!(text.ends_with("|Start b1 and restart b2."), "{text}");
     }
 }

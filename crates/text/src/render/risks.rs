@@ -141,7 +141,7 @@ fn problem(risk: &Risk) -> String {
 fn remedy(risk: &Risk) -> String {
     let text = match risk {
         Risk::ControllerMajority { silent, .. } if silent.is_empty() => "Run three controllers.",
-        Risk::ControllerMajority { silent, .. } => return format!("Start {} again.", join_and(silent)),
+        Risk::ControllerMajority { silent, .. } => return format!("Start or restart {}.", join_and(silent)),
         Risk::LogDirOffline { broker, .. } => return format!("Repair the disk, then restart {broker}."),
         Risk::VolumeFills { fastest: Some((topic, bytes_per_s)), within, .. } => {
             return format!(

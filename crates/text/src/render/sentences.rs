@@ -2,6 +2,8 @@
 //!
 //! Each reason for doing nothing also says what the reader can do, if there is anything to do.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::ResponseError;
 
 use tanist_model::change::ChangeStep;
@@ -15,7 +17,9 @@ use tanist_model::record::{
 };
 use tanist_model::ruling::{Objection, Ruling};
 
-use super::formatting::{TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences};
+use super::formatting::{
+    TopicNames, capitalized, count_text, duration_text, escape, join_and, join_commas, join_sentences,
+};
 use super::probe_errors::probe_error_name;
 
 /// In mode `auto`, Tanist would also act without asking, which a person who only wants a change does not expect.
@@ -55,6 +59,13 @@ pub(super) fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
         FindingKind::ConflictingViews => format!("the Tanist nodes disagreed about {broker}"),
         FindingKind::Unknown => format!("the Tanist nodes could not judge {broker}"),
     }
+}
+
+/// Says how to bring brokers back: "Start b1 and restart b2". A process that hangs must end before it can start.
+pub(super) fn start_or_restart(down: &BTreeSet<BrokerId>, hung: &BTreeSet<BrokerId>) -> String {
+    let steps = [("start", down - hung), ("restart", down & hung)].into_iter();
+    let steps = steps.filter(|(_, brokers)| !brokers.is_empty());
+    capitalized(&join_and(steps.map(|(verb, brokers)| format!("{verb} {}", join_and(brokers)))))
 }
 
 pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
@@ -157,7 +168,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> String {
             "the broker leads no partitions, and no writes wait for it".to_owned()
         }
         Inaction::NoPlan(NoPlan::NoEligibleReplica(set)) => {
-            format!("no other replica can lead {}: start the broker again", names.partitions(set))
+            format!("no other replica can lead {}: bring the broker back", names.partitions(set))
         }
         Inaction::NoPlan(NoPlan::TopologyUnknown) => "Tanist does not have enough cluster metadata".to_owned(),
         Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".to_owned(),
@@ -168,13 +179,13 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> String {
             "the other brokers do not copy from the broker, so it must not lead: see the alert".to_owned()
         }
         Inaction::NoPlan(NoPlan::BrokerNeeded(set)) => {
-            format!("too few other replicas of {} are in sync: start the broker again", names.partitions(set))
+            format!("too few other replicas of {} are in sync: bring the broker back", names.partitions(set))
         }
         Inaction::ReplicasBehind => {
             "other replicas have fallen behind, and copying could be the reason: see `tanist risks`".to_owned()
         }
         Inaction::BrokerDown(broker) => {
-            format!("{broker} is down, but gets new replicas: start it, or end the change with `tanist reject`")
+            format!("{broker} is down, but gets new replicas: bring it back, or end the change with `tanist reject`")
         }
         Inaction::RetriesExhausted => {
             "Tanist has used all attempts for this incident, and the failure remains: repair the broker".to_owned()
