@@ -23,7 +23,7 @@ use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::chat::Sentence;
 use tanist_model::operator::event::{EventFilter, PastPartition};
 use tanist_model::operator::question::{Detail, Moment, NamedPartition, QuestionError, WhyQuestion};
-use tanist_model::operator::replication::{PartitionPage, PartitionProblem, PartitionQuery};
+use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
 use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserRole};
@@ -325,6 +325,8 @@ struct PartitionArguments {
     topic: Option<TopicName>,
     #[command(flatten)]
     problem: ProblemArguments,
+    #[command(flatten)]
+    filter: PartitionFilter,
     /// List all partitions, not only as many as fit the terminal
     #[arg(long)]
     all: bool,
@@ -584,7 +586,12 @@ pub enum Query {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Listing {
     Brokers,
-    Partitions { topic: Option<TopicName>, problem: Option<PartitionProblem>, amount: ListAmount },
+    Partitions {
+        topic: Option<TopicName>,
+        problem: Option<PartitionProblem>,
+        filter: PartitionFilter,
+        amount: ListAmount,
+    },
 }
 
 /// How much of a long list to print.
@@ -726,9 +733,9 @@ pub(super) fn read_words<'a>(words: impl Iterator<Item = &'a str> + Clone) -> an
         Command::Ask { query: Query::Single(request), .. } => Ok(request),
         Command::Ask { query: Query::RestartCheck { check, .. }, .. } => Ok(RequestBody::RestartCheck(check)),
         Command::Ask { query: Query::List(Listing::Brokers), .. } => Ok(RequestBody::Brokers),
-        Command::Ask { query: Query::List(Listing::Partitions { topic, problem, .. }), .. } => {
+        Command::Ask { query: Query::List(Listing::Partitions { topic, problem, filter, .. }), .. } => {
             let page = PartitionPage::Worst { limit: CHAT_PARTITIONS_MAX };
-            Ok(RequestBody::Partitions(PartitionQuery { topic, problem, page }))
+            Ok(RequestBody::Partitions(PartitionQuery { topic, problem, filter, page }))
         }
         _ => anyhow::bail!("the chat cannot run this. Run it in a terminal: {}", words.collect::<Vec<_>>().join(" ")),
     }
@@ -743,7 +750,12 @@ impl WatchArguments {
 impl PartitionArguments {
     fn into_query(self) -> Query {
         let amount = if self.all { ListAmount::All } else { ListAmount::Fitting };
-        self.watch.query(Listing::Partitions { topic: self.topic, problem: self.problem.chosen(), amount })
+        self.watch.query(Listing::Partitions {
+            topic: self.topic,
+            problem: self.problem.chosen(),
+            filter: self.filter,
+            amount,
+        })
     }
 }
 
@@ -845,9 +857,15 @@ mod tests {
     #[test]
     fn questions_about_the_cluster_have_options() {
         let (topic, problem) = (Some("orders.v1".parse().unwrap()), Some(PartitionProblem::AtMinIsr));
-        let fitting = Listing::Partitions { topic, problem, amount: ListAmount::Fitting };
+        let fitting =
+            Listing::Partitions { topic, problem, filter: PartitionFilter::default(), amount: ListAmount::Fitting };
         assert_eq!(asks("partitions --topic orders.v1 --at-min-isr"), Query::List(fitting));
-        let all = Listing::Partitions { topic: None, problem: None, amount: ListAmount::All };
+        let all = Listing::Partitions {
+            topic: None,
+            problem: None,
+            filter: PartitionFilter::default(),
+            amount: ListAmount::All,
+        };
         assert_eq!(asks("partitions --all"), Query::List(all.clone()));
         assert_eq!(asks("partitions --watch --all"), Query::Watch(all));
         let check = RestartCheck { broker: BrokerId(3), interruption: Interruption::Forbidden };

@@ -112,10 +112,14 @@ pub(super) async fn list(
 ) -> Result<OperatorResponse, AskError> {
     match listing {
         Listing::Brokers => node.ask(&RequestBody::Brokers).await,
-        Listing::Partitions { topic, problem, amount } => {
+        Listing::Partitions { topic, problem, filter, amount } => {
             let limit = if *amount == ListAmount::Fitting { style.rows() } else { None };
             let page = limit.map_or(PartitionPage::After(None), |limit| PartitionPage::Worst { limit });
-            list_partitions(node, PartitionQuery { topic: topic.clone(), problem: *problem, page }).await
+            list_partitions(
+                node,
+                PartitionQuery { topic: topic.clone(), problem: *problem, filter: filter.clone(), page },
+            )
+            .await
         }
     }
 }
@@ -352,7 +356,7 @@ mod tests {
     };
     use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
     use tanist_model::operator::OperatorRequest;
-    use tanist_model::operator::replication::{PartitionCounts, PartitionProblem, PartitionsView};
+    use tanist_model::operator::replication::{PartitionCounts, PartitionFilter, PartitionProblem, PartitionsView};
     use tanist_model::operator::restart_check::{Interruption, RestartCheckView};
     use tanist_model::plan::Risk;
     use tanist_text::chat::{Context, Names, understand};
@@ -583,7 +587,12 @@ mod tests {
             })
         })
         .await;
-        let all = Listing::Partitions { topic: None, problem: None, amount: ListAmount::Fitting };
+        let all = Listing::Partitions {
+            topic: None,
+            problem: None,
+            filter: PartitionFilter::default(),
+            amount: ListAmount::Fitting,
+        };
         let (status, text) = run(Query::List(all), endpoint(&node)).await;
         let rows: Vec<&str> = text.lines().skip(3).map(|line| line.split(' ').next().unwrap()).collect();
         assert_eq!((status, rows), (ExitStatus::Yes, vec!["t-1", "t-0"]), "{text}");

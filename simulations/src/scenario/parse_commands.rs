@@ -10,7 +10,7 @@ use tanist_model::change::{BalanceGoal, ChangeCommand};
 use tanist_model::ids::NodeId;
 use tanist_model::operator::RequestBody;
 use tanist_model::operator::chat::{Focus, Meaning};
-use tanist_model::operator::replication::{PartitionPage, PartitionProblem, PartitionQuery};
+use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
 use tanist_text::chat::{Context, Names, understand};
 
@@ -221,6 +221,7 @@ fn read_command(words: &[&str]) -> Option<RequestBody> {
         RequestBody::Partitions(PartitionQuery {
             topic: None,
             problem,
+            filter: PartitionFilter::default(),
             page: PartitionPage::Worst { limit: PARTITIONS_MAX },
         })
     };

@@ -15,7 +15,7 @@ use tanist_model::operator::RequestBody;
 const COMMANDS: [(&str, &[&str]); 10] = [
     ("status", &[]),
     ("brokers", &[]),
-    ("partitions", &["topic", PROBLEM]),
+    ("partitions", &["topic", "search", "leader", "broker", PROBLEM]),
     ("restart-check", &["broker"]),
     ("risks", &["if_fails"]),
     ("capacity", &["times", "new_topic"]),
@@ -155,7 +155,7 @@ mod tests {
     use tanist_model::ids::BrokerId;
     use tanist_model::operator::UserRole;
     use tanist_model::operator::event::EventFilter;
-    use tanist_model::operator::replication::{PartitionPage, PartitionProblem, PartitionQuery};
+    use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
 
     fn call(tool: &str, arguments: Value) -> Result<RequestBody, String> {
         let Value::Object(arguments) = arguments else { panic!("{arguments}") };
@@ -202,8 +202,12 @@ mod tests {
     fn arguments_become_requests() {
         let topic = Some("orders".parse().unwrap());
         let page = PartitionPage::Worst { limit: 20 };
-        let partitions =
-            RequestBody::Partitions(PartitionQuery { topic, problem: Some(PartitionProblem::AtMinIsr), page });
+        let partitions = RequestBody::Partitions(PartitionQuery {
+            topic,
+            problem: Some(PartitionProblem::AtMinIsr),
+            filter: PartitionFilter::default(),
+            page,
+        });
         assert_eq!(call("partitions", json!({ "topic": "orders", "problem": "at_min_isr" })).unwrap(), partitions);
         let failed = ["b1", "rack:a"].map(|target| target.parse().unwrap()).into();
         assert_eq!(call("risks", json!({ "if_fails": "b1, rack:a" })).unwrap(), RequestBody::Forecast { failed });

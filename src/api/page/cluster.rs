@@ -65,7 +65,10 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
 
 async fn partition_counts(site: &Site) -> Option<PartitionCounts> {
     let page = PartitionPage::Worst { limit: 0 };
-    match site.ask(RequestBody::Partitions(PartitionQuery { topic: None, problem: None, page })).await {
+    match site
+        .ask(RequestBody::Partitions(PartitionQuery { topic: None, problem: None, filter: Default::default(), page }))
+        .await
+    {
         OperatorResponse::Partitions(view) => Some(view.counts),
         _ => None,
     }

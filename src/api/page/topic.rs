@@ -25,7 +25,7 @@ const RETENTION_DAYS: [u64; 5] = [1, 3, 7, 14, 30];
 
 pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> Result<Page, Problem> {
     let page = PartitionPage::Worst { limit: PARTITIONS_MAX };
-    let query = PartitionQuery { topic: Some(name.clone()), problem: None, page };
+    let query = PartitionQuery { topic: Some(name.clone()), problem: None, filter: Default::default(), page };
     let filter = EventFilter { since: HISTORY, topic: Some(name.clone()), partition: None, broker: None };
     let (view, changes, capacity) = tokio::join!(
         site.ask(RequestBody::Partitions(query)),

@@ -9,7 +9,7 @@ use super::AnswerSettings;
 use super::tests::monitor_at;
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::replication::{PartitionPage, PartitionQuery};
+use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartObjection};
 use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::view::{BrokerView, StatusView};
@@ -79,7 +79,7 @@ proptest! {
             }
         }
         let stopped: u32 = monitor.impacts(&status, NOW).iter().flat_map(|impact| impact.topics.values()).sum();
-        let query = PartitionQuery { topic: None, problem: None, page: PartitionPage::After(None) };
+        let query = PartitionQuery { topic: None, problem: None, filter: PartitionFilter::default(), page: PartitionPage::After(None) };
         let listed = monitor.partitions(&query, &status, NOW, SETTINGS.log_end_age_max);
         if let OperatorResponse::Partitions(view) = listed {
             prop_assert_eq!(u64::from(stopped), u64::from(view.counts.offline + view.counts.under_min_isr));

@@ -6,13 +6,15 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use super::Monitor;
+use super::risks::{UnknownTarget, brokers_of};
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::CurrentTopology;
-use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::impact::Availability;
+use tanist_model::operator::question::NamedPartition;
 use tanist_model::operator::replication::{
-    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionPage, PartitionProblem,
-    PartitionQuery, PartitionView, PartitionsView, ReplicaView,
+    BrokerReplicasView, BrokersView, LAGGING_AFTER, Lag, PartitionCounts, PartitionFilter, PartitionPage,
+    PartitionProblem, PartitionQuery, PartitionView, PartitionsView, ReplicaView,
 };
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{NotFound, OperatorResponse, RequestRefusal};
@@ -23,6 +25,9 @@ use tanist_model::topology::{BrokerState, Partition, PartitionWithTopic, Topic, 
 /// The most partitions in one answer. Such an answer has a few hundred kilobytes, so it does not delay the messages
 /// between the nodes.
 const PARTITIONS_PER_PAGE: usize = 2000;
+
+/// The answer to a search names at most this many topics.
+const FOUND_TOPICS_MAX: usize = 20;
 
 /// A partition and its problems.
 struct PartitionRow<'a> {
@@ -111,15 +116,41 @@ impl Monitor {
         }
         let lags = self.lags(now, log_end_age_max);
         let failures = FreshFailures::of(&status.brokers, &self.readings);
-        let of_topic = |row: &PartitionRow<'_>| query.topic.as_ref().is_none_or(|name| row.topic_name() == name.text());
-        let mut view = match query.page {
-            PartitionPage::Worst { limit } => {
-                worst(lags.rows(current, &failures, None).filter(of_topic), query.problem, &lags, limit)
+        let topology = current.topology.as_ref();
+        let stopping = match query.filter.stops_without.clone().map(|target| brokers_of(&[target].into(), topology)) {
+            None => None,
+            Some(Ok(brokers)) => {
+                let forecast = self.fresh_failures(status, now, log_end_age_max).forecast(topology, &brokers);
+                Some(forecast.offline.into_iter().chain(forecast.under_min_isr).collect::<BTreeSet<_>>())
             }
-            PartitionPage::After(last) => {
-                page(lags.rows(current, &failures, last).filter(of_topic), query, &lags, last)
+            Some(Err(UnknownTarget { target, known })) => {
+                return OperatorResponse::NotFound(NotFound::FailureTarget { target, known });
             }
         };
+        let found = query.filter.search.as_ref().map(|text| search(text.text(), topology));
+        let is_wanted = |row: &PartitionRow<'_>| {
+            let is_found = |found: &BTreeMap<TopicId, Option<i32>>| {
+                found.get(&row.id.topic).is_some_and(|only| only.is_none_or(|number| number == row.id.number))
+            };
+            query.topic.as_ref().is_none_or(|name| row.topic_name() == name.text())
+                && found.as_ref().is_none_or(is_found)
+                && stopping.as_ref().is_none_or(|stopping| stopping.contains(row.id))
+                && has_replicas_as(row.partition, &query.filter)
+        };
+        let mut view = match query.page {
+            PartitionPage::Worst { limit } => {
+                worst(lags.rows(current, &failures, None).filter(is_wanted), query.problem, &lags, limit)
+            }
+            PartitionPage::After(last) => {
+                page(lags.rows(current, &failures, last).filter(is_wanted), query, &lags, last)
+            }
+        };
+        for (id, only) in found.iter().flatten() {
+            let count = if only.is_some() { 1 } else { topology.partitions_of(*id).count() };
+            let count = u32::try_from(count).unwrap_or(u32::MAX);
+            view.found_topics.extend(topology.topics.get(id).map(|topic| (topic.name.clone(), count)));
+        }
+        view.found_topics = view.found_topics.into_iter().take(FOUND_TOPICS_MAX).collect();
         (view.metadata_age, view.problem) = (now.since(current.confirmed_at), query.problem);
         OperatorResponse::Partitions(view)
     }
@@ -127,6 +158,31 @@ impl Monitor {
     pub(super) fn lags(&self, now: Timestamp, log_end_age_max: Duration) -> LagReader<'_> {
         LagReader { monitor: self, oldest: now.minus(log_end_age_max) }
     }
+}
+
+/// Returns the topics whose name contains a text, in upper or lower case. If the text ends like `-7`, also returns those
+/// that contain the rest and have this partition, with its number.
+fn search(text: &str, topology: &Topology) -> BTreeMap<TopicId, Option<i32>> {
+    let text = text.to_ascii_lowercase();
+    let single = text.parse::<NamedPartition>().ok();
+    let find = |(id, topic): (&TopicId, &Topic)| {
+        let name = topic.name.to_ascii_lowercase();
+        if name.contains(&text) {
+            return Some((*id, None));
+        }
+        let number = single.as_ref().filter(|single| name.contains(&single.topic))?.number;
+        topology.partitions.contains_key(&PartitionId { topic: *id, number }).then_some((*id, Some(number)))
+    };
+    topology.topics.iter().filter_map(find).collect()
+}
+
+/// Returns whether the leader and the replicas of a partition are as the filter asks.
+fn has_replicas_as(partition: &Partition, filter: &PartitionFilter) -> bool {
+    let is_out_of_sync = |broker| partition.replicas.contains(&broker) && !partition.isr.contains(&broker);
+    filter.broker.is_none_or(|broker| partition.replicas.contains(&broker))
+        && filter.leader.is_none_or(|leader| partition.leader == Some(leader))
+        && filter.out_of_sync.is_none_or(is_out_of_sync)
+        && (partition.reassigning || !filter.reassigning)
 }
 
 /// Returns the worst partitions, and counts all.
@@ -287,7 +343,7 @@ mod tests {
     }
 
     fn partitions(monitor: &Monitor, problem: Option<PartitionProblem>, page: PartitionPage) -> PartitionsView {
-        let query = PartitionQuery { topic: None, problem, page };
+        let query = PartitionQuery { topic: None, problem, filter: PartitionFilter::default(), page };
         match monitor.partitions(&query, &StatusView::empty(), at(131), AGE_MAX) {
             OperatorResponse::Partitions(view) => view,
             other => panic!("{other:?}"),
@@ -333,6 +389,29 @@ mod tests {
         };
         assert_eq!(view.counts, counts);
         assert_eq!(counts.matching(Some(PartitionProblem::AtMinIsr)), 2);
+    }
+
+    #[test]
+    fn filters_choose_partitions_by_name_and_by_broker() {
+        let (monitor, any) = (lagging(), PartitionFilter::default);
+        let search = |text: &str| PartitionFilter { search: text.parse().ok(), ..any() };
+        let cases: [(PartitionFilter, &[i32]); 8] = [
+            (search("T"), &[0, 1, 2, 3, 4, 5]),
+            (search("t-3"), &[3]),
+            (search("t1-6"), &[]),
+            (PartitionFilter { broker: Some(BrokerId(3)), ..any() }, &[2, 3, 4]),
+            (PartitionFilter { leader: Some(BrokerId(2)), ..any() }, &[3]),
+            (PartitionFilter { out_of_sync: Some(BrokerId(3)), ..any() }, &[3, 4]),
+            (PartitionFilter { stops_without: "rack:b".parse().ok(), ..any() }, &[3]),
+            (PartitionFilter { reassigning: true, ..any() }, &[4]),
+        ];
+        for (filter, expected) in cases {
+            let query = PartitionQuery { topic: None, problem: None, filter, page: PartitionPage::After(None) };
+            let answer = monitor.partitions(&query, &StatusView::empty(), at(131), AGE_MAX);
+            let OperatorResponse::Partitions(view) = answer else { panic!("{answer:?}") };
+            let listed: Vec<i32> = view.partitions.iter().map(|partition| partition.partition).collect();
+            assert_eq!((listed.as_slice(), view.counts.partitions as usize), (expected, expected.len()), "{query:?}");
+        }
     }
 
     #[test]
@@ -382,7 +461,8 @@ mod tests {
     #[test]
     fn unknown_topic_and_missing_metadata_are_refused() {
         let topic = Some("t2".parse().unwrap());
-        let query = PartitionQuery { topic, problem: None, page: PartitionPage::Worst { limit: 9 } };
+        let page = PartitionPage::Worst { limit: 9 };
+        let query = PartitionQuery { topic, problem: None, filter: PartitionFilter::default(), page };
         let ask = |monitor: &Monitor| monitor.partitions(&query, &StatusView::empty(), at(131), AGE_MAX);
         let OperatorResponse::NotFound(NotFound::Topic { similar, .. }) = ask(&lagging()) else { panic!("t2 exists") };
         assert_eq!(similar, ["t1"]);

@@ -91,18 +91,10 @@ impl Monitor {
             FailureTarget::Broker(_) => target.clone(),
         };
         let failed: &BTreeSet<FailureTarget> = &failed.iter().map(meant).collect();
-        let mut members: BTreeMap<FailureTarget, Vec<BrokerId>> = BTreeMap::new();
-        for (broker, registration) in &topology.brokers {
-            members.insert(FailureTarget::Broker(*broker), vec![*broker]);
-            if let Some(rack) = &registration.rack {
-                members.entry(FailureTarget::Rack(rack.clone())).or_default().push(*broker);
-            }
-        }
-        if let Some(unknown) = failed.iter().find(|target| !members.contains_key(*target)) {
-            return Some(Err(UnknownTarget { target: unknown.clone(), known: members.into_keys().collect() }));
-        }
-        let brokers: BTreeSet<BrokerId> =
-            failed.iter().filter_map(|target| members.get(target)).flatten().copied().collect();
+        let brokers = match brokers_of(failed, topology) {
+            Ok(brokers) => brokers,
+            Err(unknown) => return Some(Err(unknown)),
+        };
         let fresh = self.fresh_failures(status, now, log_end_age_max);
         let is_down = |broker: &&BrokerId| {
             let state = topology.brokers.get(*broker).map(|known| known.state);
@@ -118,6 +110,24 @@ impl Monitor {
             ..failure_forecast(topology, failed.clone(), &fresh.forecast(topology, &brokers))
         }))
     }
+}
+
+/// Returns these brokers and the brokers in these racks.
+pub(super) fn brokers_of(
+    targets: &BTreeSet<FailureTarget>,
+    topology: &Topology,
+) -> Result<BTreeSet<BrokerId>, UnknownTarget> {
+    let mut members: BTreeMap<FailureTarget, Vec<BrokerId>> = BTreeMap::new();
+    for (broker, registration) in &topology.brokers {
+        members.insert(FailureTarget::Broker(*broker), vec![*broker]);
+        if let Some(rack) = &registration.rack {
+            members.entry(FailureTarget::Rack(rack.clone())).or_default().push(*broker);
+        }
+    }
+    if let Some(unknown) = targets.iter().find(|target| !members.contains_key(*target)) {
+        return Err(UnknownTarget { target: unknown.clone(), known: members.into_keys().collect() });
+    }
+    Ok(targets.iter().filter_map(|target| members.get(target)).flatten().copied().collect())
 }
 
 /// Returns the certificates that have expired or expire soon.

@@ -6,7 +6,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::input::TopicName;
+use super::risk::{FailureTarget, TopicCounts};
 use crate::ids::{BrokerId, PartitionId, Rack};
+use crate::json::is_default;
 use crate::time::Millis;
 use crate::topology::BrokerState;
 
@@ -62,7 +64,33 @@ pub struct PartitionQuery {
     pub topic: Option<TopicName>,
     /// `None` means all partitions, also healthy ones.
     pub problem: Option<PartitionProblem>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub filter: PartitionFilter,
     pub page: PartitionPage,
+}
+
+/// More conditions for a list of partitions. Its counts leave out the other partitions, too.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema, clap::Args)]
+#[serde(default)]
+pub struct PartitionFilter {
+    /// List only topics whose name contains this text, or one partition such as orders-7
+    #[arg(long, value_name = "TEXT")]
+    pub search: Option<TopicName>,
+    /// List only partitions with a replica on this broker
+    #[arg(long)]
+    pub broker: Option<BrokerId>,
+    /// List only partitions that this broker leads
+    #[arg(long, value_name = "BROKER")]
+    pub leader: Option<BrokerId>,
+    /// List only partitions whose replica on this broker is not in sync
+    #[arg(long, value_name = "BROKER")]
+    pub out_of_sync: Option<BrokerId>,
+    /// List only partitions that stop if this broker or rack fails now
+    #[arg(long, value_name = "BROKER|rack:NAME")]
+    pub stops_without: Option<FailureTarget>,
+    /// List only partitions that are being reassigned
+    #[arg(long)]
+    pub reassigning: bool,
 }
 
 /// One answer contains only a part of a long list.
@@ -101,6 +129,9 @@ pub struct PartitionsView {
     /// All partitions of the requested topics, with or without this problem. Only the first page has these counts.
     pub counts: PartitionCounts,
     pub partitions: Vec<PartitionView>,
+    /// The first topics that a search has found, with the number of their matching partitions.
+    #[serde(default, skip_serializing_if = "TopicCounts::is_empty")]
+    pub found_topics: TopicCounts,
     /// The last partition of this page, if there are more pages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub more_after: Option<PartitionId>,
