@@ -1,5 +1,7 @@
 //! Names tools in place of commands, because an assistant cannot run commands.
 
+use tanist_text::render::formatting::end_of_command;
+
 /// A command that a tool replaces: its words, the tool, and how the words after it become arguments.
 struct ToolCommand {
     command: &'static str,
@@ -88,14 +90,6 @@ pub(super) fn name_tools(text: &str) -> String {
         rest = rest.strip_prefix('`').unwrap_or(rest);
     }
     named + rest
-}
-
-/// Returns where a command ends in a sentence.
-fn end_of_command(text: &str) -> usize {
-    let marks = ["\n", "`", ")", " (", ";", ", ", ". ", "  "];
-    let end = marks.iter().filter_map(|mark| text.find(mark)).min().unwrap_or(text.len());
-    let command = text.get(..end).unwrap_or_default();
-    command.trim_end_matches('.').len()
 }
 
 #[cfg(test)]

@@ -157,6 +157,7 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
     let mut internal_one_replica = Topics::default();
     let mut one_replica = Topics::default();
     let mut no_spare_replica = Topics::default();
+    let mut replicas_needed = BTreeMap::new();
     let mut few_replicas = Topics::default();
     for row in topology.partitions_with_topics() {
         let (id, partition, Some(topic)) = row else { continue };
@@ -170,16 +171,20 @@ fn partition_risks(topology: &Topology, fresh: &FreshFailures, replicas_min: u32
         match replicas {
             1 if topic.internal => internal_one_replica.add(topic),
             1 => one_replica.add(topic),
-            _ if !has_spare => no_spare_replica.add(topic),
+            _ if !has_spare => {
+                no_spare_replica.add(topic);
+                replicas_needed.insert(topic.name.as_str(), u32::from(topic.min_isr.unwrap_or(1)) + 1);
+            }
             _ if u32::try_from(replicas).is_ok_and(|replicas| replicas < replicas_min) => few_replicas.add(topic),
             _ => {}
         }
     }
+    let replicas_needed = replicas_needed.into_iter().map(|(name, count)| (name.to_owned(), count)).collect();
     let risks = [
         at_min_isr.risk(|topics| Risk::AtMinIsr { topics, out_of_sync }),
         internal_one_replica.risk(|topics| Risk::InternalTopicOneReplica { topics }),
         one_replica.risk(|topics| Risk::OneReplica { topics }),
-        no_spare_replica.risk(|topics| Risk::NoSpareReplica { topics }),
+        no_spare_replica.risk(|topics| Risk::NoSpareReplica { topics, replicas_needed }),
         few_replicas.risk(|topics| Risk::FewReplicas { replicas_min, topics }),
     ];
     risks.into_iter().flatten().collect()

@@ -38,6 +38,11 @@ impl Reason {
 }
 
 impl TopicName {
+    /// Returns whether it is named like Kafka's own topics, such as `__consumer_offsets`.
+    pub fn looks_internal(&self) -> bool {
+        self.0.starts_with("__")
+    }
+
     pub fn text(&self) -> &str {
         &self.0
     }

@@ -85,6 +85,8 @@ pub enum Risk {
     /// `min.insync.replicas` equals the number of replicas, so any failure stops writes with `acks=all`.
     NoSpareReplica {
         topics: TopicCounts,
+        /// How many replicas each of these topics needs to survive a failure.
+        replicas_needed: BTreeMap<String, u32>,
     },
     /// All replicas are in this rack.
     OneRack {

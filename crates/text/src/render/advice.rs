@@ -43,10 +43,16 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> String {
     text
 }
 
-/// Says what is wrong, and what the change would achieve.
+/// Says what is wrong, and what the change would achieve. If there is no possible change, says why, or what else helps.
 pub fn advice_text(advice: &Advice) -> String {
-    let effect = effect(&advice.problem).map(|effect| format!(" After a change, {effect}.")).unwrap_or_default();
-    problem(&advice.problem) + &effect
+    let more = match &advice.remedy {
+        Remedy::Change { .. } => effect(&advice.problem).map(|effect| format!("After the change, {effect}.")),
+        Remedy::Refused { refusal, .. } => {
+            Some(format!("The change that helps is not possible now. {}", refusal_text(refusal)))
+        }
+        Remedy::LongerTimeout { .. } | Remedy::Producers => rows(advice).into_iter().next().map(|(_, helps)| helps),
+    };
+    format!("{} {}", problem(&advice.problem), more.unwrap_or_default())
 }
 
 fn problem(problem: &Problem) -> String {
@@ -175,7 +181,7 @@ fn effect(problem: &Problem) -> Option<String> {
             Some(format!("the highest load of a broker is then {after_percent} % of the mean (now {before_percent} %)"))
         }
         Problem::SharedRack { partitions, .. } => {
-            Some(format!("{} in more racks than now", count_text(*partitions, "partition")))
+            Some(format!("{} will be in more racks than now", count_text(*partitions, "partition")))
         }
         Problem::FewReplicas { failures_before, failures_after, .. } => Some(format!(
             "writes with acks=all survive {} (now {failures_before})",

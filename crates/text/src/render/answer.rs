@@ -91,9 +91,7 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
         }
         OperatorResponse::NotFound(what) => line(not_found_text(what)),
         OperatorResponse::Refused(why) => line(refusal_text(why)),
-        OperatorResponse::NotLeader { leader } => {
-            line(format!("{leader} has just become the leader: repeat the command"))
-        }
+        OperatorResponse::NotLeader { leader } => line(format!("{leader} has just become the leader: try again")),
         OperatorResponse::NoQuorum { term, reachable_nodes } => {
             let reach = match reachable_nodes.as_slice() {
                 [alone] => format!("{alone} reaches no other node"),
@@ -203,7 +201,7 @@ fn refusal_text(why: &RequestRefusal) -> String {
         }
         RequestRefusal::Held(objections) => {
             let objections = join_sentences(objections.iter().map(|found| sentences::objection(found, &names)));
-            format!("the guard stops this plan: {objections}")
+            format!("Tanist holds this plan back, because {objections}")
         }
         RequestRefusal::Change(why) => change_refusal(why),
         RequestRefusal::NoPlan(why) => {

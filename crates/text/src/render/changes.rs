@@ -491,15 +491,17 @@ pub fn refusal_text(refusal: &ChangeRefusal) -> String {
 }
 
 fn excluded_text(excluded: &ExcludedBrokers) -> String {
-    let reasons = [
-        (" Drained brokers get no replicas until you return them (tanist change return BROKER)", &excluded.drained),
-        (
-            " Brokers in maintenance get no replicas (to end it: tanist maintenance end --broker BROKER)",
-            &excluded.maintenance,
-        ),
-    ];
-    let texts = reasons.into_iter().filter(|(_, brokers)| !brokers.is_empty());
-    texts.map(|(text, brokers)| format!("{text}: {}.", join_commas(brokers))).collect()
+    let drained = excluded.drained.iter().map(|broker| {
+        let command = request_command(&ChangeRequest::Return { broker: *broker });
+        format!(" {broker} gets no replicas, because it is drained. To use it again: {command}.")
+    });
+    let in_maintenance = excluded.maintenance.iter().map(|broker| {
+        format!(
+            " {broker} gets no replicas during its maintenance. To end that: tanist maintenance end --broker {}.",
+            broker.0
+        )
+    });
+    drained.chain(in_maintenance).take(NAMES_MAX).collect()
 }
 
 #[expect(clippy::too_many_lines, reason = "one sentence for each refusal")]

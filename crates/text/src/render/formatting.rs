@@ -201,13 +201,24 @@ impl TopicNames {
         self.names.iter().filter(|(_, own)| *own == name).map(|(id, _)| *id).collect()
     }
 
+    /// Returns whether there are no names. The ID of a topic would tell a person nothing.
+    fn knows_none(&self) -> bool {
+        self.names.is_empty() && !self.is_number_only
+    }
+
     /// Returns one partition as `orders-7`.
     pub(super) fn partition(&self, partition: &PartitionId) -> String {
+        if self.knows_none() {
+            return "a partition".to_owned();
+        }
         format!("{}{}", self.prefix(&partition.topic), partition.number)
     }
 
-    /// Returns partitions as ranges: `orders-0..4, payments-2`.
+    /// Returns partitions as ranges: `orders-0..4, payments-2`. Without names, counts them.
     pub(super) fn partitions(&self, partitions: &PartitionSet) -> String {
+        if self.knows_none() {
+            return count_text(partitions.len(), "partition");
+        }
         ranges_text(partitions.iter().map(|partition| (partition.topic, partition.number)), |topic| self.prefix(topic))
     }
 }
@@ -285,6 +296,14 @@ pub(super) fn wrap(line: &str, style: Style) -> String {
     text
 }
 
+/// Returns where a command ends in a sentence. `text` begins with the command or with a part of it.
+pub fn end_of_command(text: &str) -> usize {
+    let marks = ["\n", "`", ")", " (", ";", ", ", ". ", "  "];
+    let end = marks.iter().filter_map(|mark| text.find(mark)).min().unwrap_or(text.len());
+    let command = text.get(..end).unwrap_or_default();
+    command.trim_end_matches('.').len()
+}
+
 /// Returns the words of a line. A command is one word: from one backtick to the next, or from a colon to the next
 /// punctuation mark.
 fn unbroken_parts(line: &str) -> Vec<String> {
@@ -295,7 +314,7 @@ fn unbroken_parts(line: &str) -> Vec<String> {
         match parts.last_mut() {
             Some(last) if is_quoted || is_command && !word.starts_with('(') => *last = format!("{last} {word}"),
             last => {
-                is_command = begins && last.is_some_and(|last| last.ends_with(':'));
+                is_command = begins && last.is_some_and(|last| last.ends_with([':', ';']));
                 parts.push(word.to_owned());
             }
         }
@@ -362,7 +381,7 @@ mod tests {
         assert_eq!(names.partitions(&PartitionSet::default()), "no partitions");
         let odd: Vec<i32> = (0..20).map(|number| number * 2).collect();
         assert!(names.partitions(&set(&odd)).ends_with("orders-14 and 12 more"));
-        assert_eq!(TopicNames::default().partitions(&set(&[0])), "01010101-0");
+        assert_eq!(TopicNames::default().partitions(&set(&[0, 7])), "2 partitions");
         assert_eq!(TopicNames::number_only().partitions(&set(&[0, 1, 4])), "p0..1, p4");
     }
 

@@ -51,7 +51,7 @@ pub use probe_errors::{hidden_by_kafka, probe_error_line};
 pub use requests::request_text;
 pub use restart_check::restart_objections;
 pub use review::{no_review, review_lines};
-pub use risks::risk_text;
+pub use risks::{largest_topics, risk_text};
 pub use status::node_role;
 pub use why::{MINUTE_MS, ReadFrom, moment_ms, why};
 

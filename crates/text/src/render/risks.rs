@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use comfy_table::Cell;
 
+use tanist_model::change::ChangeRequest;
+use tanist_model::operator::TopicName;
 use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
 
 use super::Style;
+use super::changes::request_command;
 use super::formatting::{
-    bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, utc_seconds, wrap,
+    bytes_text, count_text, duration_text, escape, join_and, join_commas, join_sentences, table, table_text,
+    utc_seconds, wrap,
 };
 use super::impact::impact_lines;
 use super::probe_errors::probe_error_lines;
@@ -17,6 +21,8 @@ use super::status::sections;
 
 /// A sentence names at most this many topics.
 const TOPICS_MAX: usize = 4;
+/// A topic with three replicas accepts writes while one of them is down, and keeps two copies of each record.
+const SAFE_REPLICAS: u32 = 3;
 /// A table has at most this many rows.
 const ROWS_MAX: usize = 20;
 /// Metadata is read every few seconds.
@@ -99,7 +105,7 @@ fn problem(risk: &Risk) -> String {
             partitions(topics),
             have(topics)
         ),
-        Risk::NoSpareReplica { topics } => format!(
+        Risk::NoSpareReplica { topics, .. } => format!(
             "{} {} writes with acks=all whenever one of their brokers fails or restarts, because min.insync.replicas \
              equals the number of replicas.",
             partitions(topics),
@@ -158,12 +164,15 @@ fn remedy(risk: &Risk) -> String {
         }
         Risk::CertificateExpires { .. } => "Renew it now.",
         Risk::AtMinIsr { .. } => "Do not restart any other broker. Details: tanist partitions --at-min-isr",
-        Risk::InternalTopicOneReplica { .. } | Risk::OneReplica { .. } | Risk::FewReplicas { .. } => {
-            "Add replicas: tanist change replicas TOPIC 3 (for Kafka's own topics, add --internal)."
+        Risk::InternalTopicOneReplica { topics } | Risk::OneReplica { topics } => {
+            return add_replicas(topics, |_| SAFE_REPLICAS);
         }
-        Risk::NoSpareReplica { .. } => {
-            "Add a replica: tanist change replicas TOPIC COUNT. Or lower min.insync.replicas, which makes it more likely \
-             that records are lost."
+        Risk::FewReplicas { replicas_min, topics } => return add_replicas(topics, |_| *replicas_min),
+        Risk::NoSpareReplica { topics, replicas_needed } => {
+            let add = add_replicas(topics, |name| replicas_needed.get(name).copied().unwrap_or(SAFE_REPLICAS));
+            return format!(
+                "A lower min.insync.replicas would help, but makes it more likely that records are lost. {add}"
+            );
         }
         Risk::OneRack { .. } => "Tanist can move one replica of each to another rack: tanist advise",
         Risk::UnevenRacks { .. } => "Tanist can spread the replicas over three racks: tanist advise",
@@ -172,9 +181,13 @@ fn remedy(risk: &Risk) -> String {
              kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional \
              --reassignment-json-file FILE"
         }
-        Risk::ThrottleLeftBehind { .. } => {
-            "For each topic: kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics \
-             --entity-name TOPIC --delete-config leader.replication.throttled.replicas,follower.replication.throttled.replicas"
+        Risk::ThrottleLeftBehind { topics } => {
+            return format!(
+                "Remove the throttle{}: kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics \
+                 --entity-name {} --delete-config leader.replication.throttled.replicas,follower.replication.throttled.replicas",
+                if topics.len() == 1 { "" } else { " of each topic like this" },
+                topics.first().map(|name| escape(name)).unwrap_or_default()
+            );
         }
         Risk::UnevenLeaders { remedy: LeaderRemedy::ElectPreferredLeaders, .. } => {
             "Kafka corrects this within 5 minutes. If not: kafka-leader-election.sh --bootstrap-server KAFKA:9092 \
@@ -185,6 +198,25 @@ fn remedy(risk: &Risk) -> String {
         }
     };
     text.to_owned()
+}
+
+/// Returns the commands that give the largest of these topics more replicas.
+fn add_replicas(topics: &TopicCounts, count: impl Fn(&str) -> u32) -> String {
+    let command = |(name, _): (&String, &u32)| {
+        let topic: TopicName = name.parse().ok()?;
+        let (count, internal) = (u16::try_from(count(name)).ok()?, topic.looks_internal());
+        Some(request_command(&ChangeRequest::Replicas { topic, count, internal }))
+    };
+    let first = if TOPICS_MAX < topics.len() { ", first to the largest topics" } else { "" };
+    format!("Add replicas{first}: {}", join_sentences(largest_topics(topics).into_iter().filter_map(command)))
+}
+
+/// Returns the few topics with the most partitions.
+pub fn largest_topics(topics: &TopicCounts) -> Vec<(&String, &u32)> {
+    let mut largest: Vec<_> = topics.iter().collect();
+    largest.sort_by_key(|(name, count)| (std::cmp::Reverse(**count), *name));
+    largest.truncate(TOPICS_MAX);
+    largest
 }
 
 pub(super) fn total(topics: &TopicCounts) -> u64 {
@@ -205,9 +237,7 @@ pub(super) fn partitions(topics: &TopicCounts) -> String {
     if let (1, Some(only)) = (topics.len(), topics.keys().next()) {
         return format!("{partitions} of {}", escape(only));
     }
-    let mut largest: Vec<_> = topics.iter().collect();
-    largest.sort_by_key(|(name, count)| (std::cmp::Reverse(**count), *name));
-    let named = join_commas(largest.iter().take(TOPICS_MAX).map(|(name, count)| format!("{} {count}", escape(name))));
+    let named = join_commas(largest_topics(topics).iter().map(|(name, count)| format!("{} {count}", escape(name))));
     let rest = match topics.len().saturating_sub(TOPICS_MAX) {
         0 => String::new(),
         more => format!(" and {more} more"),
