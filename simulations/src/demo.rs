@@ -125,7 +125,7 @@ impl Demo {
             race.measure([with, alone]);
             race.record(&mut self.results);
         }
-        lines.extend(self.continue_example());
+        lines.extend(self.continue_example(span));
         lines
     }
 

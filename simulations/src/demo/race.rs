@@ -25,7 +25,7 @@ pub struct Race {
     pub broker: BrokerId,
     pub is_repaired: bool,
     /// Whether other faults were there already. The times then say little about this one.
-    has_other_faults: bool,
+    pub has_other_faults: bool,
     /// With Tanist, and with Kafka alone.
     pub pauses: [WritePause; 2],
     /// The leaders before the fault.

@@ -306,8 +306,8 @@ fn cluster(id: &str, name: &str, cluster: &DemoCluster, pause: WritePause, race:
             div.row.total {
                 b.at.bad[is_ongoing] { (short(time)) }
                 " " div { h2 id=(head) { (name) } " " p { @match (cluster.refusing, cluster.partitions) {
-                    (0, all) => { "All " (all) " partitions accept writes." },
-                    (refusing, all) => { (refusing) " of " (all) " partitions refuse writes." },
+                    (0, _) => { "All partitions accept writes." },
+                    (refusing, all) => { (refusing) " of " (all) " refuse writes." },
                 } } }
                 " " svg.lane aria-hidden="true" { @if !time.is_zero() {
                     rect class=(bar) fill=[fill] width=(SCALE.percent(time)) height="100%" {}
@@ -429,7 +429,8 @@ fn nodes(view: &DemoView) -> Markup {
 
 /// What visitors have measured so far.
 fn results(view: &DemoView) -> Markup {
-    let running = |name: &str| view.race.as_ref().filter(|race| !race.is_repaired && <&str>::from(race.kind) == name);
+    let running =
+        |name: &str| view.race.as_ref().filter(|race| !race.has_other_faults && <&str>::from(race.kind) == name);
     let times = |name: &str| view.results.get(name).or_else(|| Some(&running(name)?.pauses));
     let measured = |name: &str, place: usize| match times(name).and_then(|pauses| pauses.get(place)) {
         None => html! { span.soft { "try it" } },
