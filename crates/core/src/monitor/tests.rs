@@ -96,16 +96,16 @@ fn too_few_or_lagging_replicas_are_risks() {
                 Do not restart any other broker. Details: tanist partitions --at-min-isr
 
             2.  50 partitions of t9 have only one replica. If its broker fails, consumer groups and transactions stop.
-                Add replicas: tanist change replicas TOPIC 3 (for Kafka's own topics, add --internal).
+                Add replicas: tanist change replicas t9 3
 
             3.  2 partitions of t1 have only one replica. If its broker fails, clients can neither write nor read. If its
                   disk fails, the records are lost.
-                Add replicas: tanist change replicas TOPIC 3 (for Kafka's own topics, add --internal).
+                Add replicas: tanist change replicas t1 3
 
             4.  2 partitions of t1 refuse writes with acks=all whenever one of their brokers fails or restarts, because
                   min.insync.replicas equals the number of replicas.
-                Add a replica: tanist change replicas TOPIC COUNT. Or lower min.insync.replicas, which makes it more
-                  likely that records are lost.
+                A lower min.insync.replicas would help, but makes it more likely that records are lost. Add replicas:
+                  tanist change replicas t1 3
 
             5.  b2 leads 52 partitions, while the average is 19.
                 Spread the leaders: tanist change balance
@@ -187,7 +187,7 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
             5 risks, the worst first
 
             1.  k102, one of 3 controllers, is down. If one more fails, Kafka can neither elect leaders nor change topics.
-                Start k102 again.
+                Start or restart k102.
 
             2.  The log directory /data2 of b2 is offline after an I/O error.
                 Repair the disk, then restart b2.
@@ -197,8 +197,8 @@ fn disks_controllers_throttles_and_leaders_are_checked() {
 
             4.  Replication is still throttled for t1, but no reassignment is in progress. A broker that restarts may take
                   very long to catch up.
-                For each topic:
-                  kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics --entity-name TOPIC --delete-config leader.replication.throttled.replicas,follower.replication.throttled.replicas
+                Remove the throttle:
+                  kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics --entity-name t1 --delete-config leader.replication.throttled.replicas,follower.replication.throttled.replicas
 
             5.  b1 leads 40 partitions, while the average is 13.
                 Spread the leaders: tanist change balance
@@ -232,8 +232,31 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
         let view = Box::new(monitor.capacity(Traffic::PRESENT).unwrap());
         format!("{fills} risks\n{}", answer(&OperatorResponse::Capacity(view), Style::plain(110)))
     };
-    expect![[r#""#]].assert_eq(&measure(0..=1380));
-    expect![[r#""#]].assert_eq(&measure(1381..=1440));
+    expect![[r#"
+        0 risks
+        At the present traffic, it is not known yet whether a disk fills up. The fullest one, that of b1, is 16 %
+          full. Ask again in 1 h, when Tanist has measured a whole day.
+
+        BROKER  DISK    FREE    WILL BE USED   FULL IN
+        b1      500 GB  417 GB  not known yet  not known yet
+        b2      500 GB  500 GB  not known yet  not known yet
+
+        TOPIC  PARTITIONS  SIZE   ARRIVES  KEPT FOR  OTHER OWN SETTINGS
+        t1     1           82 GB  1 MB/s   no limit  -
+    "#]]
+    .assert_eq(&measure(0..=1380));
+    expect![[r#"
+        2 risks
+        At the present traffic, the disk of b1 is full in 4 d 18 h.
+
+        BROKER  DISK    FREE    WILL BE USED   FULL IN
+        b1      500 GB  413 GB  grows forever  4 d 18 h
+        b2      500 GB  413 GB  grows forever  4 d 18 h
+
+        TOPIC  PARTITIONS  SIZE    ARRIVES  KEPT FOR  OTHER OWN SETTINGS
+        t1     1           172 GB  1 MB/s   no limit  -
+    "#]]
+    .assert_eq(&measure(1381..=1440));
 }
 
 #[test]

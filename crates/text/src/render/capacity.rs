@@ -5,9 +5,7 @@ use std::time::Duration;
 use tanist_model::operator::capacity::{CapacityView, DiskFilling, DiskView, TopicSize, Traffic};
 
 use super::Style;
-use super::formatting::{
-    bytes_text, capitalized, count_text, duration_text, escape, join_commas, table, table_text, wrap,
-};
+use super::formatting::{bytes_text, count_text, duration_text, escape, join_commas, table, table_text, wrap};
 
 /// From this share on, a disk is too full for new replicas.
 const FULL_PERCENT: u16 = 85;
@@ -60,8 +58,8 @@ pub fn full_in(disk: &DiskView) -> String {
 /// Says whether a disk fills up. Before that is known, says how full the fullest one is, and when to ask again.
 pub fn capacity_headline(view: &CapacityView) -> String {
     let mut traffic = match view.traffic.times {
-        1 => "at the present traffic".to_owned(),
-        times => format!("at {times} times the present traffic"),
+        1 => "At the present traffic".to_owned(),
+        times => format!("At {times} times the present traffic"),
     };
     if 0 < view.traffic.new_topic_bytes_per_s {
         let bytes = bytes_text(view.traffic.new_topic_bytes_per_s);
@@ -72,14 +70,13 @@ pub fn capacity_headline(view: &CapacityView) -> String {
     };
     if let Some(left) = view.known_in {
         return format!(
-            "The fullest disk, that of {}, is {} % full. When disks are full {traffic} is {NOT_KNOWN_YET}: ask again in {}, \
-             when Tanist has measured a whole day.",
+            "{traffic}, it is {NOT_KNOWN_YET} whether a disk fills up. The fullest one, that of {}, is {} % full. Ask again \
+             in {}, when Tanist has measured a whole day.",
             first.broker,
             first.used_percent(),
             duration_text(Duration::from_secs(left.as_secs().next_multiple_of(60)))
         );
     }
-    let traffic = capitalized(&traffic);
     let too_full = view.disks.iter().find_map(|disk| {
         let percent = disk.forecast?.percent_then.filter(|percent| FULL_PERCENT <= *percent)?;
         Some((disk.broker, percent))

@@ -842,7 +842,7 @@ mod tests {
             soon is no valid value for retention.ms. Allowed: a time such as 7d.
             Nothing would change: everything is already as requested.
             The topic has 12 partitions, and Kafka cannot remove any. Create a new topic instead, and let the clients move to it.
-            orders needs 5 brokers for 5 replicas, but only 3 can take replicas. Add brokers, or lower the replication factor. Drained brokers get no replicas until you return them (tanist change return BROKER): b4. Brokers in maintenance get no replicas (to end it: tanist maintenance end --broker BROKER): b5.
+            orders needs 5 brokers for 5 replicas, but only 3 can take replicas. Add brokers, or lower the replication factor. b4 gets no replicas, because it is drained. To use it again: tanist change return 4. b5 gets no replicas during its maintenance. To end that: tanist maintenance end --broker 5.
             You can run: tanist change replicas orders 3 --internal
             Each partition must keep at least 2 replicas, because min.insync.replicas is 2. To have fewer, lower min.insync.replicas first.
             You can run: tanist change replicas orders 2 --internal
@@ -855,7 +855,7 @@ mod tests {
             chg-31 cannot be undone: it has created partitions. Kafka cannot remove partitions, and Tanist deletes no topics.
             chg-31 has not ended yet. End it first: tanist reject chg-31 --reason TEXT
             There is nothing to undo, because somebody has changed this since: retention.ms of orders.
-            b2 is down and has a replica of orders-0. Kafka could not finish this change until b2 returns. Start b2 again, or replace its replicas first.
+            b2 is down and has a replica of orders-0. Kafka could not finish this change until b2 returns. Bring b2 back, or replace its replicas first.
             You can run: tanist change drain 2
             orders-0, orders-2, orders-4, orders-6, orders-8, orders-10, orders-12, orders-14 and 4 more cannot change now, because replicas are missing or Kafka is moving them. Try again when they are healthy: see `tanist risks`."#]].assert_eq(&refusals.iter().map(refusal_text).collect::<Vec<_>>().join("\n"));
     }

@@ -151,33 +151,42 @@ pub(super) fn join_sentences(items: impl IntoIterator<Item = String>) -> String 
     items.into_iter().collect::<Vec<_>>().join("; ")
 }
 
-/// Topic names by ID. They are escaped when they are read.
+/// Topic names by ID. They are escaped when they are read. The default has none, and only counts partitions.
 #[derive(Debug, Default, Clone)]
 pub struct TopicNames {
     names: BTreeMap<TopicId, String>,
-    is_number_only: bool,
+    naming: Naming,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Naming {
+    /// "3 partitions", because the ID of a topic tells a person nothing.
+    #[default]
+    CountOnly,
+    NumberOnly,
+    WithTopic,
 }
 
 impl TopicNames {
     /// Leaves out the topic, as in `p7`. Scenarios name partitions like this, because they have only one topic.
     pub fn number_only() -> Self {
-        Self { names: BTreeMap::new(), is_number_only: true }
+        Self { names: BTreeMap::new(), naming: Naming::NumberOnly }
     }
 
     /// Returns the topic names of the cluster metadata.
     pub(super) fn from_topology(topology: &Topology) -> Self {
         let names = topology.topics.iter().map(|(id, topic)| (*id, topic.name.clone())).collect();
-        Self { names, ..Self::default() }
+        Self { names, naming: Naming::WithTopic }
     }
 
     /// Returns these topic names.
     pub(super) fn from_map(names: &BTreeMap<TopicId, String>) -> Self {
-        Self { names: names.clone(), ..Self::default() }
+        Self { names: names.clone(), naming: Naming::WithTopic }
     }
 
     /// Returns the topic names that decisions contain. Later records count.
     pub(super) fn from_records<'a>(records: impl IntoIterator<Item = &'a Record>) -> Self {
-        let mut all = Self::default();
+        let mut all = Self::from_map(&BTreeMap::new());
         for record in records {
             if let Body::Decided(decision) = &record.body {
                 all.names.extend(Self::from_topology(&decision.snapshot.topology).names);
@@ -189,7 +198,7 @@ impl TopicNames {
     /// Returns what stands before the number of a partition.
     fn prefix(&self, id: &TopicId) -> String {
         match self.names.get(id) {
-            _ if self.is_number_only => "p".to_owned(),
+            _ if self.naming == Naming::NumberOnly => "p".to_owned(),
             Some(name) => format!("{}-", escape(name)),
             // Eight digits are enough to tell topics apart. The JSON output has the complete ID.
             None => format!("{}-", id.to_string().chars().take(8).collect::<String>()),
@@ -201,14 +210,9 @@ impl TopicNames {
         self.names.iter().filter(|(_, own)| *own == name).map(|(id, _)| *id).collect()
     }
 
-    /// Returns whether there are no names. The ID of a topic would tell a person nothing.
-    fn knows_none(&self) -> bool {
-        self.names.is_empty() && !self.is_number_only
-    }
-
     /// Returns one partition as `orders-7`.
     pub(super) fn partition(&self, partition: &PartitionId) -> String {
-        if self.knows_none() {
+        if self.naming == Naming::CountOnly {
             return "a partition".to_owned();
         }
         format!("{}{}", self.prefix(&partition.topic), partition.number)
@@ -216,7 +220,7 @@ impl TopicNames {
 
     /// Returns partitions as ranges: `orders-0..4, payments-2`. Without names, counts them.
     pub(super) fn partitions(&self, partitions: &PartitionSet) -> String {
-        if self.knows_none() {
+        if self.naming == Naming::CountOnly {
             return count_text(partitions.len(), "partition");
         }
         ranges_text(partitions.iter().map(|partition| (partition.topic, partition.number)), |topic| self.prefix(topic))

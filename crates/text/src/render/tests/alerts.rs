@@ -195,14 +195,14 @@ fn alert_about_controllers_says_whether_another_one_may_fail() {
         &expect![[r#"
             the Kafka controller k102 is down
             - If one more controller fails, no partition can get a new leader.
-            - Start k102 again, or check the network between the controllers.
+            - Start or restart k102, or check the network between the controllers.
         "#]],
     );
     shows(
         &controllers_down(&[ControllerId(102), ControllerId(103)], true),
         &expect![[r#"
             the Kafka controllers k102 and k103 are down
-            - Start k102 and k103 again, or check the network between the controllers.
+            - Start or restart k102 and k103, or check the network between the controllers.
         "#]],
     );
 }
@@ -229,7 +229,7 @@ fn alert_about_offline_partitions_names_the_last_copy() {
         Response::None,
         expect![[r#"
             8 partitions have no leader: all 4 brokers are down
-            - Kafka knows no broker with a complete copy. Start all brokers that are down.
+            - Kafka knows no broker with a complete copy. Bring back all brokers that are down.
             - Details: tanist why inc-4
         "#]],
     );
