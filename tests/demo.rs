@@ -185,7 +185,7 @@ fn simulated_nodes_answer_the_command_line() {
     let mut pages = demo.seen.split_whitespace().filter_map(|word| word.strip_prefix("http://"));
     let page = pages.nth(1).expect("an address").to_owned();
     let html = fetch(&page, "/", &page);
-    for part in ["<h1", "partitions are served", "Start b1 again", "tanist.js", "content-security-policy"] {
+    for part in ["<h1", "partitions are served", ">b1</a> again", "tanist.js", "content-security-policy"] {
         assert!(html.contains(part), "{part:?} is missing in {html}");
     }
     assert!(fetch(&page, "/tanist.css", &page).contains("--tanist"));

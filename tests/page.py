@@ -24,6 +24,7 @@ PAGES = {
     "broker": f"{NODE}/brokers/b3",
     "topic": f"{NODE}/topics/orders",
     "topics": f"{NODE}/topics",
+    "partitions": f"{NODE}/partitions?search=ord",
     "audit": f"{NODE}/audit",
     "settings": f"{NODE}/settings",
 }
@@ -89,7 +90,7 @@ def pause_with_the_keyboard(browser: Browser) -> None:
     page.keyboard.press("Tab")
     page.keyboard.type("a test of the page")
     page.keyboard.press("Enter")
-    resume = page.get_by_role("button", name="Resume")
+    resume = page.locator("#answers").get_by_role("button", name="Resume Tanist")
     expect(page.locator(".trio")).to_contain_text("paused")
     resume.focus()
     page.keyboard.press("Enter")
@@ -102,9 +103,8 @@ def change_a_topic_without_script(browser: Browser) -> None:
     page.get_by_label("Replicas", exact=True).fill("2")
     page.locator("#change .change", has_text="Replicas").get_by_role("button").click()
     expect(page.locator("body")).to_contain_text("Nothing has been sent yet")
-    page.get_by_role("button", name="Request this change").click()
-    expect(page.locator("h1")).to_have_text("One plan waits for approval.")
-    page.get_by_role("button", name="Approve").click()
+    expect(page.get_by_text("Set the replicas of topic orders to 2")).to_have_count(1)
+    page.get_by_role("button", name="Approve and start").click()
     ended = page.locator("#ended", has_text="Set the replicas of topic orders to 2")
     for _ in range(20):  # nothing refreshes the page
         if ended.count():
@@ -112,6 +112,29 @@ def change_a_topic_without_script(browser: Browser) -> None:
         page.wait_for_timeout(500)
         page.reload()
     expect(ended).to_be_visible()
+    page.close()
+
+
+def follow_advice_and_numbers(browser: Browser) -> None:
+    """With two replicas, the topic has none to spare."""
+    page = open_page(browser, f"{NODE}/")
+    page.locator("#partitions dt", has_text="At min ISR").locator("+ dd a").click()
+    expect(page.locator("h1")).to_have_text("6 partitions are at min ISR.")
+    page.get_by_label("Topic or partition").fill("ORD-4")
+    page.keyboard.press("Enter")
+    expect(page.locator("#partitions tbody th")).to_have_text([re.compile("orders-4")])
+    page.goto(f"{NODE}/alerts")
+    page.locator("#risks").get_by_role("button", name="Set the replicas of topic orders to 3").click()
+    expect(page.get_by_role("button", name="Approve and start")).to_be_visible()
+    page.get_by_role("link", name="Back").click()
+    expect(page).to_have_url(f"{NODE}/alerts")
+    page.goto(f"{NODE}/topics/orders")
+    page.get_by_label("Replicas", exact=True).fill("9")
+    page.keyboard.press("Enter")
+    page.get_by_role("button", name="Try again").click()
+    expect(page.locator("#verdict")).to_contain_text("orders needs 9 brokers")
+    page.get_by_role("button", name="Set the replicas of topic orders to 4").click()
+    expect(page.locator("h1")).to_have_text("Set the replicas of topic orders to 4.")
     page.close()
 
 
@@ -169,6 +192,7 @@ def main() -> None:
         check_each_page(browser)
         pause_with_the_keyboard(browser)
         change_a_topic_without_script(browser)
+        follow_advice_and_numbers(browser)
         search_the_audit_log(browser)
         ask_in_the_chat(browser)
         lose_the_majority(browser)

@@ -137,8 +137,9 @@ async fn attack_once(attack: Attack, mut stream: TcpStream, number: usize, round
             stream.write_all(format!("{request}{body}").as_bytes()).await?;
         }
         Attack::Questions => {
-            let request =
-                format!("GET /topics?name={number}-{round} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+            let request = format!(
+                "GET /partitions?search={number}-{round} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
+            );
             stream.write_all(request.as_bytes()).await?;
         }
     }

@@ -5,14 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use maud::{Markup, html};
 
 use super::cluster;
+use super::controls::with_controls;
 use super::frame::Tab;
+use super::partitions::{self, count_link, only, topic_links};
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use crate::api::access::Visitor;
 use tanist_model::change::ChangeCommand;
 use tanist_model::change::advice::{AdviceView, Remedy};
 use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::operator::risk::{FailureForecast, FailureTarget, RisksView};
+use tanist_model::operator::risk::{FailureForecast, FailureTarget, Risk, RisksView};
 use tanist_model::operator::view::{Quorum, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_model::record::Body;
@@ -34,8 +36,9 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let (sign, headline, more) = verdict(&alerts, status);
     let parts = vec![
         parts::verdict(sign, &headline, more),
-        html! { section.part id="open" { (open(&alerts, status.now_wall_ms)) } },
-        html! { section.part id="risks" { (self::risks(risks.as_deref(), advice.as_deref(), &site.visitor)) } },
+        html! { section.part id="open" { (open(&alerts, status.now_wall_ms, &site.visitor)) } },
+        html! { section.part id="risks" { (self::risks(risks.as_deref(), &site.visitor)) } },
+        html! { section.part id="advice" { (self::advice(advice.as_deref(), &site.visitor)) } },
         html! { section.part id="losses" { (losses(risks.as_deref())) } },
         html! { section.part id="ended" { (ended(site, status).await) } },
     ];
@@ -45,7 +48,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
 fn verdict(alerts: &[&Notification], status: &StatusView) -> (Sign, String, &'static str) {
     if status.quorum == Quorum::Lost {
         let headline = "These alerts may be out of date.".to_owned();
-        return (Sign::Unknown, headline, "Tanist's nodes have no leader. The page Cluster shows what this node sees.");
+        return (Sign::Unknown, headline, "Tanist's nodes have no leader: the page Cluster shows what this node sees.");
     }
     let count = |level| alerts.iter().filter(|alert| alert.level == level).count();
     match (count(AlertLevel::Page), count(AlertLevel::Ticket)) {
@@ -53,7 +56,7 @@ fn verdict(alerts: &[&Notification], status: &StatusView) -> (Sign, String, &'st
         (0, _) if !status.impacts.is_empty() => (
             Sign::Bad,
             "Clients notice a failure.".to_owned(),
-            "If it lasts, there will be an alert. The page Cluster shows more.",
+            "The page Cluster shows it, and there will be an alert if it lasts.",
         ),
         (0, 0) if alerts.is_empty() => (Sign::Good, "No alert needs you now.".to_owned(), ""),
         (0, 0) => (Sign::Good, "No alert needs you now.".to_owned(), "What is open can wait."),
@@ -64,7 +67,7 @@ fn verdict(alerts: &[&Notification], status: &StatusView) -> (Sign, String, &'st
     }
 }
 
-fn open(alerts: &[&Notification], now_wall_ms: u64) -> Markup {
+fn open(alerts: &[&Notification], now_wall_ms: u64, visitor: &Visitor) -> Markup {
     html! {
         h2 { "Open" }
         @if alerts.is_empty() { p.soft { "There are no open alerts." } }
@@ -79,7 +82,8 @@ fn open(alerts: &[&Notification], now_wall_ms: u64) -> Markup {
                 div {
                     h3 { (level) ": " (alert.title) }
                     p.soft { "Since " (render::time_text(alert.since_wall_ms, now_wall_ms)) }
-                    @for line in alert.details.iter().filter(|line| !line.starts_with("Details: ")) { p { (line) } }
+                    @for line in alert.details.iter().filter(|line| !line.starts_with("Details: ")) { p { (with_controls(line, visitor)) } }
+                    @if alert.title.contains("partition") { p { a href="/partitions" { "Show the partitions" } } }
                 }
                 @if let Some(incident) = alert.incident {
                     a.button href={ "/incidents/" (incident) } { "Open " (incident) }
@@ -124,36 +128,59 @@ async fn ended(site: &Site, status: &StatusView) -> Markup {
     } }
 }
 
-/// Risks first need a person. The changes that help most follow, each with a button that plans it.
-fn risks(view: Option<&RisksView>, advice: Option<&AdviceView>, visitor: &Visitor) -> Markup {
-    let risks = view.map_or(&[][..], |view| &view.risks);
-    let remedies = advice.map_or(&[][..], |view| &view.advice);
+fn risks(view: Option<&RisksView>, visitor: &Visitor) -> Markup {
     html! {
         (parts::heading("What would hurt next", "The worst first, each with what prevents it."))
         @match view {
             None => p.soft { "This node has no current metadata, so it cannot tell." },
-            Some(_) if risks.is_empty() => p.soft { "Nothing: any one broker can fail, and all topics still accept writes." },
-            Some(_) => ol { @for (rank, risk) in (1..).zip(risks) {
+            Some(view) if view.risks.is_empty() && !view.impacts.is_empty() => p.soft { "Nothing apart from what has stopped already." },
+            Some(view) if view.risks.is_empty() => p.soft { "Nothing: any one broker can fail, and all topics still accept writes." },
+            Some(view) => ol { @for (rank, risk) in (1..).zip(&view.risks) {
                 li.change.brief.ranked id={ "risk-" (rank) } {
                     b.soft { (rank) }
-                    div { p { (render::risk_text(risk)) } }
+                    div { p { (with_controls(&render::risk_text(risk), visitor)) } (counted(risk)) }
                 }
             } },
         }
-        @if !remedies.is_empty() {
-            (parts::heading("What would help most", "Tanist first shows what a change does and costs."))
-            ol { @for (rank, one) in (1..).zip(remedies) {
-                li.change.brief.ranked id={ "advice-" (rank) } {
-                    b.soft { (rank) }
-                    div { p { (render::advice_text(one)) } }
+    }
+}
+
+/// Leads to the partitions that a risk counts.
+fn counted(risk: &Risk) -> Markup {
+    let link = |query| html! { a href=(partitions::address(&query)) { "Show the partitions" } };
+    let links = match risk {
+        Risk::InternalTopicOneReplica { topics }
+        | Risk::OneReplica { topics }
+        | Risk::NoSpareReplica { topics, .. }
+        | Risk::FewReplicas { topics, .. } => {
+            topic_links("Open", render::largest_topics(topics).into_iter().map(|(name, _)| name))
+        }
+        Risk::OneRack { rack, .. } | Risk::UnevenRacks { rack, .. } => {
+            link(only(|filter| filter.stops_without = Some(FailureTarget::Rack(rack.clone()))))
+        }
+        Risk::StalledReassignment { .. } => link(only(|filter| filter.reassigning = true)),
+        Risk::UnevenLeaders { broker, .. } => link(only(|filter| filter.leader = Some(*broker))),
+        _ => return html! {},
+    };
+    html! { p.soft { (links) } }
+}
+
+/// The changes that help most, each with a button that plans it.
+fn advice(view: Option<&AdviceView>, visitor: &Visitor) -> Markup {
+    html! { @if let Some(view) = view.filter(|view| !view.advice.is_empty()) {
+        (parts::heading("What would help most", "Tanist first shows what a change does and costs."))
+        ol { @for (rank, one) in (1..).zip(&view.advice) {
+            li.change.brief.ranked id={ "advice-" (rank) } {
+                b.soft { (rank) }
+                div {
+                    p { (with_controls(&render::advice_text(one), visitor)) }
                     @if let Remedy::Change { request, .. } = &one.remedy {
-                        @let preview = ChangeCommand::Preview { request: request.clone() };
-                        (parts::button(visitor, &RequestBody::Change(preview), "Plan this change", false))
+                        p { (with_controls(&format!("`{}`", render::request_command(request)), visitor)) }
                     }
                 }
-            } }
-        }
-    }
+            }
+        } }
+    } }
 }
 
 fn losses(view: Option<&RisksView>) -> Markup {
@@ -166,14 +193,19 @@ fn losses(view: Option<&RisksView>) -> Markup {
             table.table {
                 thead { tr {
                     th scope="col" { "If this fails" }
-                    th.num scope="col" { "No leader" }
-                    th.num scope="col" { "Writes refused" }
+                    th.num scope="col" { "Partitions" }
+                    th scope="col" { "What stops" }
                     th.wide scope="col" { "Topics" }
                 } }
                 tbody { @for forecast in &view.failures { tr {
                     th scope="row" { (failed(forecast)) }
-                    td.num { (forecast.offline.values().sum::<u32>()) }
-                    td.num { (forecast.under_min_isr.values().sum::<u32>()) }
+                    @let stopping = only(|filter| filter.stops_without = forecast.failed.first().cloned());
+                    td.num { (count_link(forecast.offline.values().chain(forecast.under_min_isr.values()).sum(), &stopping)) }
+                    td { @match (forecast.offline.is_empty(), forecast.under_min_isr.is_empty()) {
+                        (true, _) => "writes with acks=all",
+                        (false, true) => "reads and writes",
+                        (false, false) => "writes with acks=all; some also lose their leader",
+                    } }
                     td.wide { (topics(forecast)) }
                 } } }
             }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
+use super::controls::with_controls;
 use super::frame::Tab;
+use super::partitions::{count_link, only, partition_link};
 use super::parts::{self, Sign, dot, view};
 use super::site::{Page, Problem, Site};
 use super::topics;
@@ -13,7 +15,7 @@ use tanist_model::change::{ChangeCommand, ChangeRequest};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::event::EventFilter;
-use tanist_model::operator::replication::{BrokerReplicasView, BrokersView};
+use tanist_model::operator::replication::{BrokerReplicasView, BrokersView, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartCheckView};
 use tanist_model::operator::view::{BrokerView, StatusView};
 use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
@@ -37,13 +39,18 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Resu
         site.ask(RequestBody::Events(filter)),
     );
     let (sign, headline) = verdict(broker, status);
-    let rack = broker.rack.as_ref().map(|rack| format!("It is in rack {rack}. ")).unwrap_or_default();
-    let more = format!("{rack}For Kafka, it is {}.", broker.state);
+    let rack = broker.rack.as_ref().map(|rack| format!(" and in rack {rack}")).unwrap_or_default();
+    let more = format!("For Kafka, it is {}{rack}.", broker.state);
     let mut disks = if let OperatorResponse::Capacity(view) = capacity { view.disks } else { Vec::new() };
     disks.retain(|disk| disk.broker == id);
     let parts = vec![
         parts::verdict(sign, &headline, &more),
-        answers(broker, status, if let OperatorResponse::RestartCheck(view) = &check { Some(view) } else { None }),
+        answers(
+            broker,
+            status,
+            if let OperatorResponse::RestartCheck(view) = &check { Some(view) } else { None },
+            &site.visitor,
+        ),
         html! { div.halves id="state" {
             (seen(broker, status))
             (load(id, if let OperatorResponse::Brokers(view) = &brokers { Some(view) } else { None }))
@@ -73,18 +80,16 @@ fn verdict(broker: &BrokerView, status: &StatusView) -> (Sign, String) {
     (Sign::Good, format!("{id} works, and leads {}.", render::count_text(broker.partitions_led, "partition")))
 }
 
-fn answers(broker: &BrokerView, status: &StatusView, check: Option<&RestartCheckView>) -> Markup {
+fn answers(broker: &BrokerView, status: &StatusView, check: Option<&RestartCheckView>, visitor: &Visitor) -> Markup {
     let incidents = render::overview(status, None, &[]).incidents;
-    let incident = incidents
-        .iter()
-        .find(|open| status.incidents.iter().any(|incident| incident.id == open.id && incident.broker == broker.id));
+    let incident = incidents.iter().find(|open| open.broker == broker.id);
     html! {
         dl.answers id="answers" {
             div { dt { "May it be restarted now?" } " " dd { @match check {
                 Some(view) if view.may_restart => b { "Yes." },
                 Some(view) => {
                     b { "No." } " "
-                    (render::restart_objections(view))
+                    (with_controls(&render::restart_objections(view), visitor))
                 },
                 None => "Unknown, because Tanist has no leader or no current metadata.",
             } } }
@@ -139,8 +144,8 @@ fn load(id: BrokerId, view: Option<&BrokersView>) -> Markup {
         tenths @ 0..100 => format!("{}.{}", tenths / 10, tenths % 10),
         tenths => (tenths / 10).to_string(),
     };
-    let row = |name: &str, own: u64, mean: String| {
-        html! { tr { td { (name) } td.num { b { (own) } } td.num { (mean) } } }
+    let row = |name: &str, own: u32, query: PartitionQuery, mean: String| {
+        html! { tr { td { (name) } td.num { b { (count_link(own, &query)) } } td.num { (mean) } } }
     };
     html! {
         section.part {
@@ -148,16 +153,17 @@ fn load(id: BrokerId, view: Option<&BrokersView>) -> Markup {
             table.table {
                 thead { tr { th scope="col" { "What" } th.num scope="col" { (id) } th.num scope="col" { "Mean" } } }
                 tbody {
-                    (row("Partitions that it leads", own.partitions_led.into(), mean(|broker| broker.partitions_led.into())))
-                    (row("Replicas", own.replicas.into(), mean(|broker| broker.replicas.into())))
-                    (row("Replicas that are not in sync", own.replicas_out_of_sync.into(),
+                    (row("Partitions that it leads", own.partitions_led, only(|filter| filter.leader = Some(id)),
+                        mean(|broker| broker.partitions_led.into())))
+                    (row("Replicas", own.replicas, only(|filter| filter.broker = Some(id)), mean(|broker| broker.replicas.into())))
+                    (row("Replicas that are not in sync", own.replicas_out_of_sync, only(|filter| filter.out_of_sync = Some(id)),
                         mean(|broker| broker.replicas_out_of_sync.into())))
                     @if let Some(bytes) = own.log_bytes {
                         @let all = sum(|broker| broker.log_bytes.unwrap_or_default()) / count;
                         tr { td { "Data" } td.num { b { (render::bytes(bytes)) } } td.num { (render::bytes(all)) } }
                     }
                     @if let Some(slowest) = &own.slowest_partition {
-                        tr { td { "Furthest behind" } td.num colspan="2" { (slowest) } }
+                        tr { td { "Furthest behind" } td.num colspan="2" { (partition_link(slowest)) } }
                     }
                 }
             }
@@ -172,6 +178,9 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
         reason: Reason::to_fill_in(),
     };
     let drain = RequestBody::Change(ChangeCommand::Preview { request: ChangeRequest::Drain { broker: id } });
+    if !parts::may(visitor, &begin) {
+        return html! { section.part id="service" {} };
+    }
     let hours = html! {
         select name="/begin_maintenance/lasts_ms" aria-label="How long" {
             @for hours in MAINTENANCE_HOURS { option value=(hours * 3_600_000) { (hours) " h" } }
@@ -187,7 +196,7 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
                 }
                 @if status.maintenance.contains_key(&id) {
                     (parts::button(visitor, &RequestBody::EndMaintenance { brokers: [id].into() }, "End maintenance", true))
-                } @else if begin.rule().role <= visitor.role {
+                } @else {
                     (parts::form(&begin, &hours, &html! { button.button { "Begin maintenance" } }))
                 }
             }

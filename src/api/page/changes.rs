@@ -2,7 +2,9 @@
 
 use maud::{Markup, html};
 
+use super::controls::with_controls;
 use super::frame::Tab;
+use super::partitions;
 use super::parts::{self, Sign, with_reason};
 use super::site::{Page, Problem, Site};
 use crate::api::access::Visitor;
@@ -44,19 +46,23 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
         (1, _) => (Sign::Waiting, "One plan waits for approval.".to_owned()),
         (several, _) => (Sign::Waiting, format!("{several} plans wait for approval.")),
     };
-    let more = "Ask for changes in the chat, on the page of a topic or broker, or on the page Alerts, under “What would help most”.";
     let visitor = &site.visitor;
+    let more = if visitor.role < UserRole::Operator {
+        "Requesting a change needs the role operator."
+    } else {
+        "Request changes in the chat, on the page of a topic or broker, or on the page Alerts."
+    };
     let parts = vec![
         parts::verdict(sign, &headline, more),
         html! { div id="waiting" {
             @for plan in plans { (self::plan(plan, visitor)) }
-            @for view in &waiting { (change(view, visitor)) }
+            @for view in &waiting { (change(view, site)) }
         } },
         html! { section.part id="active" { @if !active.is_empty() {
             h2 { "Under way" }
-            @for one in active { (running(one, visitor)) }
+            @for one in active { (running(one, site)) }
         } } },
-        html! { section.part id="ended" { (self::ended(&ended, status.now_wall_ms, visitor)) } },
+        html! { section.part id="ended" { (self::ended(&ended, status.now_wall_ms, site)) } },
     ];
     Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Changes, parts }
 }
@@ -80,23 +86,26 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
         _ => Sign::Warning,
     };
     let actions = html! {
-        (buttons(&view.summary, &site.visitor)) " " a.button href={ "/audit?about=" (id) } { "Records" }
+        (buttons(&view.summary, site)) " " a.button href={ "/audit?about=" (id) } { "Records" }
     };
     let plan = html! {
-        section.part id="plan" { h2 { "Plan" } (facts(&view)) }
+        section.part id="plan" { h2 { "Plan" } (facts(&view, &site.visitor)) }
         section.part id="effect" {
             @if let Some(effect) = &view.effect {
                 h2 { "Result" } (parts::text(&render::effect_table(&view.plan.preview, effect, Style::plain(PLAN_COLUMNS))))
             }
         }
     };
-    let parts = vec![parts::verdict_with(sign, &headline, &html! { (more) }, &actions), plan];
+    let parts = vec![parts::verdict_with(sign, &headline, &with_controls(&more, &site.visitor), &actions), plan];
     Ok(Page { title: id.to_string(), tab: Tab::Changes, parts })
 }
 
 /// A failover or failback that waits for a person.
 fn plan(view: &PlanView, visitor: &Visitor) -> Markup {
     let text = render::answer(&OperatorResponse::Plan(Box::new(view.clone())), Style::plain(PLAN_COLUMNS));
+    // The buttons stand beside it.
+    let is_command = |line: &str| line.starts_with("Approve it:") || line.starts_with("Reject it:");
+    let text: String = text.split_inclusive('\n').filter(|line| !is_command(line)).collect();
     html! {
         article.change id={ "plan-" (view.digest.short()) } {
             div.part {
@@ -109,7 +118,7 @@ fn plan(view: &PlanView, visitor: &Visitor) -> Markup {
 }
 
 /// A change that waits for a person, with its whole plan.
-fn change(view: &ChangeView, visitor: &Visitor) -> Markup {
+fn change(view: &ChangeView, site: &Site) -> Markup {
     let Some(id) = view.summary.id else { return html! {} };
     html! {
         article.change id=(id) {
@@ -118,30 +127,36 @@ fn change(view: &ChangeView, visitor: &Visitor) -> Markup {
                     h2 { (render::request_text(&view.summary.request)) } " "
                     p { (id) ", from " (render::requester(&view.summary)) }
                 } }
-                (facts(view))
+                (facts(view, &site.visitor))
             }
             aside.part {
                 p.soft { (render::change_status(&view.summary)) }
-                (buttons(&view.summary, visitor))
+                (buttons(&view.summary, site))
             }
         }
     }
 }
 
 /// What a change does and costs. The heading and the buttons say the rest.
-fn facts(view: &ChangeView) -> Markup {
-    let facts = render::change_facts(view);
+pub(super) fn facts(view: &ChangeView, visitor: &Visitor) -> Markup {
+    let mut facts = render::change_facts(view);
+    // The list of ended changes has the button for this command.
+    for (_, line) in facts.iter_mut().filter(|(label, _)| *label == "undo") {
+        if let Some((_, rest)) = line.rsplit_once('`') {
+            *line = format!("An undo{rest}");
+        }
+    }
     let labels = std::iter::once("").chain(facts.iter().map(|(label, _)| *label));
     html! {
         dl.facts.plan {
             @for ((label, line), before) in facts.iter().zip(labels) {
-                dt { @if *label != before { (label) } } dd { (parts::linked(line)) }
+                dt { @if *label != before { (label) } } dd { (with_controls(line, visitor)) }
             }
         }
     }
 }
 
-fn running(summary: &ChangeSummary, visitor: &Visitor) -> Markup {
+fn running(summary: &ChangeSummary, site: &Site) -> Markup {
     let Some(id) = summary.id else { return html! {} };
     let percent = summary.copying.map(|(left, all)| 100 - u64::from(left) * 100 / u64::from(all.max(1)));
     html! {
@@ -149,7 +164,13 @@ fn running(summary: &ChangeSummary, visitor: &Visitor) -> Markup {
             div.part {
                 header { div {
                     h3 { (render::request_text(&summary.request)) } " "
-                    p { (id) ", from " (render::requester(summary)) ", " (render::change_status(summary)) "." }
+                    p {
+                        a href={ "/changes/" (id) } { (id) } ", from " (render::requester(summary)) ", "
+                        (with_controls(&format!("{}.", render::change_status(summary)), &site.visitor))
+                        @if percent.is_some() {
+                            " " a href=(partitions::address(&partitions::only(|filter| filter.reassigning = true))) { "Show the partitions" }
+                        }
+                    }
                 } }
                 @if let Some(percent) = percent {
                     svg.bar role="img" aria-label={ (percent) " % copied" } {
@@ -158,18 +179,25 @@ fn running(summary: &ChangeSummary, visitor: &Visitor) -> Markup {
                     }
                 }
             }
-            div.actions { (buttons(summary, visitor)) }
+            div.actions { (buttons(summary, site)) }
         }
     }
 }
 
+/// Returns whether people may not approve their own requests.
+pub(super) fn needs_second_person(site: &Site) -> bool {
+    site.options.settings.get("approval.second_person").is_some_and(|value| value == "true")
+}
+
 /// What people can do with a change now.
-fn buttons(summary: &ChangeSummary, visitor: &Visitor) -> Markup {
+pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
+    let visitor = &site.visitor;
+    let is_own = summary.by == visitor.person && !summary.by_assistant && needs_second_person(site);
     let Some(change) = summary.id else { return html! {} };
     let button = |command, label, is_main| parts::button(visitor, &RequestBody::Change(command), label, is_main);
     match &summary.status {
         ChangeStatus::AwaitingApproval { .. } => html! {
-            @if !summary.approvals.contains(&visitor.person) { (button(ChangeCommand::Approve { change }, "Approve", true)) }
+            @if !is_own && !summary.approvals.contains(&visitor.person) { (button(ChangeCommand::Approve { change }, "Approve", true)) }
             (reject(visitor, change, "Reject"))
             @if visitor.role < UserRole::Approver { a href="/sign-in" { "Sign in" } " as an approver to start it." }
         },
@@ -182,6 +210,11 @@ fn buttons(summary: &ChangeSummary, visitor: &Visitor) -> Markup {
         },
         ChangeStatus::Done if can_be_undone(&summary.request) => {
             button(ChangeCommand::Preview { request: ChangeRequest::Undo { change } }, "Undo", false)
+        }
+        ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. }
+            if summary.replaced_by.is_none() =>
+        {
+            button(ChangeCommand::Preview { request: summary.request.clone() }, "Try again", false)
         }
         _ => html! {},
     }
@@ -200,7 +233,7 @@ fn can_be_undone(request: &ChangeRequest) -> bool {
     )
 }
 
-fn ended(changes: &[&ChangeSummary], now_wall_ms: u64, visitor: &Visitor) -> Markup {
+fn ended(changes: &[&ChangeSummary], now_wall_ms: u64, site: &Site) -> Markup {
     html! {
         h2 { "Ended" }
         @if changes.is_empty() { p.soft { "No change has ended yet." } } @else {
@@ -211,15 +244,15 @@ fn ended(changes: &[&ChangeSummary], now_wall_ms: u64, visitor: &Visitor) -> Mar
                     th.wide scope="col" { "From" }
                     th.wider scope="col" { "Requested" }
                     th scope="col" { "Result" }
-                    th.num scope="col" { span.visually-hidden { "Undo" } }
+                    th.num scope="col" { span.visually-hidden { "Actions" } }
                 } }
                 tbody { @for one in changes.iter().take(ENDED_MAX) { @if let Some(id) = one.id { tr id=(id) {
                     th scope="row" { a href={ "/changes/" (id) } { (id) } }
                     td { (render::request_text(&one.request)) }
                     td.wide { (render::requester(one)) }
                     td.wider { (render::time_text(one.requested_wall_ms, now_wall_ms)) }
-                    td { (render::change_status(one)) }
-                    td.num { (buttons(one, visitor)) }
+                    td { (with_controls(&render::change_status(one), &site.visitor)) }
+                    td.num { (buttons(one, site)) }
                 } } } }
             }
         }

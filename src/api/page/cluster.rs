@@ -4,22 +4,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use maud::{Markup, html};
 
+use super::controls::with_controls;
 use super::frame::Tab;
+use super::partitions::{self, count_link, only};
 use super::parts::{self, Sign, broker_link, dot, view};
 use super::single_node;
 use super::site::{Page, Site};
 use crate::api::access::Visitor;
-use tanist_model::change::ChangeStatus;
 use tanist_model::ids::{NodeId, Rack};
 use tanist_model::observation::Reachability;
+use tanist_model::operator::impact::Availability;
 use tanist_model::operator::replication::{
-    BrokerReplicasView, BrokersView, PartitionCounts, PartitionPage, PartitionQuery,
+    BrokerReplicasView, BrokersView, PartitionCounts, PartitionPage, PartitionProblem, PartitionQuery,
 };
 use tanist_model::operator::risk::{FailureTarget, RisksView};
 use tanist_model::operator::view::{BrokerView, NodeView, Quorum, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render::formatting::join_commas;
-use tanist_text::render::{self, IncidentAnswers, Overview, Urgency};
+use tanist_text::render::{self, Overview, Urgency};
 
 /// From so many brokers on, the cards are smaller.
 const FULL_CARDS_MAX: usize = 12;
@@ -40,17 +42,14 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let failures = data.risks.as_ref().map_or(&[][..], |risks| &risks.failures);
     let overview = render::overview(status, partitions.map(|counts| counts.partitions), failures);
     let mut parts = vec![
-        verdict(&overview),
+        verdict(&overview, status),
         answers(&overview, &data, &site.visitor),
         html! { section.part id="brokers" aria-label="Racks and brokers" { (racks(&data)) (legend(&status.nodes)) } },
         html! { div.halves id="more" {
             section.part {
                 h2 { "Partitions" }
-                (self::partitions(data.partitions))
-                form.filters action="/topics" role="search" {
-                    label.field { "Topic " input name="name" placeholder="orders" size="16" required; }
-                    button.button { "Show" }
-                }
+                (partition_facts(data.partitions))
+                (partitions::search_form())
             }
             section.part { h2 { "Nodes" } (nodes(status)) }
         } },
@@ -64,39 +63,30 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
 }
 
 async fn partition_counts(site: &Site) -> Option<PartitionCounts> {
-    let page = PartitionPage::Worst { limit: 0 };
-    match site
-        .ask(RequestBody::Partitions(PartitionQuery { topic: None, problem: None, filter: Default::default(), page }))
-        .await
-    {
-        OperatorResponse::Partitions(view) => Some(view.counts),
-        _ => None,
-    }
+    let query = PartitionQuery { page: PartitionPage::Worst { limit: 0 }, ..partitions::all() };
+    partitions::ask(site, &query).await.ok().map(|view| view.counts)
 }
 
 pub(super) async fn risks(site: &Site) -> Option<Box<RisksView>> {
     if let OperatorResponse::Risks(view) = site.ask(RequestBody::Risks).await { Some(view) } else { None }
 }
 
-fn verdict(overview: &Overview) -> Markup {
+fn verdict(overview: &Overview, status: &StatusView) -> Markup {
     let sign = match overview.urgency {
         Urgency::Fine => Sign::Good,
         Urgency::AtRisk => Sign::Warning,
         Urgency::Outage => Sign::Bad,
         Urgency::Unknown => Sign::Unknown,
     };
-    parts::verdict(sign, &overview.headline, &overview.more)
+    let show = html! { @if let Some(worst) = status.impacts.first() {
+        @let refuses = worst.effect == Availability::RefusesWrites;
+        @let problem = Some(if refuses { PartitionProblem::UnderMinIsr } else { PartitionProblem::Offline });
+        a.button href=(partitions::address(&PartitionQuery { problem, ..partitions::all() })) { "Show the partitions" }
+    } };
+    parts::verdict_with(sign, &overview.headline, &parts::linked(&overview.more), &show)
 }
 
 fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup {
-    let lines = |name: &str, texts: Vec<&str>, nothing: &str| {
-        html! {
-            div { dt { (name) } " "
-                @if texts.is_empty() { dd { (nothing) } }
-                @for text in texts { dd { (text) } }
-            }
-        }
-    };
     let silent = data.status.silent_brokers();
     let (happened, did) = match overview.urgency {
         _ if data.status.brokers.is_empty() => {
@@ -115,12 +105,10 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             ("Nothing. No incident is open.".to_owned(), "It watches all brokers.")
         }
     };
-    let of_incidents = |part: fn(&IncidentAnswers) -> &str| overview.incidents.iter().map(part).collect::<Vec<_>>();
-    let mut to_do = of_incidents(|incident| &incident.to_do);
-    to_do.extend(overview.to_do.iter().map(String::as_str));
-    if 1 < to_do.len() {
-        to_do.retain(|text| *text != "Nothing.");
-    }
+    let of_incidents = overview.incidents.iter().map(|incident| incident.to_do.as_str());
+    let mut to_do: Vec<&str> = of_incidents.chain(overview.to_do.iter().map(String::as_str)).collect();
+    to_do.retain(|text| *text != "Nothing.");
+    to_do.dedup();
     html! {
         dl.answers id="answers" {
             div { dt { "What happened" } " "
@@ -129,15 +117,19 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
                 }
                 @if overview.incidents.is_empty() { dd { (happened) " " a href="/incidents" { "Earlier incidents" } } }
             }
-            (lines("What Tanist did", of_incidents(|incident| &incident.done), did))
+            div { dt { "What Tanist did" } " "
+                @for incident in &overview.incidents { dd {
+                    @if 1 < overview.incidents.len() { b { (incident.broker) ": " } }
+                    (with_controls(&incident.done, visitor))
+                } }
+                @if overview.incidents.is_empty() { dd { (did) } }
+            }
             div { dt { "What you need to do" } " "
-                @if to_do.is_empty() { dd { "Nothing." } }
-                @for text in to_do { dd { (text) } }
+                @if to_do.is_empty() && overview.alerts.is_empty() { dd { "Nothing." } }
+                @for text in to_do { dd { (with_controls(text, visitor)) } }
+                @for (key, title) in &overview.alerts { dd { a.wraps href={ "/alerts#alert-" (key) } { "Alert: " (title) } } }
                 @for plan in overview.incidents.iter().filter_map(|incident| incident.plan.as_ref()) {
-                    dd { (parts::decide(visitor, plan)) }
-                }
-                @if data.status.changes.iter().any(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. })) {
-                    dd { a href="/changes" { "Review the change" } }
+                    dd { a href={ "/changes#plan-" (plan.short()) } { "Show the plan" } " " (parts::decide(visitor, plan)) }
                 }
             }
         }
@@ -187,7 +179,9 @@ fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -
         0 => html! {},
         count => html! {
             (parts::sign(Sign::Warning))
-            " " (count) @if count == 1 { " topic depends on it" } @else { " topics depend on it" }
+            " " a href=(partitions::address(&only(|filter| filter.stops_without = Some(FailureTarget::Rack(rack.clone()))))) {
+                (count) @if count == 1 { " topic depends on it" } @else { " topics depend on it" }
+            }
         },
     }
 }
@@ -251,10 +245,13 @@ fn broker_facts(broker: &BrokerView, replicas: Option<&BrokerReplicasView>) -> M
     html! {
         dl.facts {
             dt { "Restart, load and history" } dd { (broker_link(broker.id)) }
+            dt { "Leaders" } dd { (count_link(broker.partitions_led, &only(|filter| filter.leader = Some(broker.id)))) }
+            dt { "Replicas" } dd { (count_link(broker.replicas, &only(|filter| filter.broker = Some(broker.id)))) }
             @if let Some(replicas) = replicas {
-                dt { "Not in sync" } dd { (replicas.replicas_out_of_sync) " replicas" }
+                dt { "Not in sync" }
+                dd { (count_link(replicas.replicas_out_of_sync, &only(|filter| filter.out_of_sync = Some(broker.id)))) }
                 @if let Some(partition) = &replicas.slowest_partition {
-                    dt { "Furthest behind" } dd { (partition) }
+                    dt { "Furthest behind" } dd { (partitions::partition_link(partition)) }
                 }
             }
             @if let Some(detection) = &broker.detection {
@@ -262,7 +259,7 @@ fn broker_facts(broker: &BrokerView, replicas: Option<&BrokerReplicasView>) -> M
                 dt { "Counts as down after" } dd { (render::duration(detection.timeout)) }
             }
             @if let Some(failed) = broker.failed_log_dirs.filter(|failed| 0 < *failed) {
-                dt { "Failed log dirs" } dd.bad { (failed) }
+                dt { "Failed log dirs" } dd { a.bad.counted href="/alerts#risks" { (failed) } }
             }
         }
     }
@@ -294,16 +291,17 @@ fn legend(nodes: &[NodeView]) -> Markup {
     }
 }
 
-fn partitions(counts: Option<PartitionCounts>) -> Markup {
+fn partition_facts(counts: Option<PartitionCounts>) -> Markup {
     html! {
         dl.facts id="partitions" {
             @match counts {
                 Some(counts) => {
-                    dt { "Without a leader that answers" } dd { (counts.offline) }
-                    dt { "Refusing writes with acks=all" } dd { (counts.under_min_isr) }
-                    dt { "At min ISR: one more loss stops writes" } dd { (counts.at_min_isr) }
-                    dt { "With a replica that is not in sync" } dd { (counts.under_replicated) }
-                    dt { "Being reassigned" } dd { (counts.reassigning) }
+                    dt { "All" } dd { (count_link(counts.partitions, &partitions::all())) }
+                    @for (problem, _, label) in partitions::PROBLEMS {
+                        @let query = PartitionQuery { problem: Some(problem), ..partitions::all() };
+                        dt { (label) } dd { (count_link(counts.matching(query.problem), &query)) }
+                    }
+                    dt { "Being reassigned" } dd { (count_link(counts.reassigning, &only(|filter| filter.reassigning = true))) }
                 },
                 None => { dt { "Not known" } dd { "This node has no current metadata." } },
             }

@@ -4,21 +4,43 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::header::{HOST, ORIGIN, REFERER};
 use axum::http::{HeaderMap, StatusCode, Uri};
-use axum::response::{Html, IntoResponse, Redirect, Response};
-use maud::html;
+use axum::response::{IntoResponse, Redirect, Response};
+use maud::{Markup, html};
 use serde_json::Value;
+use sha2::{Digest, Sha256};
 
-use super::frame::{self, Tab};
-use super::parts::{self, Sign};
-use super::site::{Page, Site};
-use super::{Sender, Server};
-use crate::api::exit::ExitStatus;
-use tanist_model::change::{ChangeCommand, ChangeWait};
+use super::site::Site;
+use super::{Sender, Server, answer, frame, parts};
+use tanist_model::change::{ChangeCommand, ChangePlan, ChangeStatus};
 use tanist_model::operator::{OperatorResponse, RequestBody};
-use tanist_text::render::{self, Style};
 
-/// The width of text from the command line.
-const TEXT_COLUMNS: u16 = 100;
+/// What a form has sent. The page with the answer can send it again.
+#[derive(Debug, Clone)]
+pub(super) struct Attempt {
+    /// `None` if it must not be repeated.
+    pub(super) request: Option<RequestBody>,
+    /// The [`fingerprint`] of the plan that the person has seen, and approves together with the request.
+    pub(super) seen_plan: Option<String>,
+    /// The address of the page on which the person began.
+    pub(super) back: String,
+}
+
+impl Attempt {
+    /// A button that sends the next request of this attempt.
+    pub(super) fn form(&self, request: &RequestBody, label: &str) -> Markup {
+        let fields = html! {
+            input type="hidden" name="back" value=(self.back);
+            @if let Some(plan) = &self.seen_plan { input type="hidden" name="seen_plan" value=(plan); }
+        };
+        parts::form(request, &fields, &html! { button.button.main { (label) } })
+    }
+}
+
+/// Identifies what a plan does and risks. Leaves out the estimates of bytes and time, which change with each reading.
+pub(super) fn fingerprint(plan: &ChangePlan) -> String {
+    let json = serde_json::to_vec(&(plan.risk, &plan.steps, &plan.warnings)).unwrap_or_default();
+    hex::encode(Sha256::digest(json))
+}
 
 /// Sends the request of a form. Then the browser returns to the page with the form, unless the answer says more.
 pub(super) async fn send(
@@ -31,19 +53,34 @@ pub(super) async fn send(
     if !is_own(&headers) {
         return foreign();
     }
-    let request = match read_request(&body) {
-        Ok(request) => request,
-        Err(why) => return frame::problem(StatusCode::BAD_REQUEST, &format!("Tanist did nothing.\n{why}")),
-    };
-    match site.ask_or_preview(request.clone()).await {
-        OperatorResponse::Done { .. } | OperatorResponse::Maintenance(_) => {
-            Redirect::to(&page_of(&headers)).into_response()
+    let attempt = Attempt { request: None, seen_plan: field(&body, "seen_plan"), back: page_of(&headers, &body) };
+    match read_request(&body) {
+        Ok(request) => carry_out(&site, request, attempt).await,
+        Err(why) => answer::show_mistake(&site, &why, &attempt).await,
+    }
+}
+
+pub(super) async fn carry_out(site: &Site, request: RequestBody, mut attempt: Attempt) -> Response {
+    attempt.request = Some(request.clone());
+    let mut answer = site.ask_or_preview(request).await;
+    if let (OperatorResponse::Change(view), Some(seen_plan)) = (&answer, &attempt.seen_plan)
+        && let (Some(change), ChangeStatus::AwaitingApproval { .. }) = (view.summary.id, &view.summary.status)
+    {
+        // Tanist has planned the change again, and a person approves only what they have seen.
+        if fingerprint(&view.plan) != *seen_plan {
+            return answer::show(site, &answer, &attempt).await;
         }
+        let approve = RequestBody::Change(ChangeCommand::Approve { change });
+        (attempt.request, attempt.seen_plan) = (Some(approve.clone()), None);
+        answer = site.ask(approve).await;
+    }
+    match answer {
+        OperatorResponse::Done { .. } | OperatorResponse::Maintenance(_) => Redirect::to(&attempt.back).into_response(),
         OperatorResponse::Change(view) if view.summary.id.is_some() => {
             let id = view.summary.id.map(|id| id.to_string()).unwrap_or_default();
             Redirect::to(&format!("/changes#{id}")).into_response()
         }
-        other => show_answer(&site, &other).await,
+        other => answer::show(site, &other, &attempt).await,
     }
 }
 
@@ -66,10 +103,15 @@ pub(super) fn field(text: &str, name: &str) -> Option<String> {
     fields.find(|(own, _)| own == name).map(|(_, value)| value.trim().to_owned())
 }
 
-/// Returns the address of the page with the form.
-fn page_of(headers: &HeaderMap) -> String {
-    let page = headers.get(REFERER).and_then(|page| page.to_str().ok()).and_then(|page| page.parse::<Uri>().ok());
-    page.and_then(|page| page.path_and_query().map(ToString::to_string)).unwrap_or_else(|| "/".to_owned())
+/// Returns the address of the page with the form. A page with an answer has none, and names the page before it.
+fn page_of(headers: &HeaderMap, body: &str) -> String {
+    let page = field(body, "back").or_else(|| Some(headers.get(REFERER)?.to_str().ok()?.to_owned()));
+    let page = page.and_then(|page| Some(page.parse::<Uri>().ok()?.path_and_query()?.to_string()));
+    // Browsers read `//host` and `/\host` as the address of another host.
+    let is_page = |page: &String| {
+        page.strip_prefix('/').is_some_and(|rest| !rest.starts_with(['/', '\\']) && !matches!(rest, "do" | "people"))
+    };
+    page.filter(is_page).unwrap_or_else(|| "/".to_owned())
 }
 
 /// Reads the field `request`. Fields such as `/pause/reason` fill in parts of it (JSON pointers, RFC 6901).
@@ -87,46 +129,6 @@ fn read_request(body: &str) -> Result<RequestBody, String> {
         };
     }
     serde_json::from_value(request).map_err(|error| format!("The form contains an invalid value: {error}."))
-}
-
-/// Shows the answer to a form, if it says more than that the request was carried out.
-pub(super) async fn show_answer(site: &Site, answer: &OperatorResponse) -> Response {
-    // Only plans are tables. The browser itself wraps everything else.
-    let columns = if matches!(answer, OperatorResponse::Change(_)) { TEXT_COLUMNS } else { u16::MAX };
-    let text = render::answer(answer, Style::plain(columns));
-    let OperatorResponse::Status(status) = site.ask(RequestBody::Status).await else {
-        return frame::problem(StatusCode::OK, &text);
-    };
-    Html(site.frame(answer_page(site, answer, &text), status).html(None)).into_response()
-}
-
-fn answer_page(site: &Site, answer: &OperatorResponse, text: &str) -> Page {
-    let (headline, more) = match answer {
-        // The plan itself is more important than the words above it.
-        OperatorResponse::Change(_) => ("Nothing has been sent yet. This is what the change does.", text),
-        _ => text.split_once('\n').unwrap_or((text, "")),
-    };
-    let sign = match answer {
-        OperatorResponse::Refused(_) | OperatorResponse::NotFound(_) => Sign::Warning,
-        OperatorResponse::Change(_) | OperatorResponse::PendingApproval { .. } => Sign::Waiting,
-        OperatorResponse::OutcomeUnknown | OperatorResponse::NoQuorum { .. } => Sign::Unknown,
-        _ if ExitStatus::of_answer(answer) == ExitStatus::Yes => Sign::Good,
-        _ => Sign::Warning,
-    };
-    let request = match answer {
-        // In mode `observe`, the text says what to do first.
-        OperatorResponse::Change(view) if view.summary.waits != Some(ChangeWait::ObserveOnly) => {
-            Some(RequestBody::Change(ChangeCommand::Propose { request: view.summary.request.clone() }))
-        }
-        _ => None,
-    };
-    let send = html! { @if let Some(request) = &request {
-        @if site.visitor.role < request.rule().role { a.button.main href="/sign-in" { "Sign in to request this change" } }
-        (parts::button(&site.visitor, request, "Request this change", true))
-    } };
-    let verdict = parts::verdict_with(sign, headline, &html! {}, &send);
-    let more = html! { section.part id="answer" { @if !more.trim().is_empty() { (parts::text(more)) } } };
-    Page { title: "Answer".to_owned(), tab: Tab::Changes, parts: vec![verdict, more] }
 }
 
 #[cfg(test)]
@@ -162,6 +164,13 @@ mod tests {
         ] {
             let error = read_request(&body).unwrap_err();
             assert!(error.contains(why), "{error}");
+        }
+    }
+
+    #[test]
+    fn way_back_stays_on_this_node() {
+        for (back, page) in [("/topics/orders", "/topics/orders"), ("//evil.example", "/"), ("/do", "/"), ("x", "/")] {
+            assert_eq!(page_of(&HeaderMap::new(), &format!("back={back}")), page);
         }
     }
 }

@@ -44,6 +44,8 @@ pub(super) fn html(page: &Page, status: &StatusView, site: &Site, address: Optio
         script src="/tanist.js" defer {}
         (header(page.tab, status, site))
         main.page id="main" data-live=[address] { @for part in &page.parts { (part) } }
+        // Buttons within sentences send this form.
+        form id="do" method="post" action="/do" hidden {}
         footer.foot {
             p { "Cluster " (cluster_id(status)) ". Tanist " (env!("CARGO_PKG_VERSION")) ", node " (status.node) "." }
             nav aria-label="More pages" {
@@ -83,6 +85,7 @@ pub(in crate::api) fn problem(status: StatusCode, why: &str) -> Response {
         header.top { a.brand href="/" { svg.mark aria-hidden="true" { use href="#mark" {} } b { "Tanist" } } }
         main.page id="main" {
             (parts::verdict(parts::Sign::Unknown, first, more))
+            @if status == StatusCode::SERVICE_UNAVAILABLE { p { a.button.main href="" { "Try again" } } }
             p { a href="/" { "Open the cluster page" } }
         }
     };
@@ -151,7 +154,7 @@ fn trio(status: &StatusView) -> Markup {
     html! {
         p.trio {
             a href="/settings" { "mode " b { (mode) } }
-            " " span { @if status.is_single_node() { b { "1" } " node" } @else { b { (heard) " of " (status.nodes.len()) } " nodes" } }
+            " " a href="/#nodes" { @if status.is_single_node() { b { "1" } " node" } @else { b { (heard) " of " (status.nodes.len()) } " nodes" } }
             " " time { (tanist_text::render::time_text(status.now_wall_ms, status.now_wall_ms)) }
         }
     }

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
+use super::controls::with_controls;
 use super::frame::Tab;
+use super::partitions::{count_link, only};
 use super::parts::{self, Sign, broker_link, dot};
 use super::site::{Page, Problem, Site};
 use crate::api::access::Visitor;
@@ -41,7 +43,7 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: Option<IncidentId
     parts.push(html! { div.sections id="choices" { (choices(&story)) } });
     parts.push(records(&story));
     parts.push(html! { section.part id="earlier" { (incidents(&list, id)) } });
-    let title = format!("{id}: {}", story.headline.split('.').next().unwrap_or_default());
+    let title = format!("{id}: {}", story.headline.split(',').next().unwrap_or_default());
     Ok(Page { title, tab: Tab::Incidents, parts })
 }
 
@@ -94,10 +96,10 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
     let began = render::time_text(story.report.began_wall_ms, status.now_wall_ms);
     let more = html! {
         (id) ", began at " (began) ". "
-        @if !story.reason.is_empty() { (story.reason) " " }
+        @if !story.reason.is_empty() { (with_controls(&story.reason, visitor)) " " }
         @match (end, &now) {
             (Some(end), _) => { "It ended at " (render::time_text(end.wall_ms, status.now_wall_ms)) "." },
-            (None, Some(open)) => { @if story.reason.is_empty() { (open.done) } @if open.to_do != "Nothing." { " " b { (open.to_do) } } },
+            (None, Some(open)) => { @if story.reason.is_empty() { (with_controls(&open.done, visitor)) } @if open.to_do != "Nothing." { " " b { (open.to_do) } } },
             (None, None) => {},
         }
     };
@@ -277,7 +279,7 @@ fn details(story: &IncidentStory) -> Markup {
                         dt { "Steps" } dd { @for step in &plan.steps { p { (step) } } }
                         dt { "Risk" } dd { (plan.risk) }
                         dt { "Guard" } dd { (plan.guard) }
-                        dt { "Review" } dd { @for line in &plan.review { p { (line) } } }
+                        @if !plan.review.is_empty() { dt { "Review" } dd { @for line in &plan.review { p { (line) } } } }
                     }
                 }
             }
@@ -311,7 +313,7 @@ fn choices(story: &IncidentStory) -> Markup {
             }
         } }
         @if CHOICES_MAX < story.choices.len() {
-            p.soft { "The record of the decision lists " (story.choices.len() - CHOICES_MAX) " more groups of partitions." }
+            p.soft { "The " a href="#records" { "record of the decision" } " lists " (story.choices.len() - CHOICES_MAX) " more groups of partitions." }
         }
     }
 }
@@ -371,7 +373,8 @@ fn without_incidents(status: &StatusView, session_timeout: Duration) -> Page {
             section.part id="forecast" {
                 header { div {
                     h2 { "If " (busiest.id) " crashed now" } " "
-                    p { "It leads " (busiest.partitions_led) " partitions, more than any other broker." }
+                    p { "It leads " (count_link(busiest.partitions_led, &only(|filter| filter.leader = Some(busiest.id))))
+                        " partitions, and no other broker leads more." }
                 } }
                 figure.race aria-label={ "Forecast for a crash of " (busiest.id) } {
                     (scale.axis())

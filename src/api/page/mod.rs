@@ -4,15 +4,18 @@
 //! requests as the command line, and renders the same answers.
 
 mod alerts;
+mod answer;
 mod audit;
 mod broker;
 mod changes;
 mod chat;
 mod cluster;
+mod controls;
 pub mod demo;
 mod forms;
 mod frame;
 mod incident;
+mod partitions;
 mod parts;
 mod people;
 mod settings;

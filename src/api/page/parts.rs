@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 
 use crate::api::access::Visitor;
+use tanist_model::change::ChangeCommand;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::Reachability;
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody};
@@ -72,23 +73,41 @@ pub(super) fn form(request: &RequestBody, fields: &Markup, buttons: &Markup) -> 
 
 /// The request of a form, as a hidden field.
 pub(super) fn request(request: &RequestBody) -> Markup {
+    html! { input type="hidden" name="request" value=(json(request)); }
+}
+
+fn json(request: &RequestBody) -> String {
     // Requests contain only text, numbers and lists, which JSON can always represent.
-    let json = serde_json::to_string(request).unwrap_or_default();
-    html! { input type="hidden" name="request" value=(json); }
+    serde_json::to_string(request).unwrap_or_default()
+}
+
+/// Returns whether the page offers a request to the visitor. It offers to plan a change only to those who may request it.
+pub(super) fn may(visitor: &Visitor, request: &RequestBody) -> bool {
+    match request {
+        RequestBody::Change(ChangeCommand::Preview { request }) => {
+            may(visitor, &RequestBody::Change(ChangeCommand::Propose { request: request.clone() }))
+        }
+        other => other.rule().role <= visitor.role,
+    }
 }
 
 /// A button that sends a request. It is missing if the visitor may not send it.
 pub(super) fn button(visitor: &Visitor, request: &RequestBody, label: &str, is_main: bool) -> Markup {
-    if visitor.role < request.rule().role {
+    if !may(visitor, request) {
         return html! {};
     }
     let class = if is_main { "button main" } else { "button" };
     form(request, &html! {}, &html! { button class=(class) { (label) } })
 }
 
+/// A button within a sentence, where HTML allows no form.
+pub(super) fn inline_button(request: &RequestBody, label: &str) -> Markup {
+    html! { button.button.inline form="do" name="request" value=(json(request)) { (label) } }
+}
+
 /// A button with a field for the reason, which the audit log keeps.
 pub(super) fn with_reason(visitor: &Visitor, request: &RequestBody, field: &str, label: &str) -> Markup {
-    if visitor.role < request.rule().role {
+    if !may(visitor, request) {
         return html! {};
     }
     form(request, &reason(field, 12), &html! { button.button { (label) } })

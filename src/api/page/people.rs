@@ -11,7 +11,7 @@ use strum::VariantNames as _;
 use super::frame::{self, Tab};
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
-use super::{Sender, Server, forms};
+use super::{Sender, Server, answer, forms};
 use crate::api::people::{PersonName, create_token, role_request, token_request};
 use tanist_model::change::ChangeStatus;
 use tanist_model::ids::Person;
@@ -96,11 +96,12 @@ pub(super) async fn send(
         return forms::foreign();
     }
     let field = |name| forms::field(&body, name).unwrap_or_default();
+    let site = server.site.seen_by(visitor);
+    let attempt = forms::Attempt { request: None, seen_plan: None, back: "/settings#people".to_owned() };
     let person = match field("name").parse() {
         Ok(PersonName(person)) => person,
-        Err(why) => return frame::problem(StatusCode::BAD_REQUEST, &format!("Tanist did nothing.\nName: {why}.")),
+        Err(why) => return answer::show_mistake(&site, &format!("Name: {why}."), &attempt).await,
     };
-    let site = server.site.seen_by(visitor);
     if field("do") == ADD
         && let OperatorResponse::People(known) = site.ask(RequestBody::People).await
         && known.people.contains_key(&person)
@@ -120,7 +121,7 @@ pub(super) async fn send(
             Some(token) => show_token(&site, &person, &token).await,
             None => Redirect::to("/settings#people").into_response(),
         },
-        (other, _) => forms::show_answer(&site, &other).await,
+        (other, _) => answer::show(&site, &other, &attempt).await,
     }
 }
 

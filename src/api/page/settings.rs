@@ -53,12 +53,13 @@ fn change(name: &str, value: &str) -> RequestBody {
 
 fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
     let request = change("act.mode", status.mode.name());
+    let may_change = parts::may(visitor, &request);
     html! {
         section.part id="mode" {
             h2 { "What may Tanist do?" }
             form.part method="post" action="/do" {
                 (parts::request(&request))
-                fieldset.choice {
+                fieldset.choice disabled[!may_change] {
                     legend.visually-hidden { "Mode" }
                     @for (mode, name, effect) in MODES { label {
                         input type="radio" name="/change/propose/request/tanist_setting/value" value=(mode.name())
@@ -66,7 +67,9 @@ fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
                         " " b { (name) } " " span { (effect) }
                     } }
                 }
-                @if request.rule().role <= visitor.role {
+                @if !may_change {
+                    p.soft { "Only an admin can change the settings on this page." }
+                } @else {
                     p.actions { (parts::reason(REASON_FIELD, 14)) " " button.button { "Change the mode" } " "
                         span.soft { "Limiting Tanist takes effect at once. Allowing it more needs an approval." }
                     }

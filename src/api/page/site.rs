@@ -9,11 +9,14 @@ use futures::future::BoxFuture;
 use maud::Markup;
 
 use super::frame::{self, Tab};
-use super::{alerts, audit, broker, changes, chat, cluster, forms, incident, settings, topic, topics};
+use super::{
+    alerts, audit, broker, changes, chat, cluster, forms, incident, partitions, parts, settings, topic, topics,
+};
 use crate::api::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeId};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, RequestId};
 use tanist_model::notification::AlertLevel;
+use tanist_model::operator::replication::PartitionQuery;
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName};
 
@@ -59,6 +62,7 @@ pub(super) enum Screen {
     Broker(BrokerId),
     Topic(TopicName),
     Topics,
+    Partitions(PartitionQuery),
     Audit(audit::Search),
     Settings,
 }
@@ -137,10 +141,8 @@ impl Site {
             Screen::Change(id) => changes::one(self, status.now_wall_ms, *id).await?,
             Screen::Chat => chat::page(),
             Screen::Broker(id) => broker::page(self, &status, *id).await?,
-            Screen::Topic(name) => match (topic::page(self, &status, name).await, topic::of_partition(name)) {
-                (Err(Problem::Unanswered(_)), Some(topic)) => topic::page(self, &status, &topic).await?,
-                (page, _) => page?,
-            },
+            Screen::Topic(name) => topic::page_or_search(self, &status, name).await?,
+            Screen::Partitions(query) => partitions::page(self, &status, query).await?,
             Screen::Topics => topics::page(self).await?,
             Screen::Audit(search) => audit::page(self, &status, search).await?,
             Screen::Settings => settings::page(self, &status).await,
@@ -166,11 +168,8 @@ impl Screen {
             ["changes", id] => Self::Change(id.parse().ok()?),
             ["chat"] => Self::Chat,
             ["brokers", id] => Self::Broker(id.parse().ok()?),
-            // A form sends the name as `?name=orders`.
-            ["topics"] => match parameter(uri, "name") {
-                Some(name) => Self::Topic(name.parse().ok()?),
-                None => Self::Topics,
-            },
+            ["partitions"] => Self::Partitions(partitions::query_at(uri)?),
+            ["topics"] => Self::Topics,
             ["topics", name] => Self::Topic(name.parse().ok()?),
             ["audit"] => Self::Audit(audit::Search::at(uri)),
             ["settings"] => Self::Settings,
@@ -207,7 +206,9 @@ impl IntoResponse for Problem {
                     OperatorResponse::NotFound(_) => StatusCode::NOT_FOUND,
                     _ => StatusCode::SERVICE_UNAVAILABLE,
                 };
-                (status, tanist_text::render::answer(&answer, tanist_text::render::Style::plain(100)))
+                let text = tanist_text::render::answer(&answer, tanist_text::render::Style::plain(u16::MAX));
+                let (first, more) = parts::first_sentence(&text);
+                (status, format!("{first}\n{more}"))
             }
         };
         frame::problem(status, &why)

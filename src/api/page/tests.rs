@@ -1,17 +1,22 @@
-//! Checks the pages for large clusters.
+//! Checks the pages for large clusters, and for people with different roles.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use super::forms::{Attempt, carry_out, fingerprint};
 use super::site::{Screen, Site, SiteOptions};
 use crate::api::access::Visitor;
 use tanist_core::monitor::{AnswerSettings, SharedMonitor};
-use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId, Person, Rack, TopicId};
+use tanist_model::change::{
+    ChangeCommand, ChangeId, ChangePlan, ChangePreview, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
+};
+use tanist_model::ids::{BrokerId, IncidentId, LeaderEpoch, PartitionId, Person, Rack, TopicId};
 use tanist_model::observation::{Fact, Observation, TopologyReading};
 use tanist_model::operator::view::{BrokerView, StatusView};
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
-use tanist_model::time::Timestamp;
+use tanist_model::plan::Risk;
+use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
 const BROKERS: i32 = 200;
@@ -104,5 +109,121 @@ async fn rack_with_the_only_replica_of_a_partition_is_not_safe_to_lose() {
     };
     assert!(shown("r1").contains("1 topic depends on it"), "{}", shown("r1"));
     assert!(shown("r2").contains("Safe to lose"), "{}", shown("r2"));
-    assert!(page.contains("If b1 fails now, 1 partition of topic-0 has no leader."));
+    assert!(page.contains("fails now, 1 partition of topic-0 has no leader."));
+}
+
+async fn page_at(site: &Site, address: &str) -> String {
+    let screen = Screen::at(&address.parse().unwrap()).unwrap_or_else(|| panic!("{address} is no page"));
+    let Ok(page) = site.show(&screen).await else { panic!("{address} has no answer") };
+    page.html(None)
+}
+
+fn headline(page: &str) -> &str {
+    page.split_once("</h1>").unwrap().0.rsplit_once('>').unwrap().1
+}
+
+/// Returns a cluster with 2,000 partitions. 7 of them refuse writes, and `__consumer_offsets` has one replica.
+fn troubled_site() -> Site {
+    let mut topology = topology(40);
+    for (_, partition) in topology.partitions.iter_mut().skip(50).take(7) {
+        partition.isr = partition.leader.into_iter().collect();
+    }
+    *topology.topics.first_entry().unwrap().get_mut() =
+        Topic { name: "__consumer_offsets".to_owned(), internal: true, min_isr: Some(1) };
+    for (_, partition) in topology.partitions.iter_mut().take(50) {
+        partition.replicas.truncate(1);
+        partition.isr = partition.replicas.iter().copied().collect();
+    }
+    site(topology)
+}
+
+#[tokio::test]
+async fn each_number_leads_to_as_many_partitions() {
+    let site = troubled_site();
+    let mut links = Vec::new();
+    for address in ["/alerts", "/brokers/b52", "/topics", "/topics/topic-1", "/partitions"] {
+        let page = page_at(&site, address).await;
+        let counted = page.split("<a class=\"counted\" href=\"").skip(1).take(3);
+        let counted: Vec<_> = counted.map(|link| link.split_once("</a>").unwrap().0.replace("&amp;", "&")).collect();
+        assert!(!counted.is_empty(), "{address}");
+        links.extend(counted);
+    }
+    for (address, count) in links.iter().map(|link| link.split_once("\">").unwrap()) {
+        let page = page_at(&site, address).await;
+        assert!(headline(&page).split(' ').any(|word| word == count), "{address}: {count}, {}", headline(&page));
+        assert_eq!(page.matches("<tr id=\"partition-").count(), count.parse::<usize>().unwrap().min(20), "{address}");
+    }
+    assert!(page_at(&site, "/").await.contains("href=\"/partitions?problem=under_min_isr\">7</a>"));
+}
+
+#[tokio::test]
+async fn search_finds_parts_of_names_and_single_partitions() {
+    let site = troubled_site();
+    for (text, expected) in [
+        ("OFFS", "50 partitions match “OFFS”."),
+        ("topic-17+49", "1 partition matches “topic-17-49”."),
+        ("topic-17", "topic-17 accepts writes on all 50 partitions."),
+        ("tpoic", "No partition matches “tpoic”."),
+    ] {
+        assert_eq!(headline(&page_at(&site, &format!("/partitions?search={text}")).await), expected);
+    }
+}
+
+#[tokio::test]
+async fn advice_is_a_button_for_operators_and_readers_get_no_control() {
+    let site = troubled_site();
+    let label = "Set the replicas of topic __consumer_offsets to 3</button>";
+    assert!(page_at(&site, "/alerts").await.contains(label));
+    let reader = site.seen_by(Visitor { person: Person("rita".to_owned()), role: UserRole::Reader });
+    for address in ["/", "/alerts", "/changes", "/brokers/b7", "/topics/topic-1", "/settings"] {
+        let page = page_at(&reader, address).await;
+        let buttons = page.matches("<button").count() - page.matches(">Search</button>").count();
+        assert_eq!(buttons + page.matches("<select").count(), 0, "{address}");
+        assert_eq!(page.contains("type=\"radio\""), page.contains("<fieldset class=\"choice\" disabled>"), "{address}");
+    }
+}
+
+#[tokio::test]
+async fn one_click_approves_only_the_plan_that_was_shown() {
+    let request = ChangeRequest::Drain { broker: BrokerId(1) };
+    let plan = |risk| ChangePlan {
+        request: request.clone(),
+        risk,
+        steps: Vec::new(),
+        finally: None,
+        preview: ChangePreview::default(),
+        warnings: Vec::new(),
+    };
+    let summary = ChangeSummary {
+        id: Some(ChangeId(IncidentId(31))),
+        request: request.clone(),
+        by: Person("olga".to_owned()),
+        requested_wall_ms: 0,
+        status: ChangeStatus::AwaitingApproval { expires_at: LogTime(0) },
+        approvals: BTreeSet::new(),
+        approvals_needed: 1,
+        seconds_left: None,
+        copying: None,
+        waits: None,
+        throttle_bytes_per_s: None,
+        by_assistant: false,
+        replaced_by: None,
+    };
+    let recorded = Arc::new(plan(Risk::Costly));
+    let view =
+        ChangeView { summary, plan: recorded, replaces: None, topics: BTreeMap::new(), effect: None, review: None };
+    for (seen, expected) in [(Risk::Costly, 1), (Risk::Reversible, 0)] {
+        let approvals = Arc::new(Mutex::new(0));
+        let (counter, view) = (Arc::clone(&approvals), view.clone());
+        let answer = Arc::new(move |sent: OperatorRequest| -> futures::future::BoxFuture<'static, OperatorResponse> {
+            let approves = matches!(sent.body, RequestBody::Change(ChangeCommand::Approve { .. }));
+            *counter.lock().unwrap() += u32::from(approves);
+            Box::pin(std::future::ready(OperatorResponse::Change(Box::new(view.clone()))))
+        });
+        let visitor = Visitor { person: Person("olga".to_owned()), role: UserRole::Approver };
+        let attempt = Attempt { request: None, seen_plan: Some(fingerprint(&plan(seen))), back: "/".to_owned() };
+        let propose = RequestBody::Change(ChangeCommand::Propose { request: request.clone() });
+        carry_out(&Site::new(answer, visitor, SiteOptions::default()), propose, attempt).await;
+        assert_eq!(*approvals.lock().unwrap(), expected, "{seen:?}");
+    }
 }

@@ -3,9 +3,11 @@
 use maud::{Markup, html};
 
 use super::frame::Tab;
+use super::partitions;
 use super::parts::{self, Sign, broker_link};
 use super::site::{Page, Problem, Site};
 use tanist_model::operator::capacity::{CapacityView, DiskView, TopicSize, Traffic};
+use tanist_model::operator::replication::PartitionQuery;
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render;
 
@@ -37,11 +39,7 @@ fn topics(view: &CapacityView) -> Markup {
     html! {
         header {
             div { h2 { "Topics" } " " p { "The largest first, with all replicas." } }
-            form.actions action="/topics" {
-                label.actions.soft { "Topic " input name="name" placeholder="orders" list="names" required size="14"; }
-                button.button { "Show" }
-                datalist id="names" { @for topic in &view.topics { option value=(topic.name) {} } }
-            }
+            (partitions::search_form())
         }
         table.table {
             thead { tr {
@@ -50,15 +48,15 @@ fn topics(view: &CapacityView) -> Markup {
             } }
             tbody { @for topic in &view.topics { (row(topic)) } }
         }
-        @if 0 < view.more_topics { p.soft { "and " (render::count_text(view.more_topics, "smaller topic")) } }
+        @if 0 < view.more_topics { p.soft { "and " (render::count_text(view.more_topics, "smaller topic")) ", which the search finds" } }
     }
 }
 
 fn row(topic: &TopicSize) -> Markup {
     html! {
         tr id={ "topic-" (topic.name) } {
-            th scope="row" { a href={ "/topics/" (topic.name) } { (topic.name) } }
-            td.num { (topic.partitions) }
+            th.name scope="row" { a href={ "/topics/" (topic.name) } { (topic.name) } }
+            td.num { (partitions::count_link(topic.partitions, &PartitionQuery { topic: topic.name.parse().ok(), ..partitions::all() })) }
             td.num { (render::bytes(topic.bytes)) }
             td.num.wide { (render::bytes(topic.bytes_in_per_s)) "/s" }
             td.num.wide { (render::kept_for(topic)) }

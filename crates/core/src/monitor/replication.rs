@@ -160,20 +160,24 @@ impl Monitor {
     }
 }
 
-/// Returns the topics whose name contains a text, in upper or lower case. If the text ends like `-7`, also returns those
-/// that contain the rest and have this partition, with its number.
+/// Returns the topics whose name contains a text, in upper or lower case. If the text ends like `-7`, it can also mean this
+/// partition, whose number is returned with its topic.
 fn search(text: &str, topology: &Topology) -> BTreeMap<TopicId, Option<i32>> {
     let text = text.to_ascii_lowercase();
-    let single = text.parse::<NamedPartition>().ok();
-    let find = |(id, topic): (&TopicId, &Topic)| {
-        let name = topic.name.to_ascii_lowercase();
-        if name.contains(&text) {
-            return Some((*id, None));
+    let names: Vec<(TopicId, String)> =
+        topology.topics.iter().map(|(id, topic)| (*id, topic.name.to_ascii_lowercase())).collect();
+    let mut found: BTreeMap<_, _> =
+        names.iter().filter(|(_, name)| name.contains(&text)).map(|(id, _)| (*id, None)).collect();
+    if let Ok(NamedPartition { topic, number }) = text.parse() {
+        // A part of a name counts only if nothing else fits, because `logs-1` should not find partition 1 of `logs-2`.
+        let is_exact = !found.is_empty() || names.iter().any(|(_, name)| *name == topic);
+        for (id, _) in names.iter().filter(|(_, name)| if is_exact { *name == topic } else { name.contains(&topic) }) {
+            if topology.partitions.contains_key(&PartitionId { topic: *id, number }) {
+                found.insert(*id, Some(number));
+            }
         }
-        let number = single.as_ref().filter(|single| name.contains(&single.topic))?.number;
-        topology.partitions.contains_key(&PartitionId { topic: *id, number }).then_some((*id, Some(number)))
-    };
-    topology.topics.iter().filter_map(find).collect()
+    }
+    found
 }
 
 /// Returns whether the leader and the replicas of a partition are as the filter asks.

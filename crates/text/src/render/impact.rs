@@ -1,18 +1,20 @@
 //! What clients feel now, as one sentence: what, since when, why, and what to do.
 
+use std::collections::BTreeSet;
+
 use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
 use tanist_model::operator::leadership::LeadershipView;
 use tanist_model::operator::{AnswerFound, Explanation};
 
 use super::Style;
 use super::formatting::{count_text, full_sentence, join_and, time_text, wrap};
-use super::risks::{have, partitions, refuse};
+use super::risks::{have, partitions, refuse, total};
 use super::sentences::start_or_restart;
 
 /// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is down. Start b2."
 pub fn impact_text(impact: &Impact, now_wall_ms: u64) -> String {
     let (reason, next) = reason_and_next(impact, now_wall_ms);
-    format!("{}{reason}.{next}", what(impact))
+    format!("{} {}{reason}.{next}", partitions(&impact.topics), what(impact))
 }
 
 /// Like [`impact_text`], but does not say since when.
@@ -20,15 +22,38 @@ pub(super) fn impact_without_time(impact: &Impact) -> String {
     impact_text(&Impact { since_wall_ms: None, ..impact.clone() }, 0)
 }
 
-/// Returns only "4 partitions of orders refuse writes with acks=all."
+/// Returns only "4 partitions of orders refuse writes with acks=all." Several topics are only counted.
 pub(super) fn impact_headline(impact: &Impact) -> String {
-    format!("{}.", what(impact))
+    let topics = &impact.topics;
+    let subject = match topics.len() {
+        1 => partitions(topics),
+        several => format!("{} of {several} topics", count_text(total(topics), "partition")),
+    };
+    format!("{subject} {}.", what(impact))
 }
 
-/// Returns the rest: "Since 02:46:44 UTC, because b2 is down. Start b2."
-pub(super) fn impact_reason(impact: &Impact, now_wall_ms: u64) -> String {
-    let (reason, next) = reason_and_next(impact, now_wall_ms);
-    (full_sentence(reason.trim_start_matches([',', ' '])) + &next).trim_start().to_owned()
+/// Says since when and why, in one sentence for all impacts: "Since 02:46:44 UTC, because b2 is down."
+pub(super) fn impacts_reason(impacts: &[Impact], now_wall_ms: u64) -> String {
+    let reason = match impacts {
+        [only] => reason_and_next(only, now_wall_ms).0,
+        several => {
+            let since = several.iter().map(|impact| impact.since_wall_ms).min().flatten();
+            let since = since.map(|since| format!(" since {}", time_text(since, now_wall_ms))).unwrap_or_default();
+            let blamed = several.iter().filter_map(|impact| {
+                [&impact.down, &impact.followers, &impact.leaders].into_iter().find(|brokers| !brokers.is_empty())
+            });
+            let blamed: BTreeSet<_> = blamed.flatten().collect();
+            let cause = if blamed.is_empty() { String::new() } else { format!(", because of {}", join_and(blamed)) };
+            // The headline counts only the partitions with the worst effect.
+            if several.iter().all(|impact| Some(impact.effect) == several.first().map(|worst| worst.effect)) {
+                since + &cause
+            } else {
+                let all: u64 = several.iter().map(|impact| total(&impact.topics)).sum();
+                format!("in all, {all} partitions accept no writes{since}{cause}")
+            }
+        }
+    };
+    full_sentence(reason.trim_start_matches([',', ' ']))
 }
 
 /// Returns only "Start b2."
@@ -39,13 +64,12 @@ pub(super) fn impact_advice(impact: &Impact) -> String {
 }
 
 fn what(Impact { effect, topics, .. }: &Impact) -> String {
-    let what = match effect {
+    match effect {
         Availability::NoLeader => format!("{} no leader, so clients can neither write nor read", have(topics)),
         Availability::LeaderUnreachable => format!("{} a leader that does not answer", have(topics)),
         Availability::RefusesWrites => format!("{} writes with acks=all", refuse(topics)),
         Availability::AtMinIsr | Availability::Full => format!("{} a leader that accepts writes", have(topics)),
-    };
-    format!("{} {what}", partitions(topics))
+    }
 }
 
 /// Says since when and why, and what to do.

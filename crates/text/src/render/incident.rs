@@ -31,7 +31,7 @@ pub struct IncidentStory {
     pub report: IncidentReport,
     /// Kafka's `broker.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// What happened and for how long clients waited, in two short sentences.
+    /// What happened and for how long clients waited, in one sentence.
     pub headline: String,
     /// Why Tanist did not act. Empty if it did.
     pub reason: String,
@@ -142,17 +142,17 @@ fn headline(report: &IncidentReport) -> String {
     let led = count_text(report.partitions_led, "partition");
     let result = match &report.response {
         IncidentResponse::MovedLeadership { after: Some(after), .. } if 0 < report.partitions_led => {
-            format!("Its {led} had new leaders after {}.", duration_text(*after))
+            format!("its {led} had new leaders after {}", duration_text(*after))
         }
-        IncidentResponse::MovedLeadership { .. } => "Other brokers have taken over.".to_owned(),
-        IncidentResponse::WouldHaveActed => "Tanist only observed.".to_owned(),
-        IncidentResponse::AwaitedApproval => "Tanist's plan needs approval.".to_owned(),
-        IncidentResponse::NoAction(_) if report.partitions_led == 0 => "It led no partitions.".to_owned(),
-        IncidentResponse::NoAction(_) => "Tanist did not act.".to_owned(),
-        IncidentResponse::Failed(_) => "Tanist's plan did not work.".to_owned(),
-        IncidentResponse::Unfinished => "Tanist is working on it.".to_owned(),
+        IncidentResponse::MovedLeadership { .. } => "other brokers have taken over".to_owned(),
+        IncidentResponse::WouldHaveActed => "Tanist only observed".to_owned(),
+        IncidentResponse::AwaitedApproval => "Tanist's plan needs approval".to_owned(),
+        IncidentResponse::NoAction(_) if report.partitions_led == 0 => "it led no partitions".to_owned(),
+        IncidentResponse::NoAction(_) => "Tanist did not act".to_owned(),
+        IncidentResponse::Failed(_) => "Tanist's plan did not work".to_owned(),
+        IncidentResponse::Unfinished => "Tanist is working on it".to_owned(),
     };
-    format!("{} {result}", full_sentence(&sentences::problem(report.kind, report.broker)))
+    full_sentence(&format!("{}, and {result}", sentences::problem(report.kind, report.broker)))
 }
 
 fn reason(report: &IncidentReport) -> String {

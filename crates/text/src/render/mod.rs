@@ -48,6 +48,7 @@ pub use incident::{
 };
 pub use overview::{IncidentAnswers, Overview, Urgency, overview};
 pub use probe_errors::{hidden_by_kafka, probe_error_line};
+pub use replication::problem_text;
 pub use requests::request_text;
 pub use restart_check::restart_objections;
 pub use review::{no_review, review_lines};

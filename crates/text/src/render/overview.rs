@@ -8,13 +8,13 @@ use tanist_model::operator::impact::Impact;
 use tanist_model::operator::risk::{FailureForecast, FailureTarget};
 use tanist_model::operator::view::{IncidentState, IncidentView, Quorum, StatusView};
 use tanist_model::plan::PlanDigest;
-use tanist_model::record::Inaction;
+use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::MissingData;
 
 use super::alerts::LOST_RECORDS;
 use super::change_status::open_change;
 use super::formatting::{TopicNames, capitalized, count_text, duration_text, join_and, time_text};
-use super::impact::{impact_advice, impact_headline, impact_reason, impact_text};
+use super::impact::{impact_advice, impact_headline, impacts_reason};
 use super::risks::{have, partitions, refuse, total};
 use super::sentences;
 
@@ -39,12 +39,15 @@ pub struct Overview {
     pub incidents: Vec<IncidentAnswers>,
     /// What a person should do apart from the incidents.
     pub to_do: Vec<String>,
+    /// The keys and the titles of the other alerts that need a person.
+    pub alerts: Vec<(String, String)>,
 }
 
 /// An open incident, as three answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncidentAnswers {
     pub id: IncidentId,
+    pub broker: BrokerId,
     pub happened: String,
     pub done: String,
     pub to_do: String,
@@ -56,20 +59,30 @@ pub struct IncidentAnswers {
 pub fn overview(view: &StatusView, partition_count: Option<u32>, failures: &[FailureForecast]) -> Overview {
     let (urgency, headline, more) = verdict(view, partition_count, failures);
     let incidents = view.incidents.iter().map(|incident| answers(incident, view)).collect();
-    let urgent_alerts = view
-        .alerts
-        .iter()
-        .filter(|alert| alert.level != AlertLevel::Information && alert.incident.is_none())
-        .map(|alert| format!("{}. {}", alert.title, alert.details.join(" ")));
+    let urgent = view.alerts.iter().filter(|alert| alert.level != AlertLevel::Information && alert.incident.is_none());
+    let (first, others): (Vec<_>, Vec<_>) = urgent.partition(|alert| Some(*alert) == headline_alert(view));
+    let steps = first.iter().flat_map(|alert| &alert.details).filter(|line| !line.starts_with("Details: ")).cloned();
+    let alerts = others.iter().map(|alert| (alert.key.clone(), format!("{}.", alert.title))).collect();
     let waiting = view.changes.iter().filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
     // An incident says what to do about its broker.
     let has_incident = |broker: &BrokerId| view.incidents.iter().any(|incident| incident.broker == *broker);
     let is_new = |impact: &&Impact| impact.down.is_empty() || !impact.down.iter().all(has_incident);
     let advice = view.impacts.iter().filter(is_new).map(impact_advice);
     let advice = advice.filter(|advice| !advice.is_empty());
-    let to_do = cannot_act(view).chain(advice).chain(urgent_alerts).chain(waiting.map(open_change));
-    let to_do = to_do.chain(view.problems.iter().cloned()).collect();
-    Overview { urgency, headline, more, incidents, to_do }
+    let mut to_do: Vec<String> = Vec::new();
+    for line in cannot_act(view).chain(advice).chain(steps).chain(waiting.map(open_change)).chain(view.problems.clone())
+    {
+        if !to_do.contains(&line) {
+            to_do.push(line);
+        }
+    }
+    Overview { urgency, headline, more, incidents, to_do, alerts }
+}
+
+/// Returns the alert that the first line is about. Some pages are not about partitions, for example if no client can connect.
+fn headline_alert(view: &StatusView) -> Option<&Notification> {
+    let is_outage = |alert: &&Notification| alert.level == AlertLevel::Page && alert.key != LOST_RECORDS;
+    if view.impacts.is_empty() { view.alerts.iter().find(is_outage) } else { None }
 }
 
 /// Says why Tanist would not help if a broker failed now. In mode `observe`, people want that.
@@ -87,8 +100,6 @@ fn cannot_act(view: &StatusView) -> impl Iterator<Item = String> {
 
 fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureForecast]) -> (Urgency, String, String) {
     if let Some(impact) = view.impacts.first() {
-        let others = view.impacts.iter().skip(1).map(|other| impact_text(other, view.now_wall_ms));
-        let more: Vec<String> = std::iter::once(impact_reason(impact, view.now_wall_ms)).chain(others).collect();
         let mut whole = impact.clone();
         for other in view.impacts.iter().skip(1).filter(|other| other.effect == impact.effect) {
             for (topic, count) in &other.topics {
@@ -96,16 +107,14 @@ fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureF
                 *sum = sum.saturating_add(*count);
             }
         }
-        return (Urgency::Outage, impact_headline(&whole), more.join(" "));
+        return (Urgency::Outage, impact_headline(&whole), impacts_reason(&view.impacts, view.now_wall_ms));
     }
-    // Some pages are not about partitions, for example if no client can connect.
-    let is_outage = |alert: &&Notification| alert.level == AlertLevel::Page && alert.key != LOST_RECORDS;
-    if let Some(page) = view.alerts.iter().find(is_outage) {
-        let more = page.details.iter().filter(|line| !line.starts_with("Details: ")).cloned().collect::<Vec<_>>();
-        return (Urgency::Outage, format!("{}.", capitalized(&page.title)), more.join(" "));
+    if let Some(page) = headline_alert(view) {
+        let since = format!("Since {}.", time_text(page.since_wall_ms, view.now_wall_ms));
+        return (Urgency::Outage, format!("{}.", capitalized(&page.title)), since);
     }
     if let Some(others) = super::status::cut_off_from(view) {
-        let more = "If these reach each other, they still replace failed brokers. Otherwise, only Kafka does.";
+        let more = "They still replace failed brokers if they reach each other, and otherwise only Kafka does.";
         return (Urgency::Unknown, format!("{} cannot reach {others}.", view.node), more.to_owned());
     }
     if view.quorum == Quorum::Lost {
@@ -167,6 +176,9 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
             format!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
         }
         _ if *failed_over => "Tanist has moved the leadership to other brokers.".to_owned(),
+        (Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::NothingAffected))), None) => {
+            "It leads no partitions now, so Tanist has nothing to move.".to_owned()
+        }
         (Some(IncidentState::NoAction(why)), None) => {
             format!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
         }
@@ -199,7 +211,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         Some(IncidentState::PendingApproval(plan)) => Some(*plan),
         _ => None,
     };
-    IncidentAnswers { id: *id, happened: capitalized(&happened), done, to_do, plan }
+    IncidentAnswers { id: *id, broker: *broker, happened: capitalized(&happened), done, to_do, plan }
 }
 
 #[cfg(test)]
@@ -232,9 +244,24 @@ mod tests {
             since_wall_ms: None,
         });
         let text = lines(&overview(&view, Some(6), &[]));
-        let expected =
-            "3 partitions of orders refuse writes with acks=all.|Because b1 and b2 are down. Start b1 and restart b2.|";
+        let expected = "3 partitions of orders refuse writes with acks=all.|Because b1 and b2 are down.|";
         assert!(text.starts_with(expected) && text.contains("Tanist cannot act:"), "{text}");
         assert!(text.ends_with("|Start b1 and restart b2."), "{text}");
+    }
+
+    #[test]
+    fn verdict_has_only_the_title_of_an_alert() {
+        let alert = |key: &str, level| Notification {
+            key: key.to_owned(),
+            level,
+            title: format!("{key} fails"),
+            details: vec![format!("Check {key}."), "Details: tanist status".to_owned()],
+            incident: None,
+            since_wall_ms: 0,
+        };
+        let alerts = vec![alert("login", AlertLevel::Page), alert("n3", AlertLevel::Ticket)];
+        let overview = overview(&StatusView { alerts, now_wall_ms: 1, ..StatusView::empty() }, Some(6), &[]);
+        assert_eq!(lines(&overview), "Login fails.|Since 00:00:00 UTC.|Check login.");
+        assert_eq!(overview.alerts, [("n3".to_owned(), "n3 fails.".to_owned())]);
     }
 }

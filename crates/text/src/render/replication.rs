@@ -89,7 +89,7 @@ pub(super) fn partitions(view: &PartitionsView, style: Style) -> String {
         let in_sync = partition.replicas.iter().filter(|replica| replica.in_sync).map(|replica| replica.broker);
         table.add_row([
             format!("{}-{}", escape(&partition.topic), partition.partition),
-            problem_text(partition).to_owned(),
+            problem_text(partition).unwrap_or("-").to_owned(),
             partition.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
             join_commas(in_sync),
             behind(partition),
@@ -129,10 +129,10 @@ fn absence(problem: PartitionProblem) -> &'static str {
     }
 }
 
-/// Returns the worst problem of a partition.
-fn problem_text(partition: &PartitionView) -> &'static str {
+/// Returns the worst problem of a partition, if it has any.
+pub fn problem_text(partition: &PartitionView) -> Option<&'static str> {
     let has = |problem| partition.problems.contains(&problem);
-    if has(PartitionProblem::Offline) {
+    Some(if has(PartitionProblem::Offline) {
         "no leader"
     } else if has(PartitionProblem::UnderMinIsr) {
         "refuses acks=all writes"
@@ -147,8 +147,8 @@ fn problem_text(partition: &PartitionView) -> &'static str {
     } else if has(PartitionProblem::AtMinIsr) {
         "no copy to spare"
     } else {
-        "-"
-    }
+        return None;
+    })
 }
 
 /// Names the replicas that are not in sync or lag.

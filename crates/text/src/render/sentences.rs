@@ -23,7 +23,7 @@ use super::formatting::{
 use super::probe_errors::probe_error_name;
 
 /// In mode `auto`, Tanist would also act without asking, which a person who only wants a change does not expect.
-pub(super) const OBSERVE_ONLY: &str =
+pub const OBSERVE_ONLY: &str =
     "Tanist only observes. To let it carry out what you approve: tanist change setting act.mode=approve";
 
 pub(super) const SINGLE_NODE: &str =
