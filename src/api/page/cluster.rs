@@ -283,7 +283,7 @@ fn legend(nodes: &[NodeView]) -> Markup {
         ul.legend aria-label="Legend" {
             li { svg.bar.thick aria-hidden="true" { rect.used width="100%" height="100%" {} } " leads" }
             li { svg.bar.thick aria-hidden="true" { rect.all width="100%" height="100%" {} } " follows" }
-            li { "As " (join_commas(nodes.iter().map(|node| node.id))) " see it:" }
+            li { "As " (join_commas(nodes.iter().map(|node| node.id))) @if nodes.len() == 1 { " sees it:" } @else { " see it:" } }
             @for seen in [Reachability::Reachable, Reachability::Late, Reachability::Refused, Reachability::TimedOut] {
                 li { (dot(Some(seen))) " " (view(Some(seen)).1) }
             }

@@ -121,6 +121,10 @@ fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureF
         return (Urgency::Unknown, "Tanist cannot act.".to_owned(), "Its nodes have no leader.".to_owned());
     }
     match partition_count {
+        // A user without rights sees an empty cluster, too.
+        Some(0) if !view.missing.contains(&MissingData::Topology) => {
+            (Urgency::Unknown, "Tanist sees no topics.".to_owned(), String::new())
+        }
         Some(count) if !view.missing.contains(&MissingData::Topology) => {
             if let Some(calm) = view.works_again_for {
                 let headline = format!("All {} are served again.", count_text(count, "partition"));

@@ -32,7 +32,7 @@ pub fn hidden_by_kafka(view: &StatusView, partition_count: Option<u32>) -> Vec<S
     };
     let lines = [
         (partition_count == Some(0))
-            .then(|| "Any topic. Either there is none, or this user lacks Describe on them.".to_owned()),
+            .then(|| "Topics. Either there are none, or this user lacks Describe on them.".to_owned()),
         subjects(ProbeError::Denied).map(|subjects| format!("{subjects}. This user lacks Describe on the cluster.")),
         subjects(ProbeError::Unsupported)
             .map(|subjects| format!("{subjects}. This cluster does not offer the requests.")),
