@@ -4,6 +4,7 @@ mod alerts;
 mod certificates;
 mod consumer_groups;
 mod demo;
+mod demo_groups;
 mod doctor;
 mod event_recorder;
 mod history;

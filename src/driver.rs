@@ -29,6 +29,7 @@ use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestRefusal};
 use tanist_model::record::Record;
 use tanist_model::sent_alert::SentAlerts;
 use tanist_model::tanist_setting::ChangedSettings;
+use tanist_text::render::groups::GroupAlerts;
 
 /// How long the language model may take. A small one on a busy machine can need a minute. A late answer is recorded, too.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(120);
@@ -49,6 +50,7 @@ pub struct Inputs {
     pub history_rebuilt: mpsc::Receiver<()>,
     /// Reports every change of the problems with logins to Kafka.
     pub login_problems: mpsc::Receiver<LoginProblems>,
+    pub group_alerts: mpsc::Receiver<GroupAlerts>,
     /// The results of the planning jobs.
     pub planned: mpsc::Receiver<Event>,
 }
@@ -203,6 +205,7 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 Some(file) = self.inputs.pause_file.recv() => self.step(Event::PauseFile(file)),
                 Some(()) = self.inputs.history_rebuilt.recv() => self.step(Event::HistoryRebuilt),
                 Some(problems) = self.inputs.login_problems.recv() => self.step(Event::LoginProblems(problems)),
+                Some(alerts) = self.inputs.group_alerts.recv() => self.step(Event::GroupAlerts(alerts)),
                 _ = ticks.tick() => {
                     let now = (self.now)();
                     let own = self.local_timings.record_tick(now.at);

@@ -11,5 +11,5 @@ pub mod peers;
 pub mod planner;
 pub mod renewed;
 pub mod store;
-mod thread_priority;
+pub mod thread_priority;
 pub mod vital;

@@ -6,7 +6,7 @@ use rustix::process::{getpriority_process, setpriority_process};
 const NICE_INCREMENT: i32 = 10;
 
 /// Lowers the priority of this thread, so that its work does not delay a failover.
-pub(super) fn lower_priority() {
+pub fn lower_priority() {
     // On Linux this affects only the current thread. Without permission, the priority stays the same.
     if let Ok(priority) = getpriority_process(None) {
         let _ = setpriority_process(None, priority.saturating_add(NICE_INCREMENT));

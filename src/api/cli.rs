@@ -22,6 +22,7 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::chat::Sentence;
 use tanist_model::operator::event::{EventFilter, PastPartition};
+use tanist_model::operator::group::GroupQuery;
 use tanist_model::operator::question::{Detail, Moment, NamedPartition, QuestionError, WhyQuestion};
 use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
@@ -104,6 +105,14 @@ enum CommandArguments {
     },
     /// List partitions, the worst first
     Partitions(PartitionArguments),
+    /// Show how far consumer groups are behind, in records and in time, and why
+    Groups {
+        /// Show the members and partitions of this group
+        name: Option<String>,
+        /// Show only the groups that read this topic
+        #[arg(long, conflicts_with = "name")]
+        topic: Option<TopicName>,
+    },
     /// Check whether a broker may be restarted now (exit status 0 means yes)
     ///
     /// The answer is no while another broker is down or still catches up, while another one may hang, and if partitions
@@ -682,6 +691,10 @@ impl Arguments {
             CommandArguments::Status => Query::Single(RequestBody::Status),
             CommandArguments::Brokers { watch } => watch.query(Listing::Brokers),
             CommandArguments::Partitions(arguments) => arguments.into_query(),
+            CommandArguments::Groups { name, topic } => {
+                let topics = topic.iter().map(|topic| topic.text().to_owned()).collect();
+                Query::Single(RequestBody::Groups(GroupQuery { name, topics }))
+            }
             CommandArguments::RestartCheck { broker, wait, accept_interruption } => {
                 let interruption = if accept_interruption { Interruption::Accepted } else { Interruption::Forbidden };
                 Query::RestartCheck { check: RestartCheck { broker, interruption }, wait }

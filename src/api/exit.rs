@@ -62,7 +62,7 @@ impl ExitStatus {
             | OperatorResponse::Record(_)
             | OperatorResponse::ExportPage { .. }
             | OperatorResponse::Incidents(_)
-            | OperatorResponse::ConsumerGroups(_)
+            | OperatorResponse::Groups(_)
             | OperatorResponse::Maintenance(_)
             | OperatorResponse::People(_)
             | OperatorResponse::Events(_)
@@ -115,6 +115,7 @@ impl ExitStatus {
             | RequestRefusal::Expired { .. }
             | RequestRefusal::NotSuggested { .. }
             | RequestRefusal::ObserveOnly
+            | RequestRefusal::GroupsNotRead
             | RequestRefusal::EventsUnreadable
             | RequestRefusal::AuditRebuilding => Self::No,
             RequestRefusal::AlreadyApproved { .. }

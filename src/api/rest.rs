@@ -145,6 +145,7 @@ fn respond(answer: &OperatorResponse) -> Response {
             RequestRefusal::Busy
             | RequestRefusal::NoMetadata
             | RequestRefusal::AuditRebuilding
+            | RequestRefusal::GroupsNotRead
             | RequestRefusal::EventsUnreadable,
         )
         | OperatorResponse::NotLeader { .. }

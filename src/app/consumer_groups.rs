@@ -1,75 +1,120 @@
-//! Finds the consumer groups that read some topics, because people ask who is affected by an incident.
+//! Watches the consumer groups while this node leads. If all nodes did, the brokers would have three times the work.
 //!
-//! Tanist asks Kafka only when somebody asks, because a large cluster has thousands of groups.
+//! This has its own thread with a low priority, so that thousands of groups do not delay a failover. Other tasks only read
+//! its last report.
 
 use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{FutureExt as _, join_all, select_ok};
+use tokio::sync::{mpsc, watch};
 
-use super::kafka_access::KafkaAccess;
-use crate::adapters::kafka::wire::{BrokerNode, Connection, TopicFilter, WireError};
-use tanist_model::ids::BrokerId;
-use tanist_model::operator::incident::ConsumerGroupsView;
+use crate::adapters::kafka::wire::Options;
+use crate::adapters::kafka::{GroupReader, TcpNetwork};
+use crate::adapters::thread_priority::lower_priority;
+use crate::config::Settings;
+use crate::config::sections::TopicMetricNames;
+use tanist_core::kafka::Client;
+use tanist_core::monitor::SharedMonitor;
+use tanist_core::monitor::groups::{GroupContext, GroupMonitor, GroupReport, READING_INTERVAL};
+use tanist_model::trio::NodeRole;
+use tanist_text::render::groups::GroupAlerts;
 
-/// For the list of brokers, and again for their groups. Web pages wait for the answer.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause after a reading is at least this many times as long as a broker has worked on it. So the groups occupy one
+/// thread of a broker for at most a twentieth of the time.
+const PAUSE_FACTOR: u32 = 20;
 
-/// Limits the size of an answer: each group can have a position in thousands of partitions.
-const GROUPS_PER_REQUEST: usize = 50;
+/// Even if a broker is very slow, people need news.
+const PAUSE_MAX: Duration = Duration::from_mins(5);
 
-/// Returns `None` if no broker answers, or if there are no topics.
-pub(super) async fn groups_that_read(kafka: &KafkaAccess, topics: &BTreeSet<String>) -> Option<ConsumerGroupsView> {
-    if topics.is_empty() {
-        return None;
-    }
-    let brokers = brokers(kafka).await?;
-    let answers = brokers.iter().map(|broker| async move {
-        let answer = tokio::time::timeout(TIMEOUT, groups_of(kafka, broker, topics)).await;
-        (BrokerId(broker.id), answer.ok().and_then(Result::ok))
-    });
-    let mut view = ConsumerGroupsView::default();
-    for (broker, answer) in join_all(answers).await {
-        match answer {
-            Some(groups) => view.groups.extend(groups),
-            None => drop(view.silent_brokers.insert(broker)),
+const METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A search for the age of a record needs about eight questions, unless the timestamps are out of order.
+const SEARCH_STEPS_MAX: usize = 12;
+
+/// The last report. `None` before the first one, and while another node leads.
+pub(super) type GroupReports = watch::Receiver<Option<Arc<GroupReport>>>;
+
+struct GroupWatch {
+    client: Arc<Client<TcpNetwork>>,
+    connect: Options,
+    monitor: SharedMonitor,
+    ignored: BTreeSet<String>,
+    /// The metrics of kafka_exporter need the oldest offsets of partitions without consumers too.
+    reads_all_partitions: bool,
+    reports: watch::Sender<Option<Arc<GroupReport>>>,
+    alerts: mpsc::Sender<GroupAlerts>,
+}
+
+/// Starts the thread, which ends with the sender of `role`. Returns its reports, and the alerts for the controller.
+pub(super) fn watch_groups(
+    settings: &Settings,
+    client: Arc<Client<TcpNetwork>>,
+    connect: Options,
+    monitor: SharedMonitor,
+    role: watch::Receiver<NodeRole>,
+) -> io::Result<(GroupReports, mpsc::Receiver<GroupAlerts>)> {
+    let ((reports, reported), (alerts, raised)) = (watch::channel(None), mpsc::channel(1));
+    let ignored = settings.alerts.ignored_groups.clone();
+    let reads_all_partitions = settings.metrics.topics == TopicMetricNames::KafkaExporter;
+    let watch = GroupWatch { client, connect, monitor, ignored, reads_all_partitions, reports, alerts };
+    std::thread::Builder::new().name("groups".to_owned()).spawn(move || {
+        lower_priority();
+        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime.block_on(watch.run(role)),
+            Err(error) => tracing::error!(%error, "cannot watch the consumer groups; restart this node"),
         }
-    }
-    Some(view)
+    })?;
+    Ok((reported, raised))
 }
 
-async fn brokers(kafka: &KafkaAccess) -> Option<Vec<BrokerNode>> {
-    let ask = |broker| {
-        let answer = async move {
-            let connection = Connection::open(broker, &kafka.connect).await?;
-            Ok::<_, WireError>(connection.topology(TopicFilter::Brokers, TIMEOUT).await?.body.brokers)
-        };
-        answer.boxed()
-    };
-    // `select_ok` panics without futures.
-    let all: Vec<_> = kafka.brokers.iter().map(ask).collect();
-    if all.is_empty() {
-        return None;
-    }
-    let (brokers, _others) = tokio::time::timeout(TIMEOUT, select_ok(all)).await.ok()?.ok()?;
-    Some(brokers)
-}
-
-/// Returns the groups that a broker coordinates and that read these topics.
-async fn groups_of(
-    kafka: &KafkaAccess,
-    broker: &BrokerNode,
-    topics: &BTreeSet<String>,
-) -> Result<BTreeSet<String>, WireError> {
-    let connection = Connection::open(&broker.endpoint, &kafka.connect).await?;
-    let groups = connection.groups(TIMEOUT).await?.body;
-    let mut found = BTreeSet::new();
-    for some in groups.chunks(GROUPS_PER_REQUEST) {
-        for (group, read) in connection.topics_of_groups(some, TIMEOUT).await?.body {
-            if read.iter().any(|topic| topics.contains(topic)) {
-                found.insert(group);
+impl GroupWatch {
+    async fn run(self, mut role: watch::Receiver<NodeRole>) {
+        let leads = |role: &NodeRole| matches!(role, NodeRole::Leader(_));
+        while role.wait_for(leads).await.is_ok() {
+            tokio::select! {
+                () = self.read_regularly() => {}
+                _ = role.wait_for(|role| !leads(role)) => {}
+            }
+            self.reports.send_replace(None);
+            if self.alerts.send(GroupAlerts::new()).await.is_err() {
+                return;
             }
         }
     }
-    Ok(found)
+
+    async fn read_regularly(&self) {
+        let (mut reader, mut groups) =
+            (GroupReader::new(Arc::clone(&self.client), &self.connect), GroupMonitor::default());
+        loop {
+            let Some(context) = self.monitor.with(|monitor| monitor.group_context()) else {
+                tokio::time::sleep(METADATA_CHECK_INTERVAL).await;
+                continue;
+            };
+            let report = self.read(&mut reader, &mut groups, &context).await;
+            let pause = report.all.cost.busiest_broker.saturating_mul(PAUSE_FACTOR).clamp(READING_INTERVAL, PAUSE_MAX);
+            let alerts = report.alerts(&self.ignored);
+            self.reports.send_replace(Some(Arc::new(report)));
+            // The controller is gone only while the node stops.
+            let _ = self.alerts.send(alerts).await;
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    async fn read(&self, reader: &mut GroupReader, groups: &mut GroupMonitor, context: &GroupContext) -> GroupReport {
+        let topology = &context.topology;
+        let more = self.reads_all_partitions.then(|| topology.partitions.keys().copied());
+        let reading = reader.read(topology, more.into_iter().flatten()).await;
+        let mut questions = groups.note_logs(&reading);
+        for _ in 0..SEARCH_STEPS_MAX {
+            if questions.is_empty() {
+                break;
+            }
+            questions = groups.note_past(&reader.look_up_times(topology, questions).await);
+        }
+        // The brokers have answered more pings meanwhile.
+        let newest = self.monitor.with(|monitor| monitor.group_context());
+        groups.report(reading, newest.as_ref().unwrap_or(context), reader.cost())
+    }
 }

@@ -14,6 +14,7 @@ use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
 use super::alerts::{self, start_notifier};
+use super::consumer_groups::watch_groups;
 use super::event_recorder::record_events;
 use super::history::{History, open_audit_log};
 use super::history_reader::HistoryReader;
@@ -162,10 +163,15 @@ pub(super) async fn run_node(
     let (notifier, sent_alerts) = start_notifier(settings, active_alerts, maintained, started.handle.clone()).await;
     let planners = Planners::start().context("cannot start the threads that plan changes")?;
 
+    let (groups, group_alerts) =
+        watch_groups(settings, Arc::clone(&client), kafka.connect.clone(), monitor.clone(), role.clone())
+            .context("cannot start the thread that watches the consumer groups")?;
+
     let (questions, requests) = mpsc::channel(QUEUED_REQUESTS_MAX);
     let (pause_changes, pause_file) = mpsc::channel(4);
     let (on_rebuilt, history_rebuilt) = mpsc::channel(1);
-    let inputs = Inputs { requests, pause_file, history_rebuilt, login_problems, planned: planners.planned };
+    let inputs =
+        Inputs { requests, pause_file, history_rebuilt, login_problems, group_alerts, planned: planners.planned };
     let (history, updates) = mpsc::unbounded_channel();
     let (monitor_requests, requests_to_monitor) = mpsc::channel(QUEUED_REQUESTS_MAX);
     let (audit_heads, heads) = watch::channel(BTreeMap::new());
@@ -197,6 +203,7 @@ pub(super) async fn run_node(
         questions,
         kafka,
         monitor,
+        groups,
         clock: NodeClock::Machine,
         answer_settings: settings.answer_settings(),
         detect_timeout: settings.policy.detect.timeout,

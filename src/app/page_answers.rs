@@ -18,7 +18,7 @@ const REUSE_FOR: Duration = Duration::from_millis(900);
 const REUSE_SLOW_FOR: Duration = Duration::from_secs(10);
 
 /// To answer, a node connects to all brokers.
-const REUSE_GROUPS_FOR: Duration = Duration::from_secs(60);
+const REUSE_CHECKUP_FOR: Duration = Duration::from_secs(60);
 
 /// Some answers have megabytes. An open page asks fewer questions than this.
 const KEPT_MAX: usize = 16;
@@ -84,8 +84,9 @@ fn reuse_for(body: &RequestBody) -> Option<Duration> {
         | RequestBody::Forecast { .. }
         | RequestBody::Capacity(_)
         | RequestBody::Incidents { .. }
+        | RequestBody::ConsumerGroups { .. }
         | RequestBody::Change(ChangeCommand::Advise) => Some(REUSE_SLOW_FOR),
-        RequestBody::ConsumerGroups { .. } | RequestBody::Checkup => Some(REUSE_GROUPS_FOR),
+        RequestBody::Checkup => Some(REUSE_CHECKUP_FOR),
         // Plans are made for one person, who reads them once.
         RequestBody::Change(ChangeCommand::Preview { .. })
         | RequestBody::Interpret { .. }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::consumer_groups::groups_that_read;
+use super::consumer_groups::GroupReports;
 use super::event_recorder::{advise_timeouts, find_past_partition, list_events};
 use super::history_reader::{HistoryReader, history_unavailable};
 use super::init::query_cluster_id;
@@ -28,6 +28,7 @@ use tanist_model::ids::IncidentId;
 use tanist_model::observation::ProbeError;
 use tanist_model::operator::chat::{Focus, ModelTurn, Sentence};
 use tanist_model::operator::event::{PastPartition, PastState};
+use tanist_model::operator::group::GroupQuery;
 use tanist_model::operator::impact::Impact;
 use tanist_model::operator::incident::affected_topics;
 use tanist_model::operator::view::{PlanSummary, PlanView, StatusView};
@@ -54,6 +55,7 @@ pub(super) struct RequestHandler {
     pub(super) questions: mpsc::Sender<PendingRequest>,
     pub(super) kafka: KafkaAccess,
     pub(super) monitor: SharedMonitor,
+    pub(super) groups: GroupReports,
     pub(super) clock: NodeClock,
     pub(super) answer_settings: AnswerSettings,
     pub(super) detect_timeout: Duration,
@@ -85,7 +87,7 @@ impl RequestHandler {
     async fn find_answer(&self, request: OperatorRequest) -> OperatorResponse {
         let session_timeout = self.monitor.with(|monitor| monitor.readings().session_timeout());
         if let Some(answer) = self.history_reader.answer(&request.body, session_timeout).await {
-            return self.with_leaders(&request.body, answer).await;
+            return self.with_leaders(&request, answer).await;
         }
         match &request.body {
             RequestBody::PlanList => self.plans(&request).await.map_or_else(|answer| *answer, OperatorResponse::Plans),
@@ -95,13 +97,7 @@ impl RequestHandler {
             },
             RequestBody::Status => self.status(&request).await.map_or_else(|answer| *answer, OperatorResponse::Status),
             RequestBody::RestartCheck(_) => self.ask_controller(request).await,
-            body if body.rule().answered_by == AnsweredBy::LeadersMonitor => {
-                match tokio::time::timeout(LEADERS_MONITOR_TIMEOUT, self.ask_controller(request.clone())).await {
-                    // The leader may just have failed. This node knows everything except recent log ends.
-                    Err(_) | Ok(OperatorResponse::OutcomeUnknown) => self.ask_monitor(&request).await,
-                    Ok(answer) => answer,
-                }
-            }
+            body if body.rule().answered_by == AnsweredBy::LeadersMonitor => self.ask_leaders_monitor(request).await,
             RequestBody::Checkup => self.checkup().await,
             RequestBody::TestAlerts { level } => {
                 OperatorResponse::AlertsTested(alerts::test(&self.alerts, *level).await)
@@ -116,7 +112,7 @@ impl RequestHandler {
                 let incidents = self.history_reader.incidents(*since, *limit, self.clock.wall_ms(), session_timeout);
                 incidents.await.unwrap_or_else(history_unavailable)
             }
-            RequestBody::ConsumerGroups { incident } => self.consumer_groups(*incident).await,
+            RequestBody::ConsumerGroups { incident } => self.consumer_groups(&request, *incident).await,
             RequestBody::Events(filter) => list_events(&self.events, filter.clone(), self.clock.wall_ms()).await,
             RequestBody::PastPartition(past) => self.past_partition(past.clone()).await,
             RequestBody::Change(ChangeCommand::Advise) => self.advise(request).await,
@@ -150,13 +146,25 @@ impl RequestHandler {
         found.await.map_or(NO_METADATA, |found| OperatorResponse::Interpreted(Box::new(found)))
     }
 
-    /// Asks Kafka which consumer groups read the topics of an incident.
-    async fn consumer_groups(&self, incident: IncidentId) -> OperatorResponse {
+    async fn ask_leaders_monitor(&self, request: OperatorRequest) -> OperatorResponse {
+        match tokio::time::timeout(LEADERS_MONITOR_TIMEOUT, self.ask_controller(request.clone())).await {
+            // The leader may just have failed. This node knows everything except recent log ends and the consumer groups.
+            Err(_) | Ok(OperatorResponse::OutcomeUnknown) => self.ask_monitor(&request).await,
+            Ok(answer) => answer,
+        }
+    }
+
+    /// Returns the consumer groups that read the topics of an incident.
+    async fn consumer_groups(&self, request: &OperatorRequest, incident: IncidentId) -> OperatorResponse {
         match self.history_reader.incident_records(incident).await {
             Ok(records) if records.is_empty() => OperatorResponse::NotFound(NotFound::Incident(incident)),
             Ok(records) => {
-                let view = groups_that_read(&self.kafka, &affected_topics(&records)).await;
-                view.map_or(NO_METADATA, OperatorResponse::ConsumerGroups)
+                let topics = affected_topics(&records);
+                if topics.is_empty() {
+                    return NO_METADATA;
+                }
+                let body = RequestBody::Groups(GroupQuery { name: None, topics });
+                self.ask_leaders_monitor(OperatorRequest { body, ..request.clone() }).await
             }
             Err(error) => history_unavailable(error),
         }
@@ -178,8 +186,9 @@ impl RequestHandler {
 
     /// If a question is about a partition at a time, adds who led it then. If it is about a broker, adds why that leads more
     /// partitions than others. If it is about an incident, adds which consumer groups read the partitions.
-    async fn with_leaders(&self, body: &RequestBody, mut answer: OperatorResponse) -> OperatorResponse {
-        let (RequestBody::Why { question }, OperatorResponse::Explained(explanation)) = (body, &mut answer) else {
+    async fn with_leaders(&self, request: &OperatorRequest, mut answer: OperatorResponse) -> OperatorResponse {
+        let (RequestBody::Why { question }, OperatorResponse::Explained(explanation)) = (&request.body, &mut answer)
+        else {
             return answer;
         };
         if let Some(broker) = question.only_broker()
@@ -189,7 +198,7 @@ impl RequestHandler {
         }
         if let Some(incident) = question.incident
             && explanation.found == AnswerFound::Yes
-            && let OperatorResponse::ConsumerGroups(view) = self.consumer_groups(incident).await
+            && let OperatorResponse::Groups(view) = self.consumer_groups(request, incident).await
         {
             explanation.lines.push(format!("  consumer groups: {}", consumer_groups(&view)));
         }
@@ -266,6 +275,9 @@ impl RequestHandler {
 
     /// Answers the requests that need recent log ends, on the leader.
     pub(super) async fn ask_monitor(&self, request: &OperatorRequest) -> OperatorResponse {
+        if let RequestBody::Groups(query) = &request.body {
+            return self.answer_about_groups(query.clone()).await;
+        }
         let asked_at = self.clock.now();
         if let RequestBody::RestartCheck(_) = &request.body {
             self.await_metadata(asked_at).await;
@@ -282,6 +294,17 @@ impl RequestHandler {
             view.risks.sort();
         }
         answer
+    }
+
+    /// Selects from the last report. With thousands of groups this takes milliseconds, so it has a thread of its own.
+    async fn answer_about_groups(&self, query: GroupQuery) -> OperatorResponse {
+        let unknown = |topic: &String| self.monitor.with(|monitor| monitor.unknown_topic(topic));
+        if let Some(unknown) = query.topics.first().filter(|_| query.topics.len() == 1).and_then(unknown) {
+            return OperatorResponse::NotFound(unknown);
+        }
+        let report = self.groups.borrow().clone();
+        let answer = tokio::task::spawn_blocking(move || Some(report?.answer(&query))).await;
+        answer.ok().flatten().unwrap_or(OperatorResponse::Refused(RequestRefusal::GroupsNotRead))
     }
 
     /// Waits for metadata from after a question. Otherwise, a broker that was restarted just before could still seem to be

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use super::TemporaryFolder;
+use super::demo_groups::simulate_groups;
 use super::event_recorder::record_events;
 use super::history::new_record;
 use super::history_reader::HistoryReader;
@@ -193,6 +194,7 @@ impl SimulatedNode {
             history_reader: HistoryReader::new(id, peers, cluster(), audit, heads),
             questions: questions_of_people,
             kafka,
+            groups: simulate_groups(monitor.clone(), clock_of_node.clone()),
             monitor,
             clock: clock_of_node,
             answer_settings: settings.answer_settings(),

@@ -256,6 +256,8 @@ settings! {
         /// Name of the Kafka cluster in alerts. If you use Prometheus, give its Kafka metrics the label "cluster" with the
         /// same value.
         cluster: String, default "kafka".to_owned();
+        /// Consumer groups that raise no alerts, such as batch jobs. A final * stands for any text, so ["*"] means all.
+        ignored_groups: BTreeSet<String>, default BTreeSet::from(["console-consumer-*".to_owned()]);
         /// Addresses of all instances of Prometheus Alertmanager, which gets all alerts. Do not use a load balancer.
         // Alertmanager's instances agree on who has been told, but not on which alerts exist.
         alertmanager_urls as "alertmanager.urls": BTreeSet<String>, default BTreeSet::new();
@@ -372,9 +374,9 @@ settings! {
 settings! {
     /// The content of `/metrics`.
     pub struct MetricsSection {
-        /// Metrics for each topic and partition: "none", or "kafka_exporter" to use its names, so that its dashboards
-        /// work. They make up most of the page in a large cluster. Only the leading node shows them, so that sums over
-        /// all nodes are right.
+        /// Metrics for each topic, partition and consumer group: "none", or "kafka_exporter" to use its names, so that its
+        /// dashboards work. They make up most of the page in a large cluster. Only the leading node shows them, so that
+        /// sums over all nodes are right.
         topics: TopicMetricNames, default TopicMetricNames::None;
     }
 }

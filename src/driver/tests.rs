@@ -85,6 +85,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         pause_file: mpsc::channel(1).1,
         history_rebuilt: mpsc::channel(1).1,
         login_problems: mpsc::channel(1).1,
+        group_alerts: mpsc::channel(1).1,
         planned: mpsc::channel(1).1,
     };
     let now = || Now { at: Timestamp(1), wall_ms: 0 };

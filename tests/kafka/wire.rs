@@ -149,10 +149,10 @@ async fn consumer_groups_name_their_topics(cluster: &Cluster, kafka: &KafkaConne
     eventually("the group has a position", || async { consumer.commit(&position, CommitMode::Sync).ok() }).await;
     let mut found = Vec::new();
     for broker in &kafka.brokers {
-        let groups = body(broker.groups(WITHIN).await);
-        found.extend(body(broker.topics_of_groups(&groups, WITHIN).await));
+        let groups: Vec<String> = body(broker.groups(WITHIN).await).into_iter().map(|group| group.name).collect();
+        found.extend(body(broker.commits(&groups, WITHIN).await));
     }
-    assert_eq!(found, [("billing".to_owned(), vec![TOPIC.to_owned()])]);
+    assert_eq!(found, [("billing".to_owned(), Ok(vec![(at(0), 0)]))]);
 }
 
 async fn brokers_and_racks_are_listed(cluster: &Cluster, kafka: &KafkaConnections) {

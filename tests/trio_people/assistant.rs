@@ -57,6 +57,6 @@ pub(crate) async fn use_tools(server: &[&str], calls: &Value) -> Result<Value, S
     }
     assert!(output.status.success(), "{errors}");
     let used: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(used["tools"].as_array().map(Vec::len), Some(12), "{used:#}");
+    assert_eq!(used["tools"].as_array().map(Vec::len), Some(13), "{used:#}");
     Ok(used)
 }

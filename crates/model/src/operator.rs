@@ -5,6 +5,7 @@
 pub mod capacity;
 pub mod chat;
 pub mod event;
+pub mod group;
 pub mod impact;
 pub mod incident;
 mod input;
@@ -36,8 +37,9 @@ use super::time::Millis;
 use capacity::{CapacityView, Traffic};
 use chat::{ChatMessage, Focus, Interpretation, ModelTurn, Sentence};
 use event::{EventFilter, EventsView, PastPartition, PastPartitionView};
+use group::{GroupQuery, GroupsView};
 use impact::Impact;
-use incident::{ConsumerGroupsView, IncidentsView};
+use incident::IncidentsView;
 pub use input::{DigestPrefix, REASON_CHARS_MAX, Reason, TopicName};
 use question::{NamedPartition, WhyQuestion};
 use replication::{BrokersView, PartitionQuery, PartitionsView};
@@ -101,6 +103,8 @@ pub enum RequestBody {
     Why {
         question: WhyQuestion,
     },
+    /// Returns how far consumer groups are behind, and why.
+    Groups(GroupQuery),
     /// Returns the consumer groups that read the topics of an incident.
     ConsumerGroups {
         incident: IncidentId,
@@ -218,7 +222,7 @@ pub enum OperatorResponse {
         next: Option<RecordIndex>,
     },
     Incidents(Box<IncidentsView>),
-    ConsumerGroups(ConsumerGroupsView),
+    Groups(Box<GroupsView>),
     People(PeopleView),
     Checkup(Box<CheckupView>),
     AlertsTested(Vec<SampleResult>),
@@ -327,6 +331,12 @@ pub enum NotFound {
         similar: Vec<String>,
     },
     Change(ChangeId),
+    /// The consumer group does not exist, or Tanist may not describe it.
+    Group {
+        name: String,
+        /// The most similar one comes first.
+        similar: Vec<String>,
+    },
     /// The topic has fewer partitions.
     Partition {
         partition: NamedPartition,
@@ -379,6 +389,8 @@ pub enum RequestRefusal {
     AuditRebuilding,
     /// This node has not read Kafka's metadata since its start.
     NoMetadata,
+    /// Tanist has no leader, or its leader has not read the consumer groups yet.
+    GroupsNotRead,
     /// This node cannot read the files with the recorded changes of the cluster.
     EventsUnreadable,
 }
@@ -396,7 +408,7 @@ pub enum AnsweredBy {
     AnyController,
     /// The leader's controller, which can change something.
     LeadersController,
-    /// The leader's monitor. Only that has recent log ends.
+    /// The leader's monitor. Only that has recent log ends and the consumer groups.
     LeadersMonitor,
     /// This node's copy of the audit log.
     AuditLog,
@@ -455,6 +467,7 @@ impl RequestBody {
             Self::Impacts
             | Self::Brokers
             | Self::Partitions(_)
+            | Self::Groups(_)
             | Self::RestartCheck(_)
             | Self::Risks
             | Self::Forecast { .. }

@@ -1,5 +1,6 @@
 //! Access to Kafka over TCP: the wire protocol, and the network for the code in [`tanist_core::kafka`].
 
+mod groups;
 mod requests;
 mod tcp;
 #[cfg(test)]
@@ -17,6 +18,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+pub use self::groups::GroupReader;
 pub use self::tcp::TcpNetwork;
 use self::wire::{Endpoint, Options};
 use crate::ports::{Actuator, Probe};

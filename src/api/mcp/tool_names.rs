@@ -24,12 +24,13 @@ const fn tool(command: &'static str, tool: &'static str, argument: Argument) -> 
 }
 
 /// Longer commands come before their beginnings.
-const TOOL_COMMANDS: [ToolCommand; 25] = [
+const TOOL_COMMANDS: [ToolCommand; 26] = [
     tool("status", "status", Argument::None),
     tool("advise", "advise", Argument::None),
     tool("brokers", "brokers", Argument::None),
     tool("capacity", "capacity", Argument::None),
     tool("events", "events", Argument::None),
+    tool("groups", "groups", Argument::Rest("name")),
     tool("report", "report", Argument::None),
     tool("partitions --offline", "partitions", Argument::Fixed("problem", "offline")),
     tool("partitions --under-min-isr", "partitions", Argument::Fixed("problem", "under_min_isr")),

@@ -12,10 +12,11 @@ use tanist_model::change::ChangeCommand;
 use tanist_model::operator::RequestBody;
 
 /// The commands that are tools, each with the arguments that assistants may use.
-const COMMANDS: [(&str, &[&str]); 10] = [
+const COMMANDS: [(&str, &[&str]); 11] = [
     ("status", &[]),
     ("brokers", &[]),
     ("partitions", &["topic", "search", "leader", "broker", PROBLEM]),
+    ("groups", &["name", "topic"]),
     ("restart-check", &["broker"]),
     ("risks", &["if_fails"]),
     ("capacity", &["times", "new_topic"]),
@@ -165,7 +166,7 @@ mod tests {
     #[test]
     fn every_assistant_accepts_the_schemas() {
         let tools = list();
-        assert_eq!(tools.len(), 12, "small models fail with more tools");
+        assert_eq!(tools.len(), 13, "small models fail with more tools");
         for tool in &tools {
             let schema = Value::Object(tool.input_schema.as_ref().clone());
             let mut keys: Vec<&str> = tool.input_schema.keys().map(String::as_str).collect();

@@ -289,7 +289,7 @@ fn details(story: &IncidentStory) -> Markup {
 
 /// Says who is affected.
 fn consumer_groups(answer: OperatorResponse) -> Markup {
-    html! { section.part id="groups" { @if let OperatorResponse::ConsumerGroups(view) = answer {
+    html! { section.part id="groups" { @if let OperatorResponse::Groups(view) = answer {
         header { h2 { "Consumer groups that read the affected topics" } }
         p { (render::consumer_groups(&view)) }
     } } }

@@ -99,6 +99,7 @@ impl Node {
             pause_file: mpsc::channel(1).1,
             history_rebuilt: mpsc::channel(1).1,
             login_problems: mpsc::channel(1).1,
+            group_alerts: mpsc::channel(1).1,
             planned: mpsc::channel(1).1,
         };
         let driver = Driver::new(controller, ports, inputs, Outputs::default(), now);

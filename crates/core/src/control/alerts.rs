@@ -34,6 +34,7 @@ use tanist_text::render::alerts::{
     lost_records, lost_replicas, new_connections_fail, no_active_controller, no_copy_to_spare, no_majority, outage,
     over, paused_for_long, pauses, recovered, silent_node, slow_brokers, slow_copies, stopped_change,
 };
+use tanist_text::render::groups::GroupAlerts;
 
 use super::context::{Now, StepContext};
 use super::event::PeerReport;
@@ -165,6 +166,7 @@ pub(super) struct Situation<'a> {
     reports: &'a BTreeMap<NodeId, (Timestamp, PeerReport)>,
     /// What this node itself has read.
     readings: &'a Readings,
+    group_alerts: &'a GroupAlerts,
 }
 
 impl<'a> Situation<'a> {
@@ -174,7 +176,8 @@ impl<'a> Situation<'a> {
         minority: Option<&'a BTreeSet<NodeId>>,
     ) -> Self {
         let (reports, readings) = (&step.observations.reports, step.observations.tracker.readings());
-        Self { snapshot, state: step.state, policy: &step.options.policy, minority, reports, readings }
+        let group_alerts = &step.observations.group_alerts;
+        Self { snapshot, state: step.state, policy: &step.options.policy, minority, reports, readings, group_alerts }
     }
 }
 
@@ -237,6 +240,8 @@ fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<Problem> {
     problems.extend(harmful_changes(situation));
     problems.extend(stopped_changes(situation));
     problems.extend(throttle_problem(situation));
+    problems
+        .extend(situation.group_alerts.iter().map(|(key, text)| Problem::ticket(*key, text.clone(), Duration::ZERO)));
     if let Some(reachable) = minority {
         problems.push(Problem::ticket("no-majority", no_majority(reachable), PERSISTENT_AFTER));
     }

@@ -233,6 +233,10 @@ impl Controller {
                 self.observations.login_problems = problems;
                 Change::Nothing
             }
+            Event::GroupAlerts(alerts) => {
+                self.observations.group_alerts = alerts;
+                Change::Nothing
+            }
             Event::PauseFile(file) => {
                 self.observations.pause_file = file;
                 Change::OwnView

@@ -18,6 +18,7 @@ use tanist_model::review::{Review, ReviewBrief};
 use tanist_model::sent_alert::SentAlerts;
 use tanist_model::time::OptionalMillis;
 pub use tanist_model::trio::NodeRole;
+use tanist_text::render::groups::GroupAlerts;
 
 use serde::{Deserialize, Serialize};
 
@@ -59,6 +60,8 @@ pub enum Event {
     HistoryRebuilt,
     /// The problems of this node with its logins to Kafka have changed.
     LoginProblems(LoginProblems),
+    /// This node has read the consumer groups. Nothing but the alerts depends on it.
+    GroupAlerts(GroupAlerts),
 }
 
 /// What an event has changed. Each variant includes the ones before it.

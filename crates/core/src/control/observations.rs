@@ -10,6 +10,7 @@ use tanist_model::login::LoginProblems;
 use tanist_model::observation::{ProbeKind, Report};
 use tanist_model::record::{ChangesDenied, RECORD_VERSION, StepRefusal, StepStatus};
 use tanist_model::time::Timestamp;
+use tanist_text::render::groups::GroupAlerts;
 use tanist_text::render::probe_error_line;
 
 use super::event::{Change, PauseFile, PeerReport};
@@ -40,6 +41,7 @@ pub(super) struct Observations {
     /// Whether this node's audit log was damaged, and no record says so yet.
     pub(super) history_rebuilt: bool,
     pub(super) login_problems: LoginProblems,
+    pub(super) group_alerts: GroupAlerts,
     /// When Kafka last refused a change because of a missing right.
     denied_at: Option<Timestamp>,
     report_due_at: Timestamp,
@@ -56,6 +58,7 @@ impl Observations {
             pause_file,
             history_rebuilt: false,
             login_problems: LoginProblems::default(),
+            group_alerts: GroupAlerts::new(),
             denied_at: None,
             report_due_at: Timestamp(0),
             missing_metadata_logged: false,

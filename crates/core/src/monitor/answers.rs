@@ -90,7 +90,8 @@ impl Monitor {
             .or_else(|| broker.and_then(|broker| self.unknown_broker(broker)))
     }
 
-    fn unknown_topic(&self, name: &str) -> Option<NotFound> {
+    /// Returns the nearest names if the cluster has no such topic.
+    pub fn unknown_topic(&self, name: &str) -> Option<NotFound> {
         let topology = self.readings.topology()?;
         if topology.topics.values().any(|topic| topic.name == name) {
             return None;

@@ -1,9 +1,10 @@
-//! Remembers where the end of each leader's log was, to calculate how far its followers are behind in time.
+//! Remembers where the end of each leader's log was, to calculate how far followers and consumers are behind in time.
 //!
 //! The brokers are asked for their log ends one after the other. So a follower only lags for certain if it lacks records
 //! that its leader had *before* the follower was asked.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::decide::readings::Readings;
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
@@ -15,12 +16,18 @@ use tanist_model::topology::Partition;
 /// The most positions that are kept for one partition. Only partitions with a lagging follower need more than two.
 const POSITIONS_MAX: usize = 12;
 
+/// A search of the past looks this far back first. Brokers have such recent records in memory.
+const FIRST_LOOK_BACK: Duration = Duration::from_mins(1);
+
+/// A search of the past ends when it knows a time to within this, or to within a tenth of its age.
+const SEARCH_PRECISION: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Default)]
 pub(super) struct LeaderLogs(BTreeMap<PartitionId, LeaderLog>);
 
 /// Where the end of one leader's log was, oldest first.
 #[derive(Debug, Default)]
-struct LeaderLog(Vec<LogPosition>);
+pub(super) struct LeaderLog(Vec<LogPosition>);
 
 #[derive(Debug, Clone, Copy)]
 struct LogPosition {
@@ -62,7 +69,7 @@ fn slowest_follower(id: &PartitionId, partition: &Partition, readings: &Readings
 }
 
 impl LeaderLog {
-    fn note(&mut self, at: Timestamp, offset: Offset) {
+    pub(super) fn note(&mut self, at: Timestamp, offset: Offset) {
         if self.0.last().is_some_and(|last| at < last.last_at) {
             return;
         }
@@ -95,12 +102,66 @@ impl LeaderLog {
     }
 
     /// Forgets positions that no follower needs. Two are always kept, because a follower may be asked before its leader.
-    fn forget_before(&mut self, slowest: Offset) {
+    pub(super) fn forget_before(&mut self, slowest: Offset) {
         let unneeded = self.0.iter().skip(1).take_while(|next| next.offset <= slowest).count();
         self.0.drain(..unneeded.min(self.0.len().saturating_sub(2)));
     }
 
-    fn lag(&self, offset: Offset, at: Timestamp) -> Lag {
+    pub(super) fn knows_time_of(&self, offset: Offset) -> bool {
+        self.0.first().is_some_and(|first| first.offset <= offset)
+    }
+
+    /// Estimates when the record at `offset` was written. `None` if that was before the first position or is still to come.
+    pub(super) fn time_of(&self, offset: Offset) -> Option<Timestamp> {
+        let passed = self.0.partition_point(|position| position.offset <= offset);
+        Some(time_at(offset, *self.0.get(passed.checked_sub(1)?)?, *self.0.get(passed)?))
+    }
+
+    /// Returns the time about which to ask Kafka next, to find out when the log passed `offset`. `None` if that is known.
+    pub(super) fn time_to_look_up(&self, offset: Offset, now: Timestamp) -> Option<Timestamp> {
+        let passed = self.0.partition_point(|position| position.offset <= offset);
+        let age_min = now.since(self.0.get(passed)?.first_at);
+        let Some(before) = passed.checked_sub(1).and_then(|last| self.0.get(last)) else {
+            return Some(if age_min < FIRST_LOOK_BACK { now.minus(FIRST_LOOK_BACK) } else { Timestamp(0) });
+        };
+        let age_max = now.since(before.last_at);
+        // The geometric mean finds an age of minutes as quickly as one of days.
+        let age_ms = (age_max.as_millis() * age_min.max(SEARCH_PRECISION).as_millis()).isqrt();
+        let is_precise = age_max.saturating_sub(age_min) <= SEARCH_PRECISION.max(age_min / 10);
+        (!is_precise).then(|| now.minus(Duration::from_millis(u64::try_from(age_ms).unwrap_or(u64::MAX))))
+    }
+
+    /// Notes the first record from the time that [`Self::time_to_look_up`] returns, if there is one. Returns whether the
+    /// search can go on.
+    pub(super) fn note_past(&mut self, offset: Offset, now: Timestamp, record: Option<(Offset, Timestamp)>) -> bool {
+        let Some(at) = self.time_to_look_up(offset, now) else { return false };
+        let index = self.0.partition_point(|position| position.offset <= offset);
+        let Some(after) = self.0.get(index).copied() else { return false };
+        let (found, written_at) = match record {
+            None if at == Timestamp(0) => return false,
+            // This is the oldest record. Compaction may have removed the offsets before it.
+            Some((found, written_at)) if at == Timestamp(0) => (found.min(offset), written_at),
+            // Producers set the timestamps, so they may contradict what is known.
+            Some((found, written_at)) => (found.min(after.offset), written_at),
+            None => (after.offset, at),
+        };
+        let before = index.checked_sub(1).and_then(|last| self.0.get(last));
+        let found = before.map_or(found, |before| found.max(before.offset));
+        self.0.insert(
+            index,
+            LogPosition { offset: found, first_at: at, last_at: written_at.max(at).min(after.first_at) },
+        );
+        self.0.dedup_by(|later, earlier| {
+            let is_same = later.offset == earlier.offset;
+            if is_same {
+                earlier.last_at = later.last_at;
+            }
+            is_same
+        });
+        true
+    }
+
+    pub(super) fn lag(&self, offset: Offset, at: Timestamp) -> Lag {
         let reached = self.0.iter().take_while(|position| position.first_at <= at).count();
         let known = self.0.get(..reached).unwrap_or_default();
         let Some(newest) = known.last().filter(|newest| offset < newest.offset) else { return Lag::default() };
@@ -127,8 +188,6 @@ fn time_at(offset: Offset, before: LogPosition, after: LogPosition) -> Timestamp
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn at(seconds: u64) -> Timestamp {

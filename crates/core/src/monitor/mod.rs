@@ -8,6 +8,7 @@ mod capacity;
 mod changes;
 mod durations;
 pub mod events;
+pub mod groups;
 mod impact;
 mod leader_logs;
 mod leadership;

@@ -77,15 +77,6 @@ impl PageReport {
     }
 }
 
-/// The consumer groups that read the topics of an incident.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ConsumerGroupsView {
-    /// Only groups that Tanist may describe.
-    pub groups: BTreeSet<String>,
-    /// Brokers that did not answer. They may know more groups.
-    pub silent_brokers: BTreeSet<BrokerId>,
-}
-
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct IncidentReport {
     pub id: IncidentId,

@@ -16,10 +16,11 @@ use crate::topology::BrokerState;
 // The log ends are read every 5 s, so a shorter lag cannot be told from the time between two readings.
 pub const LAGGING_AFTER: Duration = Duration::from_secs(5);
 
-/// How far a replica is behind its leader. Zero if it has all records that the leader is known to have had before.
+/// How far a replica or a consumer group is behind a leader. Zero if it has all records that the leader is known to have had
+/// before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Lag {
-    /// How long ago the end of the leader's log was where the end of the replica's log is.
+    /// How long ago the end of the leader's log was where the replica or the group is now.
     #[serde(with = "Millis", rename = "time_ms")]
     pub time: Duration,
     pub records: u64,

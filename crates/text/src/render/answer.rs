@@ -18,9 +18,10 @@ use super::events::{events, past_partition};
 use super::formatting::{
     TopicNames, count_text, escape, join_and, join_commas, join_sentences, table, table_text, utc_minute_text, wrap,
 };
+use super::groups::{self, groups};
 use super::history::{plan_name, record, records, verification};
 use super::impact::impact_text;
-use super::incident::{consumer_groups, incidents};
+use super::incident::incidents;
 use super::plans::{plan, plans};
 use super::replication::{brokers, partitions};
 use super::restart_check::restart_check;
@@ -45,7 +46,7 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
         OperatorResponse::Verified(found) => verification(found, style),
         OperatorResponse::ExportPage { lines, .. } => lines.iter().map(|line| format!("{line}\n")).collect(),
         OperatorResponse::Incidents(view) => incidents(view, style),
-        OperatorResponse::ConsumerGroups(view) => line(consumer_groups(view)),
+        OperatorResponse::Groups(view) => groups(view, style),
         OperatorResponse::People(view) => people(view, style),
         OperatorResponse::Checkup(view) => checkup(&view.checkup, style),
         OperatorResponse::AlertsTested(results) => results.iter().map(|result| line(sample_text(result))).collect(),
@@ -150,6 +151,7 @@ fn not_found_text(what: &NotFound) -> String {
         NotFound::Maintenance(broker) => {
             format!("{broker} is not in maintenance: see `tanist maintenance list`")
         }
+        NotFound::Group { name, similar } => groups::not_found(name, similar),
         NotFound::Change(change) => format!("{change} does not exist: see `tanist change list`"),
         NotFound::Topic { name, similar } => {
             change_refusal(&ChangeRefusal::UnknownTopic { topic: name.clone(), similar: similar.clone() })
@@ -220,6 +222,11 @@ fn refusal_text(why: &RequestRefusal) -> String {
         RequestRefusal::NoMetadata => {
             "this node has not read the cluster's metadata yet: try again in a few seconds, or run `tanist status` to \
              see why"
+                .to_owned()
+        }
+        RequestRefusal::GroupsNotRead => {
+            "Tanist has not read the consumer groups yet. This takes some seconds after a start or an election. If it \
+             lasts, see `tanist status`."
                 .to_owned()
         }
         RequestRefusal::EventsUnreadable => {

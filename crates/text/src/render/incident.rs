@@ -8,9 +8,10 @@ use tanist_model::finding::{Ballot, Finding};
 use tanist_model::ids::{BrokerId, NodeId, RecordIndex};
 use tanist_model::observation::Reachability;
 use tanist_model::operator::AuditEntry;
+use tanist_model::operator::group::GroupsView;
 use tanist_model::operator::incident::{
-    ConsumerGroupsView, IncidentReport, IncidentResponse, IncidentsView, PageReport, failover_plans, failures_in,
-    finding_of, silence_before,
+    IncidentReport, IncidentResponse, IncidentsView, PageReport, failover_plans, failures_in, finding_of,
+    silence_before,
 };
 use tanist_model::plan::{CandidateResult, LeaderChoice, PlanDigest};
 use tanist_model::record::{Body, Decision, FailoverStage, Inaction, Outcome, Record, TimelineEntry};
@@ -395,14 +396,14 @@ fn page_time(page: &PageReport, now_wall_ms: u64) -> Duration {
 }
 
 /// Names the consumer groups that an incident affects.
-pub fn consumer_groups(view: &ConsumerGroupsView) -> String {
+pub fn consumer_groups(view: &GroupsView) -> String {
     const NAMED_MAX: usize = 20;
-    let ConsumerGroupsView { groups, silent_brokers } = view;
-    let mut text = match groups.len() {
+    let GroupsView { groups, silent_brokers, .. } = view;
+    let mut text = match view.count {
         0 => "none that Tanist may see".to_owned(),
-        count if count <= NAMED_MAX => join_and(groups.iter().map(|group| escape(group))),
+        count if count <= NAMED_MAX => join_and(groups.iter().map(|group| escape(&group.name))),
         count => {
-            let named = join_commas(groups.iter().take(NAMED_MAX).map(|group| escape(group)));
+            let named = join_commas(groups.iter().take(NAMED_MAX).map(|group| escape(&group.name)));
             format!("{named} and {} more", count - NAMED_MAX)
         }
     };

@@ -13,6 +13,7 @@ mod changes;
 mod doctor;
 mod events;
 pub mod formatting;
+pub mod groups;
 mod history;
 mod impact;
 mod incident;

@@ -29,6 +29,10 @@ pub enum Api {
     ListGroups,
     /// The positions of consumer groups.
     OffsetFetch,
+    /// The members of groups with the classic protocol.
+    DescribeGroups,
+    /// The members of groups with the protocol of KIP-848 (from Kafka 4.0 on).
+    ConsumerGroupDescribe,
     CreateTopics,
     /// Adds partitions to a topic.
     CreatePartitions,
@@ -91,7 +95,9 @@ impl Api {
             Self::ApiVersions => (18, 0, 3, Touch::Looks),
             // 8 answers for several groups at once.
             Self::OffsetFetch => (9, 8, 8, Touch::Looks),
-            Self::ListGroups => (16, 3, 3, Touch::Looks),
+            Self::DescribeGroups => (15, 5, 5, Touch::Looks),
+            // 4 added the state, 5 (Kafka 3.8) the protocol.
+            Self::ListGroups => (16, 4, 5, Touch::Looks),
             Self::CreateTopics => (19, 7, 7, Touch::Changes),
             Self::DeleteTopics => (20, 6, 6, Touch::Changes),
             Self::DescribeAcls => (29, 3, 3, Touch::Looks),
@@ -113,6 +119,7 @@ impl Api {
             Self::DescribeCluster => (60, 1, 2, Touch::Looks),
             Self::BrokerHeartbeat => (63, 0, 0, Touch::Changes),
             Self::UnregisterBroker => (64, 0, 0, Touch::Changes),
+            Self::ConsumerGroupDescribe => (69, 0, 0, Touch::Looks),
             Self::DescribeTopicPartitions => (75, 0, 0, Touch::Looks),
         }
     }

@@ -41,7 +41,9 @@ fn read(api: Api, version: i16, bytes: Bytes) -> Result<String, Malformed> {
         Api::DescribeConfigs => decode_to_text(api, version, bytes, admin::decode_settings),
         Api::DescribeAcls => decode_to_text(api, version, bytes, acls::decode),
         Api::ListGroups => decode_to_text(api, version, bytes, groups::decode_groups),
-        Api::OffsetFetch => decode_to_text(api, version, bytes, groups::decode_topics),
+        Api::OffsetFetch => decode_to_text(api, version, bytes, groups::decode_commits),
+        Api::DescribeGroups => decode_to_text(api, version, bytes, groups::decode_classic_members),
+        Api::ConsumerGroupDescribe => decode_to_text(api, version, bytes, groups::decode_members),
         Api::CreateTopics => decode_to_text(api, version, bytes, admin::decode_create),
         Api::CreatePartitions => decode_to_text(api, version, bytes, admin::decode_create_partitions),
         Api::ElectLeaders => decode_to_text(api, version, bytes, moves::decode_elect),
@@ -71,8 +73,11 @@ fn sample_of_each_answer_is_decoded_completely() {
         ListPartitionReassignments v0: [Reassigning { partition: TopicPartition { topic: "t", partition: 0 }, replicas: [1, 2, 3], adding: [3], removing: [1] }] throttle=0 error=None message=Some("")
         DescribeConfigs v4: Settings { found: [Setting { of: Topic("t"), name: "min.insync.replicas", value: Some("2"), is_own: true }], refused: [(Broker(3), ClusterAuthorizationFailed)] } throttle=0 error=None message=None
         DescribeAcls v3: {Cluster, Topic("*"), TopicsWithPrefix("audit-")} throttle=0 error=None message=Some("")
-        ListGroups v3: ["readers"] throttle=0 error=None message=None
-        OffsetFetch v8: [("readers", ["orders"])] throttle=0 error=None message=None
+        ListGroups v4: [ListedGroup { name: "readers", state: Stable, protocol: Classic }] throttle=0 error=None message=None
+        ListGroups v5: [ListedGroup { name: "readers", state: Stable, protocol: Consumer }] throttle=0 error=None message=None
+        DescribeGroups v5: [("readers", Ok([(Member { id: "", name: "app", host: "10.0.0.7" }, [TopicPartition { topic: "t", partition: 3 }]), (Member { id: "", name: "app", host: "10.0.0.7" }, [])]))] throttle=0 error=None message=None
+        ConsumerGroupDescribe v0: [("readers", Ok([(Member { id: "", name: "app-1", host: "" }, [TopicPartition { topic: "t", partition: 3 }])])), ("secret", Err(GroupAuthorizationFailed))] throttle=0 error=None message=None
+        OffsetFetch v8: [("readers", Ok([(TopicPartition { topic: "orders", partition: 0 }, 7)]))] throttle=0 error=None message=None
         CreateTopics v7: [TopicOutcome { name: Some("t"), id: 00000000-0000-0000-0000-000000000003, error: None, message: Some("") }] throttle=0 error=None message=None
         CreatePartitions v3: [TopicOutcome { name: Some("t"), id: 00000000-0000-0000-0000-000000000000, error: Some(InvalidPartitions), message: Some("no") }] throttle=0 error=None message=None
         ElectLeaders v2: [PartitionOutcome { partition: TopicPartition { topic: "t", partition: 0 }, error: Some(ElectionNotNeeded), message: Some("not needed") }] throttle=0 error=None message=None

@@ -1,73 +1,205 @@
-//! `ListGroups` and `OffsetFetch`: consumer groups, and the topics that they read.
+//! Consumer groups: their names, members and committed offsets. Only a group's coordinator knows them.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
+use kafka_protocol::messages::{
+    ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ListGroupsRequest, OffsetFetchRequest,
+};
 use kafka_protocol::protocol::StrBytes;
 
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
-use super::{Answer, Api, Connection, ResponseError, WireError};
+use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError};
+use tanist_model::operator::group::{GroupState, Member};
 
-/// A consumer group, and the topics in which it has stored a position.
-pub type GroupTopics = (String, Vec<String>);
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedGroup {
+    pub name: String,
+    pub state: GroupState,
+    pub protocol: GroupProtocol,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupProtocol {
+    Classic,
+    /// KIP-848.
+    Consumer,
+    /// KIP-1071.
+    Streams,
+}
+
+/// The answer or the error for each group, by its name.
+pub type PerGroup<T> = Vec<(String, Result<T, ResponseError>)>;
+
+/// The members of a group, each with its partitions.
+pub type Members = Vec<(Member, Vec<TopicPartition>)>;
+
+pub type Commits = Vec<(TopicPartition, i64)>;
 
 impl Connection {
-    /// Returns the groups that this broker coordinates. Leaves out those that Tanist may not describe.
-    pub async fn groups(&self, within: Duration) -> Result<Answer<Vec<String>>, WireError> {
+    /// Returns the groups of consumers that this broker coordinates. Without the right `Describe` on the cluster, Kafka
+    /// lists only those that the user may describe.
+    pub async fn groups(&self, within: Duration) -> Result<Answer<Vec<ListedGroup>>, WireError> {
         self.call(Api::ListGroups, &ListGroupsRequest::default(), decode_groups, within).await
     }
 
-    /// Returns which topics these groups read. Only their coordinator knows that.
-    pub async fn topics_of_groups(
+    /// Returns the committed offsets of these groups, in the topics that the user may describe.
+    pub async fn commits(&self, groups: &[String], within: Duration) -> Result<Answer<PerGroup<Commits>>, WireError> {
+        let all_topics = |id| OffsetFetchRequestGroup::default().with_group_id(id).with_topics(None);
+        let request = OffsetFetchRequest::default().with_groups(ids(groups).into_iter().map(all_topics).collect());
+        self.call(Api::OffsetFetch, &request, decode_commits, within).await
+    }
+
+    /// Returns the members of groups with [`GroupProtocol::Classic`].
+    pub async fn classic_members(
         &self,
         groups: &[String],
         within: Duration,
-    ) -> Result<Answer<Vec<GroupTopics>>, WireError> {
-        let all_topics = |group: &String| {
-            let id = GroupId(StrBytes::from_string(group.clone()));
-            OffsetFetchRequestGroup::default().with_group_id(id).with_topics(None)
-        };
-        let request = OffsetFetchRequest::default().with_groups(groups.iter().map(all_topics).collect());
-        self.call(Api::OffsetFetch, &request, decode_topics, within).await
+    ) -> Result<Answer<PerGroup<Members>>, WireError> {
+        let request = DescribeGroupsRequest::default().with_groups(ids(groups));
+        self.call(Api::DescribeGroups, &request, decode_classic_members, within).await
+    }
+
+    /// Returns the members of groups with [`GroupProtocol::Consumer`].
+    pub async fn members(&self, groups: &[String], within: Duration) -> Result<Answer<PerGroup<Members>>, WireError> {
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids(groups));
+        self.call(Api::ConsumerGroupDescribe, &request, decode_members, within).await
     }
 }
 
-pub(super) fn decode_groups(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<String>>, Malformed> {
-    let throttle_ms = reader.i32()?;
-    let error = ResponseError::try_from_code(reader.i16()?);
-    let groups = reader.array(3, |r| {
-        let (group, _protocol) = (r.string()?, r.string()?);
-        r.tags()?;
-        Ok(group)
-    })?;
-    reader.tags()?;
-    Ok(Decoded { throttle_ms, error, message: None, body: groups })
+fn ids(groups: &[String]) -> Vec<GroupId> {
+    groups.iter().map(|group| GroupId(StrBytes::from_string(group.clone()))).collect()
 }
 
-pub(super) fn decode_topics(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<GroupTopics>>, Malformed> {
+pub(super) fn decode_groups(reader: &mut Reader, version: i16) -> Result<Decoded<Vec<ListedGroup>>, Malformed> {
     let throttle_ms = reader.i32()?;
-    let groups = reader.array(5, |r| {
-        let group = r.string()?;
-        let topics = r.array(3, |r| {
-            let topic = r.string()?;
-            let has_position = r.array(20, |r| {
-                let (_partition, position) = (r.i32()?, r.i64()?);
-                let (_epoch, _metadata, _error) = (r.i32()?, r.nullable_string()?, r.i16()?);
-                r.tags()?;
-                Ok(0 <= position)
-            })?;
-            r.tags()?;
-            Ok(has_position.contains(&true).then_some(topic))
-        })?;
-        let error = ResponseError::try_from_code(r.i16()?);
+    let error = ResponseError::try_from_code(reader.i16()?);
+    let groups = reader.array(4, |r| {
+        let (name, protocol_type, state) = (r.string()?, r.string()?, r.string()?);
+        let group_type = if 5 <= version { r.string()?.to_lowercase() } else { String::new() };
         r.tags()?;
-        Ok((error, (group, topics.into_iter().flatten().collect())))
+        let protocol = match (group_type.as_str(), protocol_type.as_str()) {
+            ("consumer", _) => GroupProtocol::Consumer,
+            ("streams", _) => GroupProtocol::Streams,
+            ("classic" | "", "consumer" | "") => GroupProtocol::Classic,
+            // Share groups and the workers of Kafka Connect commit no offsets.
+            _ => return Ok(None),
+        };
+        let state = match state.as_str() {
+            "Empty" | "Dead" => GroupState::Empty,
+            "Stable" => GroupState::Stable,
+            _ => GroupState::Rebalancing,
+        };
+        Ok(Some(ListedGroup { name, state, protocol }))
     })?;
     reader.tags()?;
-    // A group that Tanist may not describe has no topics. Other errors mean that the broker does not know the groups yet.
-    let is_serious = |error: &ResponseError| *error != ResponseError::GroupAuthorizationFailed;
-    let error = groups.iter().find_map(|(error, _)| error.filter(is_serious));
-    Ok(Decoded { throttle_ms, error, message: None, body: groups.into_iter().map(|(_, group)| group).collect() })
+    Ok(Decoded { throttle_ms, error, message: None, body: groups.into_iter().flatten().collect() })
+}
+
+/// Reads an answer that has one entry for each group. `entry` returns the name, the error code and the content.
+fn per_group<T>(
+    reader: &mut Reader,
+    entry: impl Fn(&mut Reader) -> Result<(String, i16, T), Malformed>,
+) -> Result<Decoded<PerGroup<T>>, Malformed> {
+    let throttle_ms = reader.i32()?;
+    let groups = reader.array(5, |r| {
+        let (name, error, content) = entry(r)?;
+        r.tags()?;
+        Ok((name, ResponseError::try_from_code(error).map_or(Ok(content), Err)))
+    })?;
+    reader.tags()?;
+    Ok(Decoded::of(throttle_ms, groups))
+}
+
+pub(super) fn decode_commits(reader: &mut Reader, _version: i16) -> Result<Decoded<PerGroup<Commits>>, Malformed> {
+    per_group(reader, |r| {
+        let name = r.string()?;
+        let topics = r.array(3, |r| {
+            let topic = topic(r.string()?, r)?;
+            let commits = r.array(20, |r| {
+                let (partition, offset) = (r.i32()?, r.i64_or_none()?);
+                let (_epoch, _metadata, _error) = (r.i32()?, r.nullable_bytes()?, r.i16()?);
+                r.tags()?;
+                Ok(offset.map(|offset| (TopicPartition::new(&topic, partition), offset)))
+            })?;
+            r.tags()?;
+            Ok(commits)
+        })?;
+        Ok((name, r.i16()?, topics.into_iter().flatten().flatten().collect()))
+    })
+}
+
+pub(super) fn decode_classic_members(
+    reader: &mut Reader,
+    _version: i16,
+) -> Result<Decoded<PerGroup<Members>>, Malformed> {
+    per_group(reader, |r| {
+        let (error, name) = (r.i16()?, r.string()?);
+        let (_state, _protocol_type, _assignor) = (r.string()?, r.string()?, r.string()?);
+        let members = r.array(7, |r| {
+            let (id, instance, client, host) = (r.string()?, r.nullable_string()?, r.string()?, r.string()?);
+            let (_subscription, assignment) = (r.nullable_bytes()?, r.nullable_bytes()?);
+            r.tags()?;
+            // A client has written these bytes, and they are empty during a rebalance.
+            let partitions = assignment.and_then(|bytes| classic_assignment(bytes).ok()).unwrap_or_default();
+            Ok((member(id, instance.unwrap_or(client), &host), partitions))
+        })?;
+        let _allowed_operations = r.i32()?;
+        Ok((name, error, members))
+    })
+}
+
+/// Reads Kafka's `ConsumerProtocolAssignment`, which does not use the flexible encoding.
+fn classic_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>, Malformed> {
+    let count = |r: &mut Reader| Ok::<_, Malformed>(usize::try_from(r.i32()?).unwrap_or(0));
+    let reader = &mut Reader::new(bytes);
+    let (_version, topics) = (reader.i16()?, count(reader)?);
+    let topics = reader.elements(topics, 6, |r| {
+        let length = r.u16()?;
+        let topic = topic(String::from_utf8_lossy(&r.take(length.into())?).into_owned(), r)?;
+        let partitions = count(r)?;
+        r.elements(partitions, 4, |r| Ok(TopicPartition::new(&topic, r.i32()?)))
+    })?;
+    Ok(topics.into_iter().flatten().collect())
+}
+
+pub(super) fn decode_members(reader: &mut Reader, _version: i16) -> Result<Decoded<PerGroup<Members>>, Malformed> {
+    per_group(reader, |r| {
+        let (error, _message, name) = (r.i16()?, r.nullable_string()?, r.string()?);
+        let (_state, _epoch, _assignment_epoch, _assignor) = (r.string()?, r.i32()?, r.i32()?, r.string()?);
+        let members = r.array(16, |r| {
+            let (id, instance, _rack, _epoch) = (r.string()?, r.nullable_string()?, r.nullable_string()?, r.i32()?);
+            let (client, host) = (r.string()?, r.string()?);
+            let (_topics, _pattern) = (r.array(1, Reader::string)?, r.nullable_string()?);
+            let (partitions, _target) = (assignment(r)?, assignment(r)?);
+            r.tags()?;
+            Ok((member(id, instance.unwrap_or(client), &host), partitions))
+        })?;
+        let _allowed_operations = r.i32()?;
+        Ok((name, error, members))
+    })
+}
+
+fn assignment(reader: &mut Reader) -> Result<Vec<TopicPartition>, Malformed> {
+    let topics = reader.array(19, |r| {
+        let (_id, topic) = (r.uuid()?, topic(r.string()?, r)?);
+        let partitions = r.array(4, |r| Ok(TopicPartition::new(&topic, r.i32()?)))?;
+        r.tags()?;
+        Ok(partitions)
+    })?;
+    reader.tags()?;
+    Ok(topics.into_iter().flatten().collect())
+}
+
+/// Refuses names that Kafka does not allow, because each partition gets a copy of the name.
+fn topic(name: String, reader: &Reader) -> Result<String, Malformed> {
+    if name.len() < 250 { Ok(name) } else { Err(reader.malformed("the name of a topic is too long")) }
+}
+
+/// Cuts the names, because clients choose them. Java writes a slash before an address.
+fn member(id: String, name: String, host: &str) -> Member {
+    let [id, name] = [id, name].map(|text| text.chars().take(250).collect());
+    Member { id, name, host: host.trim_start_matches('/').to_owned() }
 }

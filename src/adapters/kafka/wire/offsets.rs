@@ -1,4 +1,4 @@
-//! `ListOffsets`: the log end offsets of replicas.
+//! `ListOffsets`: the log end offsets of replicas, and other offsets in the log of a leader.
 //!
 //! With replica ID -2, each broker returns the log end offset of its own replica, even if it is a follower or if the
 //! partition has no leader.
@@ -12,8 +12,25 @@ use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, TopicPartition, WireError, topic_name};
+use tanist_model::ids::Offset;
 
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogPoint {
+    Start,
+    /// The end for consumers with `read_committed`.
+    LastStable,
+    HighWatermark,
+    /// The first record with this timestamp or a later one, in milliseconds since 1970 UTC.
+    Time {
+        wall_ms: u64,
+    },
+}
+
+/// An offset, with the timestamp of its record for [`LogPoint::Time`]. `None` if all records are older than that time.
+pub type FoundRecord = (TopicPartition, Option<(Offset, u64)>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplicaSide {
@@ -46,24 +63,64 @@ impl Connection {
             ReplicaSide::OwnLog => -2,
             ReplicaSide::HighWatermark => -1,
         };
-        let mut by_topic: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for TopicPartition { topic, partition } in partitions {
-            by_topic.entry(topic).or_default().push(
-                ListOffsetsPartition::default()
-                    .with_partition_index(*partition)
-                    .with_current_leader_epoch(-1)
-                    .with_timestamp(LATEST),
-            );
-        }
-        let topics = by_topic.into_iter().map(|(topic, partitions)| {
-            ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
-        });
-        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(replica)).with_topics(topics.collect());
+        let request =
+            request(partitions.iter().map(|partition| (partition, LATEST))).with_replica_id(BrokerId(replica));
         self.call(Api::ListOffsets, &request, decode, within).await
+    }
+
+    /// Looks up one point in the log of each of these partitions, which this broker must lead. Needs only the right
+    /// `Describe`. Do not mix [`LogPoint::LastStable`] with other points. Partitions with an error are missing in the answer.
+    pub async fn look_up(
+        &self,
+        points: &[(TopicPartition, LogPoint)],
+        within: Duration,
+    ) -> Result<Answer<Vec<FoundRecord>>, WireError> {
+        let timestamps = points.iter().map(|(partition, point)| match *point {
+            LogPoint::Start => (partition, EARLIEST),
+            LogPoint::LastStable | LogPoint::HighWatermark => (partition, LATEST),
+            LogPoint::Time { wall_ms } => (partition, i64::try_from(wall_ms).unwrap_or(i64::MAX)),
+        });
+        let read_committed = points.iter().any(|(_, point)| *point == LogPoint::LastStable);
+        let request = request(timestamps).with_replica_id(BrokerId(-1)).with_isolation_level(read_committed.into());
+        self.call(Api::ListOffsets, &request, decode_found, within).await
     }
 }
 
+fn request<'a>(timestamps: impl Iterator<Item = (&'a TopicPartition, i64)>) -> ListOffsetsRequest {
+    let mut by_topic: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
+    for (TopicPartition { topic, partition }, timestamp) in timestamps {
+        by_topic.entry(topic).or_default().push(
+            ListOffsetsPartition::default()
+                .with_partition_index(*partition)
+                .with_current_leader_epoch(-1)
+                .with_timestamp(timestamp),
+        );
+    }
+    let topics = by_topic.into_iter().map(|(topic, partitions)| {
+        ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
+    });
+    ListOffsetsRequest::default().with_topics(topics.collect())
+}
+
+fn decode_found(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<FoundRecord>>, Malformed> {
+    let Decoded { throttle_ms, body, .. } = decode_each(reader, |reader, topic| {
+        let (partition, error) = (TopicPartition::new(topic, reader.i32()?), reader.i16()?);
+        let (wall_ms, offset, _leader_epoch) = (reader.i64()?, reader.i64()?, reader.i32()?);
+        reader.tags()?;
+        let record = u64::try_from(offset).ok().map(|offset| (Offset(offset), u64::try_from(wall_ms).unwrap_or(0)));
+        Ok((error == 0).then_some((partition, record)))
+    })?;
+    Ok(Decoded::of(throttle_ms, body.into_iter().flatten().collect()))
+}
+
 pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<Vec<EndOffset>>, Malformed> {
+    decode_each(reader, partition)
+}
+
+fn decode_each<T>(
+    reader: &mut Reader,
+    partition: fn(&mut Reader, &str) -> Result<T, Malformed>,
+) -> Result<Decoded<Vec<T>>, Malformed> {
     let throttle_ms = reader.i32()?;
     let topics = reader.array(3, |r| {
         let topic = r.string()?;

@@ -2,12 +2,12 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsResponse, BrokerId, CreatePartitionsResponse,
-    CreateTopicsResponse, DescribeAclsResponse, DescribeClusterResponse, DescribeConfigsResponse,
-    DescribeLogDirsResponse, DescribeQuorumResponse, DescribeTopicPartitionsResponse, ElectLeadersResponse, GroupId,
-    IncrementalAlterConfigsResponse, ListGroupsResponse, ListOffsetsResponse, ListPartitionReassignmentsResponse,
-    MetadataResponse, OffsetFetchResponse, SaslAuthenticateResponse, SaslHandshakeResponse, TopicName,
-    UnregisterBrokerResponse,
+    AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsResponse, BrokerId, ConsumerGroupDescribeResponse,
+    CreatePartitionsResponse, CreateTopicsResponse, DescribeAclsResponse, DescribeClusterResponse,
+    DescribeConfigsResponse, DescribeGroupsResponse, DescribeLogDirsResponse, DescribeQuorumResponse,
+    DescribeTopicPartitionsResponse, ElectLeadersResponse, GroupId, IncrementalAlterConfigsResponse,
+    ListGroupsResponse, ListOffsetsResponse, ListPartitionReassignmentsResponse, MetadataResponse, OffsetFetchResponse,
+    SaslAuthenticateResponse, SaslHandshakeResponse, TopicName, UnregisterBrokerResponse,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use uuid::Uuid;
@@ -270,10 +270,36 @@ fn acls() -> DescribeAclsResponse {
     DescribeAclsResponse::default().with_resources(resources.into())
 }
 
-fn groups() -> ListGroupsResponse {
+fn groups(version: i16) -> ListGroupsResponse {
     use kafka_protocol::messages::list_groups_response::ListedGroup;
-    let group = ListedGroup::default().with_group_id(GroupId(text("readers"))).with_protocol_type(text("consumer"));
-    ListGroupsResponse::default().with_groups(vec![group])
+    let group = |name, protocol_type, group_type| {
+        let group = ListedGroup::default().with_group_id(GroupId(text(name))).with_protocol_type(text(protocol_type));
+        group.with_group_state(text("Stable")).with_group_type(text(if version < 5 { "" } else { group_type }))
+    };
+    let groups = vec![group("readers", "consumer", "consumer"), group("workers", "connect", "classic")];
+    ListGroupsResponse::default().with_groups(groups)
+}
+
+fn classic_members() -> DescribeGroupsResponse {
+    use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+    let member = DescribedGroupMember::default().with_client_id(text("app")).with_client_host(text("/10.0.0.7"));
+    // Version 0, the topic t with the partition 3, and no user data.
+    let assignment = Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x03\xff\xff\xff\xff");
+    let members = vec![member.clone().with_member_assignment(assignment), member];
+    let group = DescribedGroup::default().with_group_id(GroupId(text("readers"))).with_members(members);
+    DescribeGroupsResponse::default().with_groups(vec![group])
+}
+
+fn members() -> ConsumerGroupDescribeResponse {
+    use kafka_protocol::messages::consumer_group_describe_response::{
+        Assignment, DescribedGroup, Member, TopicPartitions,
+    };
+    let partitions = TopicPartitions::default().with_topic_name(topic("t")).with_partitions(vec![3]);
+    let member = Member::default().with_instance_id(Some(text("app-1"))).with_client_id(text("app"));
+    let member = member.with_assignment(Assignment::default().with_topic_partitions(vec![partitions]));
+    let group = |name| DescribedGroup::default().with_group_id(GroupId(text(name)));
+    let groups = vec![group("readers").with_members(vec![member]), group("secret").with_error_code(30)];
+    ConsumerGroupDescribeResponse::default().with_groups(groups)
 }
 
 fn positions() -> OffsetFetchResponse {
@@ -311,7 +337,10 @@ pub(super) fn samples() -> Vec<Sample> {
         sample(Api::ListPartitionReassignments, 0, &reassigning()),
         sample(Api::DescribeConfigs, 4, &settings()),
         sample(Api::DescribeAcls, 3, &acls()),
-        sample(Api::ListGroups, 3, &groups()),
+        sample(Api::ListGroups, 4, &groups(4)),
+        sample(Api::ListGroups, 5, &groups(5)),
+        sample(Api::DescribeGroups, 5, &classic_members()),
+        sample(Api::ConsumerGroupDescribe, 0, &members()),
         sample(Api::OffsetFetch, 8, &positions()),
         sample(Api::CreateTopics, 7, &created()),
         sample(Api::CreatePartitions, 3, &extended()),

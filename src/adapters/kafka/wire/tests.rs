@@ -159,7 +159,7 @@ async fn request_behind_a_blocked_one_is_not_sent() {
     let options = Options::new(Rights::ReadWrite);
     let connection = Connection::open(&broker.endpoint, &options).await.unwrap();
     let large = vec!["g".repeat(1 << 10); 12 << 10];
-    let first = connection.topics_of_groups(&large, SHORT).await.unwrap_err();
+    let first = connection.commits(&large, SHORT).await.unwrap_err();
     assert!(matches!(first, WireError::Unanswered { .. }), "{first}");
     let second = connection.log_dirs(SHORT).await.unwrap_err();
     assert!(matches!(second, WireError::Unreachable { why: Obstacle::NeverItsTurn, .. }), "{second}");

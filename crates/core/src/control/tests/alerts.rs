@@ -10,6 +10,7 @@ use tanist_model::login::LoginProblems;
 use tanist_model::notification::Notification;
 use tanist_model::record::Body;
 use tanist_model::topology::BrokerState;
+use tanist_text::render::alerts::AlertText;
 
 fn line(alert: &Notification) -> String {
     format!("{:?} {}: {}", alert.level, alert.key, alert.title)
@@ -138,6 +139,18 @@ fn refused_logins_of_several_nodes_raise_one_ticket() {
     world.login_problems.clear();
     world.peers_say("");
     world.commit_for_seconds(90);
+    assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
+fn stopped_consumer_group_raises_a_ticket_until_it_reads_again() {
+    let mut world = auto();
+    let text = AlertText { title: "the consumer group billing has stopped".to_owned(), details: Vec::new() };
+    world.event(Event::GroupAlerts([("groups-stopped", text)].into()));
+    world.commit_for_seconds(2);
+    assert_eq!(active(&world), ["Ticket groups-stopped: the consumer group billing has stopped"]);
+    world.event(Event::GroupAlerts([].into()));
+    world.commit_for_seconds(70);
     assert_eq!(active(&world), [""; 0]);
 }
 

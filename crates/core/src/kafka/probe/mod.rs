@@ -67,7 +67,7 @@ impl<N: Network> Client<N> {
     }
 
     /// Waits while brokers may be taking over leaderships.
-    async fn wait_for_takeover(&self) {
+    pub async fn wait_for_takeover(&self) {
         let remaining = self.known.takeover_remaining(self.network.now());
         if !remaining.is_zero() {
             self.network.sleep(remaining).await;

@@ -1,0 +1,266 @@
+//! Finds out why a group is behind. Wrong blame is worse than none, so Kafka is ruled out before a consumer is named, and
+//! each cause needs evidence of its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::position::Position;
+use super::{Group, GroupContext, MISSES_MIN, wall_ms};
+use crate::decide::partition_health::FreshFailures;
+use crate::monitor::DurationCounts;
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::operator::group::{Diagnosis, GroupState, LagCause, MissingEvidence, Pace, Rates};
+use tanist_model::operator::question::NamedPartition;
+use tanist_model::time::Timestamp;
+
+/// A broker that needs this long for a ping slows its consumers down.
+const SLOW_ANSWER: Duration = Duration::from_millis(250);
+
+/// Fewer unread offsets may be aborted records and markers of transactions.
+const RECORDS_MIN: u64 = 10;
+
+/// Hardly any program commits less often than this.
+const COMMIT_INTERVAL_MAX: Duration = Duration::from_mins(10);
+
+/// A group keeps rebalancing if this many recent readings have shown it. One restart of a member can appear in three.
+const REBALANCES_MIN: usize = 4;
+
+/// A hot partition receives this many times the mean of the other partitions of its topic.
+const HOT_FACTOR: u64 = 3;
+
+const TOO_EARLY: LagCause = LagCause::Unknown(MissingEvidence::TooEarly);
+const KAFKA_UNCLEAR: LagCause = LagCause::Unknown(MissingEvidence::KafkaUnclear);
+
+/// How well Kafka serves consumers now.
+pub(super) struct KafkaHealth<'a> {
+    pub(super) context: &'a GroupContext,
+    silent_brokers: &'a BTreeSet<BrokerId>,
+    /// The mean response time to pings since the previous reading. Brokers without an answer are missing.
+    answers_in: BTreeMap<BrokerId, Duration>,
+    /// `__consumer_offsets` and its number of partitions, if Tanist may describe it.
+    offsets_topic: Option<(TopicId, usize)>,
+}
+
+/// The state of the broker that stores the commits of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Coordinator {
+    Works,
+    /// It has the only in-sync replica, and Tanist may not read `min.insync.replicas`.
+    MayRefuseCommits,
+    RefusesCommits,
+    Unavailable(Option<BrokerId>),
+}
+
+impl<'a> KafkaHealth<'a> {
+    pub(super) fn new(
+        context: &'a GroupContext,
+        earlier_pings: &BTreeMap<BrokerId, DurationCounts>,
+        silent_brokers: &'a BTreeSet<BrokerId>,
+    ) -> Self {
+        let mean = |(broker, all): (&BrokerId, &DurationCounts)| {
+            let earlier = earlier_pings.get(broker).cloned().unwrap_or_default();
+            let count = u32::try_from(all.count.saturating_sub(earlier.count)).ok()?;
+            Some((*broker, all.sum.saturating_sub(earlier.sum).checked_div(count)?))
+        };
+        let topology = &context.topology;
+        let offsets_topic = topology.topics.iter().find(|(_, topic)| topic.name == "__consumer_offsets");
+        Self {
+            context,
+            silent_brokers,
+            answers_in: context.response_times.iter().filter_map(mean).collect(),
+            offsets_topic: offsets_topic.map(|(id, _)| (*id, topology.partitions_of(*id).count())),
+        }
+    }
+
+    /// `last_known` is the broker that has last listed the group.
+    pub(super) fn coordinator(&self, group: &str, last_known: BrokerId) -> Coordinator {
+        let topology = &self.context.topology;
+        let id = self.offsets_topic.and_then(|(topic, count)| {
+            Some(PartitionId { topic, number: offsets_partition(group, i32::try_from(count).ok()?)? })
+        });
+        let found = id.and_then(|id| topology.partitions.get_key_value(&id));
+        let broker = found.map_or(Some(last_known), |(_, partition)| partition.leader);
+        if broker.is_none_or(|broker| self.silent_brokers.contains(&broker)) {
+            return Coordinator::Unavailable(broker);
+        }
+        let Some((id, partition)) = found else { return Coordinator::Works };
+        let topic = topology.topics.get(&id.topic);
+        if !FreshFailures::default().outlook(topology, (id, partition, topic)).now.accepts_writes() {
+            Coordinator::RefusesCommits
+        } else if partition.min_isr(topic).is_none() && partition.isr.len() == 1 && 1 < partition.replicas.len() {
+            Coordinator::MayRefuseCommits
+        } else {
+            Coordinator::Works
+        }
+    }
+
+    fn leader(&self, id: &PartitionId) -> Option<BrokerId> {
+        self.context.topology.partitions.get(id)?.leader
+    }
+
+    pub(super) fn name(&self, id: &PartitionId) -> Option<NamedPartition> {
+        Some(NamedPartition { topic: self.context.topology.topics.get(&id.topic)?.name.clone(), number: id.number })
+    }
+}
+
+/// Returns the partition of `__consumer_offsets` for a group. Kafka takes Java's hash code of the name.
+pub(super) fn offsets_partition(group: &str, partitions: i32) -> Option<i32> {
+    let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+    hash.checked_abs().unwrap_or(0).checked_rem(partitions)
+}
+
+impl Group {
+    /// Returns `None` if the group keeps up.
+    pub(super) fn diagnose(
+        &self,
+        coordinator: Coordinator,
+        kafka: &KafkaHealth<'_>,
+        now: Timestamp,
+    ) -> Option<Diagnosis> {
+        let (id, worst) = self.worst_partition(now)?;
+        let answer_time = |broker: BrokerId| Some((*kafka.answers_in.get(&broker)?, broker));
+        let slowest = kafka.leader(id).and_then(answer_time).zip(answer_time(self.coordinator));
+        let slowest = slowest.map(|(leader, coordinator)| leader.max(coordinator));
+        let cause = match (coordinator, slowest) {
+            (Coordinator::Unavailable(broker), _) if MISSES_MIN <= self.misses => LagCause::NoCoordinator(broker),
+            // If the group still commits, only Tanist may fail to reach the leader.
+            _ if MISSES_MIN <= worst.misses && worst.moved_at == Some(now) => KAFKA_UNCLEAR,
+            _ if MISSES_MIN <= worst.misses => LagCause::NoLeader(kafka.leader(id)),
+            _ if !self.is_behind() => return None,
+            (Coordinator::RefusesCommits, _) => LagCause::CommitsRefused,
+            _ if self.has_no_consumers(worst) => LagCause::NoMembers { since_wall_ms: self.emptied_at.map(wall_ms) },
+            (Coordinator::Works, Some((time, _))) if time < SLOW_ANSWER && self.misses == 0 && worst.misses == 0 => {
+                self.cause_in_clients(id, worst, now)
+            }
+            (Coordinator::Works, Some((time, broker))) if SLOW_ANSWER <= time && self.lags_only_on(broker, kafka) => {
+                LagCause::SlowBroker(broker)
+            }
+            _ => KAFKA_UNCLEAR,
+        };
+        Some(Diagnosis {
+            cause,
+            partition: kafka.name(id)?,
+            member: worst.owner.and_then(|owner| self.members.as_ref()?.get(owner).cloned()),
+            rates: worst.progress.rates,
+            kafka_answers_in: slowest.map(|(time, _)| time),
+        })
+    }
+
+    fn worst_partition(&self, now: Timestamp) -> Option<(&PartitionId, &Position)> {
+        let (id, oldest) = self.subscribed().max_by_key(|(_, position)| {
+            let progress = position.progress;
+            (progress.is_behind, MISSES_MIN <= position.misses, RECORDS_MIN <= progress.lag.records, progress.lag)
+        })?;
+        if !oldest.progress.is_behind || 0 < oldest.misses || self.is_stuck(oldest, now) {
+            return Some((id, oldest));
+        }
+        // A busy partition delays the others of its member too.
+        let is_late_too = |other: &Position| oldest.progress.lag.time / 2 <= other.progress.lag.time;
+        let of_member = self.subscribed().filter(|(_, other)| other.owner == oldest.owner && is_late_too(other));
+        of_member.max_by_key(|(_, position)| position.progress.lag.records)
+    }
+
+    /// Returns whether people should hear that the group no longer reads a partition.
+    pub(super) fn has_stopped(&self, now: Timestamp) -> bool {
+        self.subscribed().any(|(_, position)| {
+            let lag = position.progress.lag;
+            self.is_stuck(position, now) && COMMIT_INTERVAL_MAX <= lag.time && RECORDS_MIN <= lag.records
+        })
+    }
+
+    /// Consumers that assign partitions themselves are no members, so their commits count too.
+    fn has_no_consumers(&self, worst: &Position) -> bool {
+        let last_commit = self.positions.values().filter_map(|position| position.moved_at).max();
+        self.state == GroupState::Empty
+            && match self.emptied_at {
+                Some(emptied_at) => last_commit <= Some(emptied_at),
+                None => last_commit.is_none() && COMMIT_INTERVAL_MAX <= worst.progress.lag.time,
+            }
+    }
+
+    /// Returns whether the group keeps up with the partitions of fast brokers, and is behind only with those of this one.
+    fn lags_only_on(&self, broker: BrokerId, kafka: &KafkaHealth<'_>) -> bool {
+        let is_fast = |id| {
+            kafka.leader(id).and_then(|leader| kafka.answers_in.get(&leader)).is_some_and(|time| *time < SLOW_ANSWER)
+        };
+        let mut behind = self.subscribed().filter(|(_, position)| position.progress.is_behind);
+        behind.all(|(id, _)| kafka.leader(id) == Some(broker)) && self.subscribed().any(|(id, _)| is_fast(id))
+    }
+
+    fn is_stuck(&self, position: &Position, now: Timestamp) -> bool {
+        self.tolerance.time() <= now.since(position.waiting_since)
+            && (self.tolerance.usual_wait.is_some() || COMMIT_INTERVAL_MAX <= position.progress.lag.time)
+    }
+
+    /// Looks for the cause among the consumers and producers, when Kafka is ruled out.
+    fn cause_in_clients(&self, id: &PartitionId, worst: &Position, now: Timestamp) -> LagCause {
+        let tolerance = self.tolerance.time();
+        let commits = now.since(worst.waiting_since) <= tolerance / 2;
+        let pace = worst.progress.rates.filter(|_| commits).map(|rates| (rates.pace(), rates));
+        let rebalanced_recently = self.rebalances.last().is_some_and(|at| now.since(*at) < tolerance);
+        let reset_at = self.positions.values().filter_map(|position| position.reset_at).max();
+        let reads_something =
+            self.subscribed().any(|(_, position)| now.since(position.unchanged_since()) <= tolerance / 2);
+        match (reset_at.filter(|at| self.kept_up_at < *at), pace) {
+            _ if worst.progress.lag.records < RECORDS_MIN => LagCause::Unknown(MissingEvidence::FewRecords),
+            (Some(at), _) if reads_something && !self.is_stuck(worst, now) => {
+                LagCause::OffsetsReset { at_wall_ms: wall_ms(at) }
+            }
+            (_, Some((Pace::Faster, _))) => LagCause::CatchingUp,
+            _ if !commits && waits_for_transaction(worst) => LagCause::OpenTransaction,
+            _ if rebalanced_recently && REBALANCES_MIN <= self.rebalances.len() => LagCause::Rebalances,
+            _ if rebalanced_recently => TOO_EARLY,
+            _ if self.is_stuck(worst, now) => self.cause_of_standstill(worst, now),
+            (_, Some((Pace::Slower, rates))) => self.cause_of_slowness(id, worst, rates),
+            (_, Some((Pace::Same, _))) => LagCause::Unknown(MissingEvidence::SamePace),
+            (_, None) => TOO_EARLY,
+        }
+    }
+
+    fn cause_of_standstill(&self, worst: &Position, now: Timestamp) -> LagCause {
+        let of_member = self.subscribed().map(|(_, position)| position).filter(|other| other.owner == worst.owner);
+        let newest = of_member.max_by_key(|position| position.unchanged_since()).unwrap_or(worst);
+        let last_commit = newest.unchanged_since();
+        if self.tolerance.time() <= now.since(last_commit) {
+            LagCause::StuckMember { since_wall_ms: wall_ms(last_commit) }
+        } else if self.tolerance.time() <= last_commit.since(worst.waiting_since) && !newest.progress.is_behind {
+            // A member that is merely slow can also work on one partition for minutes, but that one is then behind too.
+            LagCause::StuckPartition { since_wall_ms: wall_ms(worst.unchanged_since()) }
+        } else {
+            TOO_EARLY
+        }
+    }
+
+    fn cause_of_slowness(&self, id: &PartitionId, worst: &Position, rates: Rates) -> LagCause {
+        let others = self.positions.range(PartitionId::all_of(id.topic)).filter(|(other, _)| *other != id);
+        let others: Vec<u64> = others.filter_map(|(_, other)| Some(other.progress.rates?.written_per_min)).collect();
+        let sum = others.iter().copied().fold(0, u64::saturating_add);
+        let mean = u64::try_from(others.len()).ok().and_then(|count| sum.checked_div(count));
+        let before = worst.kept_up_with_per_min;
+        // If the consumer is slower than it was, more traffic is not the reason.
+        if before.is_none_or(|before| before - before / 5 <= rates.read_per_min) {
+            if mean.is_some_and(|mean| mean.saturating_mul(HOT_FACTOR) <= rates.written_per_min) {
+                return LagCause::HotPartition;
+            }
+            if let Some(before_per_min) =
+                before.filter(|before| before.saturating_add(before / 2) <= rates.written_per_min)
+            {
+                return LagCause::MoreTraffic { before_per_min };
+            }
+        }
+        let of_other_members =
+            self.subscribed().filter(|(_, other)| other.owner.is_some() && other.owner != worst.owner);
+        let paces: Vec<Rates> = of_other_members.filter_map(|(_, other)| other.progress.rates).collect();
+        let others_keep_up =
+            paces.iter().any(|rates| 0 < rates.read_per_min) && paces.iter().all(|rates| rates.pace() != Pace::Slower);
+        if others_keep_up { LagCause::SlowMember } else { LagCause::SlowConsumers }
+    }
+}
+
+/// Returns whether the group has read everything before an open transaction, and nothing after it.
+fn waits_for_transaction(position: &Position) -> bool {
+    position.range.is_some_and(|range| {
+        range.last_stable < range.end
+            && range.last_stable.0.checked_sub(position.committed.0).is_some_and(|left| left < RECORDS_MIN)
+    })
+}

@@ -1,0 +1,182 @@
+//! How one group gets on in one partition.
+
+use std::time::Duration;
+
+use super::{LogRange, MISSES_MIN, wall_ms};
+use crate::monitor::leader_logs::LeaderLog;
+use tanist_model::ids::Offset;
+use tanist_model::operator::group::{Pace, Progress, Rates};
+use tanist_model::time::Timestamp;
+
+/// A smaller lag never counts as behind.
+const TOLERANCE_MIN: Duration = Duration::from_mins(1);
+
+/// Rates are measured over at least this time.
+const RATE_WINDOW: Duration = Duration::from_mins(1);
+
+/// How much lag is normal for a group. Some commit every second, and some only every few minutes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Tolerance {
+    /// How long records usually wait for the next commit. `None` until Tanist has seen two commits.
+    pub(super) usual_wait: Option<Duration>,
+}
+
+#[derive(Debug)]
+pub(super) struct Position {
+    pub(super) committed: Offset,
+    /// The last range that could be read.
+    pub(super) range: Option<LogRange>,
+    /// How many readings in a row have lacked the range.
+    pub(super) misses: u8,
+    /// The index of the member that reads the partition.
+    pub(super) owner: Option<usize>,
+    pub(super) is_subscribed: bool,
+    pub(super) progress: Progress,
+    /// The last reading that showed a new commit.
+    pub(super) moved_at: Option<Timestamp>,
+    /// Since when Kafka has offered records without a commit.
+    pub(super) waiting_since: Timestamp,
+    /// When the commit last went back.
+    pub(super) reset_at: Option<Timestamp>,
+    /// What the producers wrote when the group last kept up.
+    pub(super) kept_up_with_per_min: Option<u64>,
+    first_seen_at: Timestamp,
+    /// When the oldest unread record was written. It is kept, because the history of a log gets coarser with time.
+    written_at: Option<Timestamp>,
+    /// How long records have waited for each of the last two commits.
+    waits: [Option<Duration>; 2],
+    /// The beginnings of the present window for rates and of the next one.
+    samples: Option<[Sample; 2]>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    at: Timestamp,
+    committed: Offset,
+    end: Offset,
+}
+
+impl Tolerance {
+    /// Takes the shorter of the last two waits, so that one outage does not become the measure.
+    pub(super) fn of<'a>(positions: impl Iterator<Item = &'a Position>) -> Self {
+        Self { usual_wait: positions.filter_map(|position| position.waits.into_iter().flatten().min()).max() }
+    }
+
+    /// Assumes at first that the group commits once a minute, as Kafka Connect does.
+    pub(super) fn time(self) -> Duration {
+        self.usual_wait.unwrap_or(TOLERANCE_MIN).saturating_mul(2).max(TOLERANCE_MIN)
+    }
+}
+
+impl Position {
+    pub(super) fn new(committed: Offset, now: Timestamp) -> Self {
+        Self {
+            committed,
+            range: None,
+            misses: 0,
+            owner: None,
+            is_subscribed: true,
+            progress: Progress::default(),
+            moved_at: None,
+            waiting_since: now,
+            reset_at: None,
+            kept_up_with_per_min: None,
+            first_seen_at: now,
+            written_at: None,
+            waits: [None; 2],
+            samples: None,
+        }
+    }
+
+    /// Returns a time since which the commit has not changed.
+    pub(super) fn unchanged_since(&self) -> Timestamp {
+        self.moved_at.unwrap_or(self.first_seen_at)
+    }
+
+    /// Notes a commit. `log` is `None` if the leader did not answer.
+    pub(super) fn note(
+        &mut self,
+        committed: Offset,
+        log: Option<(LogRange, &LeaderLog)>,
+        tolerance: Tolerance,
+        now: Timestamp,
+    ) {
+        let has_moved = committed != self.committed;
+        if has_moved {
+            self.note_move(committed, tolerance, now);
+        }
+        let Some((range, log)) = log else {
+            self.misses = self.misses.saturating_add(1);
+            self.progress.is_lower_bound = true;
+            return;
+        };
+        (self.range, self.misses) = (Some(range), 0);
+        let oldest = range.oldest_unread(committed);
+        let has_read_all = range.end <= oldest;
+        if has_read_all {
+            (self.waiting_since, self.written_at) = (now, None);
+        } else if self.written_at.is_none() {
+            self.written_at = log.time_of(oldest);
+        }
+        self.progress.lag.records = range.end.0.saturating_sub(committed.0);
+        self.progress.lag.time = self.written_at.map_or_else(|| log.lag(oldest, now).time, |at| now.since(at));
+        self.progress.is_lower_bound = !has_read_all && self.written_at.is_none();
+        // Between two commits, the group would seem slower than it is.
+        if has_moved || has_read_all || self.samples.is_none() || tolerance.time() <= now.since(self.waiting_since) {
+            self.measure_rates(Sample { at: now, committed, end: range.end });
+        }
+    }
+
+    fn note_move(&mut self, committed: Offset, tolerance: Tolerance, now: Timestamp) {
+        let was_reset = committed < self.committed;
+        if was_reset {
+            self.reset_at = Some(now);
+        }
+        // The rates during a standstill say nothing about the group's speed after it.
+        if was_reset || self.progress.is_behind && tolerance.time() <= now.since(self.unchanged_since()) {
+            (self.samples, self.progress.rates) = (None, None);
+        }
+        // Tanist has seen only a part of the first wait.
+        if self.moved_at.is_some() {
+            let [last, _] = self.waits;
+            self.waits = [Some(now.since(self.waiting_since)), last];
+        }
+        (self.committed, self.moved_at, self.waiting_since, self.written_at) = (committed, Some(now), now, None);
+    }
+
+    fn measure_rates(&mut self, sample: Sample) {
+        let [first, next] = self.samples.get_or_insert([sample; 2]);
+        if RATE_WINDOW <= sample.at.since(next.at) {
+            (*first, *next) = (*next, sample);
+        }
+        let window = sample.at.since(first.at);
+        if RATE_WINDOW <= window {
+            let per_min = |from: Offset, to: Offset| {
+                u64::try_from(u128::from(to.0.saturating_sub(from.0)) * 60_000 / window.as_millis()).unwrap_or(u64::MAX)
+            };
+            self.progress.rates = Some(Rates {
+                read_per_min: per_min(first.committed, sample.committed),
+                written_per_min: per_min(first.end, sample.end),
+            });
+        }
+    }
+
+    /// Decides whether the partition is behind. While Kafka does not serve the group, its commits and rates do not count.
+    pub(super) fn judge(&mut self, tolerance: Tolerance, cannot_commit: bool, now: Timestamp) {
+        if cannot_commit || MISSES_MIN <= self.misses {
+            (self.waiting_since, self.samples, self.progress.rates) = (now, None, None);
+        }
+        let progress = &mut self.progress;
+        let is_behind = self.is_subscribed && tolerance.time() <= progress.lag.time;
+        if !is_behind {
+            progress.behind_since_wall_ms = None;
+            let kept_up = progress.rates.filter(|rates| rates.pace() == Pace::Same);
+            self.kept_up_with_per_min = kept_up.map(|rates| rates.written_per_min).or(self.kept_up_with_per_min);
+        } else if !progress.is_behind {
+            let is_older =
+                self.reset_at.is_none() && now.minus(progress.lag.time).plus(tolerance.time()) <= self.first_seen_at;
+            progress.behind_since_wall_ms = (!is_older).then_some(wall_ms(now));
+        }
+        progress.is_behind = is_behind;
+    }
+}

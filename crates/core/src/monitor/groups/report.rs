@@ -1,0 +1,183 @@
+//! The state of all groups after one reading. Answers, metrics and alerts choose from it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::Group;
+use super::cause::{Coordinator, KafkaHealth};
+use super::position::Position;
+use crate::decide::disk_growth::Retention;
+use tanist_model::ids::{Offset, PartitionId};
+use tanist_model::operator::group::{
+    GroupPartition, GroupQuery, GroupState, GroupView, GroupsView, MemberView, Pace, Progress, RetentionRisk,
+};
+use tanist_model::operator::{NotFound, OperatorResponse};
+use tanist_model::similar::similar;
+use tanist_model::time::Timestamp;
+use tanist_text::render::groups::{GroupAlerts, groups_lose_records, groups_stopped};
+
+/// An answer lists at most this many groups, members or partitions. It then does not delay the messages between the nodes.
+const ROWS_MAX: usize = 200;
+
+/// A list of groups names at most this many topics of each.
+const TOPICS_MAX: usize = 10;
+
+/// A group without members that is this far behind is probably no longer used.
+const ABANDONED_AFTER: Duration = Duration::from_hours(24);
+
+#[derive(Debug, Default)]
+pub struct GroupReport {
+    /// All groups with all their members and partitions.
+    pub all: GroupsView,
+    /// The oldest offset of each partition that was read.
+    pub log_starts: BTreeMap<PartitionId, Offset>,
+}
+
+impl GroupReport {
+    pub(super) fn new(groups: Vec<GroupView>) -> Self {
+        Self { all: sorted(groups, GroupsView::default()), log_starts: BTreeMap::new() }
+    }
+
+    /// Answers [`RequestBody::Groups`](tanist_model::operator::RequestBody::Groups).
+    pub fn answer(&self, query: &GroupQuery) -> OperatorResponse {
+        let all = &self.all;
+        let named = all.groups.iter().filter(|group| query.name.as_ref().is_none_or(|name| *name == group.name));
+        let groups: Vec<GroupView> = named.filter_map(|group| select(group, query)).collect();
+        if let Some(name) = query.name.as_ref().filter(|_| groups.is_empty()) {
+            let names = all.groups.iter().map(|group| group.name.as_str());
+            let similar = similar(name, names, 3).into_iter().map(str::to_owned).collect();
+            return OperatorResponse::NotFound(NotFound::Group { name: name.clone(), similar });
+        }
+        let (query, silent_brokers) = (query.clone(), all.silent_brokers.clone());
+        let mut view = sorted(groups, GroupsView { query, groups: Vec::new(), silent_brokers, ..*all });
+        view.groups.truncate(ROWS_MAX);
+        OperatorResponse::Groups(Box::new(view))
+    }
+
+    /// Returns one alert for all groups that have stopped, and one for all that lose records. In the names of `ignored`
+    /// groups, a final `*` stands for any text.
+    pub fn alerts(&self, ignored: &BTreeSet<String>) -> GroupAlerts {
+        let is_ignored = |name: &str| {
+            ignored.iter().any(|one| one.strip_suffix('*').map_or(one == name, |prefix| name.starts_with(prefix)))
+        };
+        let watched = self.all.groups.iter().filter(|group| group.progress.is_behind && !is_ignored(&group.name));
+        let mut watched: Vec<&GroupView> = watched.collect();
+        // Each change of the text is a record in the audit log, so the order must not depend on the lag.
+        watched.sort_by(|one, other| one.name.cmp(&other.name));
+        let stopped = watched.iter().copied().filter(|group| group.has_stopped && !is_abandoned(group));
+        let losing = watched.iter().copied().filter(|group| {
+            group.retention.as_ref().is_some_and(|risk| risk.lost_records == 0 || !is_abandoned(group))
+        });
+        let alerts = [
+            ("groups-stopped", groups_stopped(&stopped.collect::<Vec<_>>(), self.all.read_wall_ms)),
+            ("groups-retention", groups_lose_records(&losing.collect::<Vec<_>>())),
+        ];
+        alerts.into_iter().filter_map(|(key, text)| Some((key, text?))).collect()
+    }
+}
+
+/// Puts the groups into the view, the worst first, and counts them.
+fn sorted(mut groups: Vec<GroupView>, view: GroupsView) -> GroupsView {
+    groups.sort_by(|one, other| {
+        let key =
+            |group: &GroupView| (group.diagnosis.is_none(), is_abandoned(group), Reverse(group.progress.lag.time));
+        key(one).cmp(&key(other)).then_with(|| one.name.cmp(&other.name))
+    });
+    let in_trouble = groups.iter().filter(|group| group.diagnosis.is_some()).count();
+    GroupsView { count: groups.len(), in_trouble, groups, ..view }
+}
+
+fn is_abandoned(group: &GroupView) -> bool {
+    group.state == GroupState::Empty && ABANDONED_AFTER <= group.progress.lag.time
+}
+
+/// Returns what an answer shows of a group, or `None` if it reads none of the topics of the query.
+fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
+    let is_wanted = |topic: &String| query.topics.is_empty() || query.topics.contains(topic);
+    if !query.topics.is_empty() && !group.topics.iter().any(is_wanted) {
+        return None;
+    }
+    let partitions = group.partitions.iter().filter(|row| is_wanted(&row.partition.topic));
+    let progress = Progress::sum(partitions.clone().filter(|row| row.is_subscribed).map(|row| row.progress));
+    let rows = if query.name.is_some() { ROWS_MAX } else { 0 };
+    Some(GroupView {
+        name: group.name.clone(),
+        progress,
+        diagnosis: group.diagnosis.clone().filter(|found| progress.is_behind || is_wanted(&found.partition.topic)),
+        retention: group.retention.clone().filter(|risk| is_wanted(&risk.topic)),
+        topics: group.topics.iter().filter(|topic| is_wanted(topic)).take(rows.max(TOPICS_MAX)).cloned().collect(),
+        members: group.members.iter().take(rows).cloned().collect(),
+        partitions: partitions.take(rows).cloned().collect(),
+        ..*group
+    })
+}
+
+impl Group {
+    pub(super) fn view(
+        &self,
+        name: &str,
+        coordinator: Coordinator,
+        kafka: &KafkaHealth<'_>,
+        now: Timestamp,
+    ) -> GroupView {
+        let members = self.members.iter().flatten();
+        let mut members: Vec<MemberView> = members
+            .map(|member| MemberView { member: member.clone(), partition_count: 0, progress: Progress::default() })
+            .collect();
+        let (mut partitions, mut topics) = (Vec::new(), BTreeSet::new());
+        for (id, position) in &self.positions {
+            let Some(partition) = kafka.name(id) else { continue };
+            let Position { committed, is_subscribed, progress, .. } = *position;
+            if is_subscribed && !topics.contains(&partition.topic) {
+                topics.insert(partition.topic.clone());
+            }
+            let member = position.owner.and_then(|owner| members.get_mut(owner)).map(|owner| {
+                owner.partition_count += 1;
+                owner.progress = Progress::sum([owner.progress, progress]);
+                owner.member.name.clone()
+            });
+            let end = position.range.map(|range| range.end);
+            partitions.push(GroupPartition { partition, committed, end, member, is_subscribed, progress });
+        }
+        // Rows that keep up stay in their places from one reading to the next.
+        let worst_first = |progress: Progress| Reverse(progress.is_behind.then_some(progress.lag));
+        members.sort_by_key(|row| (worst_first(row.progress), row.member.name.clone()));
+        partitions.sort_by_key(|row| (worst_first(row.progress), !row.is_subscribed));
+        let risks = self.subscribed().filter_map(|(id, position)| retention_risk(id, position, kafka));
+        GroupView {
+            name: name.to_owned(),
+            state: self.state,
+            progress: Progress::sum(self.subscribed().map(|(_, position)| position.progress)),
+            diagnosis: self.diagnose(coordinator, kafka, now),
+            has_stopped: self.has_stopped(now),
+            retention: risks.max_by_key(|risk| risk.lost_records),
+            topics,
+            member_count: self.members.as_ref().map(Vec::len),
+            partition_count: partitions.len(),
+            members,
+            partitions,
+        }
+    }
+}
+
+/// Returns a risk if the unread records fill three quarters of what Kafka keeps, and the group does not catch up.
+fn retention_risk(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) -> Option<RetentionRisk> {
+    let (range, Progress { lag, is_behind, rates, .. }) = (position.range?, position.progress);
+    let topic = &kafka.context.topology.topics.get(&id.topic)?.name;
+    let retention = kafka.context.topic_settings.get(&id.topic).map(Retention::of);
+    // Compaction keeps the newest record of each key, and Kafka Streams itself deletes what it has read.
+    if retention.is_some_and(|known| known.time == Some(Duration::ZERO)) || topic.ends_with("-repartition") {
+        return None;
+    }
+    let lost_records = range.start.0.saturating_sub(position.committed.0);
+    let is_too_old = retention.and_then(|known| known.time).is_some_and(|time| time - time / 4 <= lag.time);
+    // Without the right DescribeConfigs, only the start of the log shows that Kafka deletes records.
+    let deletes_by_size = Offset(0) < range.start && retention.is_none_or(|known| known.partition_bytes.is_some());
+    let kept = range.end.0.saturating_sub(range.start.0);
+    let is_too_many = deletes_by_size && kept - kept / 4 <= lag.records;
+    let falls_behind = is_behind && rates.is_some_and(|rates| rates.pace() != Pace::Faster);
+    // One lost offset may be the marker of a transaction.
+    (1 < lost_records || falls_behind && (is_too_old || is_too_many))
+        .then(|| RetentionRisk { topic: topic.clone(), lost_records })
+}

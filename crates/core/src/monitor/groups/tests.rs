@@ -1,0 +1,355 @@
+//! Plants causes of lag in a model of one group, and checks every reading for wrong accusations.
+
+use std::fmt::Write;
+
+use expect_test::expect;
+
+use super::cause::offsets_partition;
+use super::*;
+use crate::decide::fixture::{partition, topic, topology_reading};
+use tanist_model::operator::group::{GroupQuery, GroupView, LagCause, MissingEvidence};
+use tanist_model::topology::Topic;
+use tanist_text::render::{Style, answer, groups as text};
+
+/// 14:00:00 UTC.
+const START_WALL_MS: u64 = 1_795_356_000_000;
+
+/// The group `billing` with two members, which read two partitions each. b1 leads the first two, and is the coordinator.
+struct World {
+    second: u64,
+    /// Records per second for each partition: what producers write, and the most that the group can read.
+    writes: [u64; 4],
+    reads: [u64; 4],
+    /// The ends of the logs after each second.
+    ends: Vec<[u64; 4]>,
+    positions: [u64; 4],
+    commits: [u64; 4],
+    commit_every_s: u64,
+    log_start: u64,
+    open_transaction: Option<u64>,
+    state: GroupState,
+    is_deleted: bool,
+    ping_ms: [u64; 2],
+    dead: Option<BrokerId>,
+    context: GroupContext,
+    monitor: GroupMonitor,
+    questions: usize,
+}
+
+impl World {
+    fn new() -> Self {
+        let cluster = "broker b1\nbroker b2\np0..p1 led b1 of 1,2 isr 1,2 min 2\np2..p3 led b2 of 2,1 isr 1,2 min 2";
+        Self {
+            second: 0,
+            writes: [100; 4],
+            reads: [150; 4],
+            ends: vec![[0; 4]],
+            positions: [0; 4],
+            commits: [0; 4],
+            commit_every_s: 7,
+            log_start: 0,
+            open_transaction: None,
+            state: GroupState::Stable,
+            is_deleted: false,
+            ping_ms: [3; 2],
+            dead: None,
+            context: GroupContext {
+                topology: topology_reading(cluster, Timestamp(0)).topology,
+                ..GroupContext::default()
+            },
+            monitor: GroupMonitor::default(),
+            questions: 0,
+        }
+    }
+
+    fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.second += 1;
+            let ends: [u64; 4] = std::array::from_fn(|p| self.ends.last().unwrap()[p] + self.writes[p]);
+            let readable = |p: usize| self.open_transaction.filter(|_| p == 0).unwrap_or(ends[p]);
+            self.positions = std::array::from_fn(|p| (self.positions[p] + self.reads[p]).min(readable(p)));
+            self.ends.push(ends);
+            if self.second.is_multiple_of(self.commit_every_s) {
+                self.commits = self.positions;
+            }
+        }
+    }
+
+    /// Lets time pass, and returns the report of each reading.
+    fn watch(&mut self, minutes: u64) -> Vec<GroupReport> {
+        let next = |_| {
+            self.pass(10);
+            self.read()
+        };
+        (0..minutes * 6).map(next).collect()
+    }
+
+    fn read(&mut self) -> GroupReport {
+        for (broker, ms) in
+            [BrokerId(1), BrokerId(2)].into_iter().zip(self.ping_ms).filter(|(id, _)| Some(*id) != self.dead)
+        {
+            self.context.response_times.entry(broker).or_default().add(Duration::from_millis(ms));
+        }
+        let member = |number: i32| {
+            let name = format!("app-{number}");
+            let member = Member { id: name.clone(), name, host: format!("10.0.0.{number}") };
+            (member, vec![partition(2 * number - 2), partition(2 * number - 1)])
+        };
+        let members = Some(if self.state == GroupState::Empty { Vec::new() } else { vec![member(1), member(2)] });
+        let commits = (0..).map(partition).zip(self.commits.map(Offset)).collect();
+        let group = GroupReading { coordinator: BrokerId(1), state: self.state, members, commits };
+        let mut reading = GroupsReading { wall_ms: START_WALL_MS + 1000 * self.second, ..GroupsReading::default() };
+        reading.silent_brokers.extend(self.dead);
+        if !self.is_deleted && self.dead != Some(BrokerId(1)) {
+            reading.groups.insert("billing".to_owned(), group);
+        }
+        for (p, end) in (0..).zip(*self.ends.last().unwrap()).filter(|(p, _)| self.dead != Some(BrokerId(1 + p / 2))) {
+            let last_stable = Offset(self.open_transaction.filter(|_| p == 0).unwrap_or(end));
+            reading
+                .logs
+                .insert(partition(p), LogRange { start: Offset(self.log_start), last_stable, end: Offset(end) });
+        }
+        let mut questions = self.monitor.note_logs(&reading);
+        while !questions.is_empty() {
+            self.questions += questions.len();
+            let answers = questions.iter().map(|(id, wall_ms)| (*id, self.first_record(id, *wall_ms))).collect();
+            questions = self.monitor.note_past(&answers);
+        }
+        self.monitor.report(reading, &self.context, ReadingCost::default())
+    }
+
+    fn first_record(&self, id: &PartitionId, from_wall_ms: u64) -> Option<(Offset, u64)> {
+        let p = usize::try_from(id.number).unwrap();
+        let mut seconds = self.ends.windows(2).zip((1..).map(|second| START_WALL_MS + 1000 * second));
+        let found = seconds.find(|(ends, at)| from_wall_ms <= *at && ends[0][p].max(self.log_start) < ends[1][p]);
+        found.map(|(ends, at)| (Offset(ends[0][p].max(self.log_start)), at))
+    }
+
+    fn stop_consumers(&mut self) {
+        (self.state, self.reads, self.commits) = (GroupState::Empty, [0; 4], self.positions);
+    }
+
+    fn break_offsets_topic(&mut self) {
+        let topology = Arc::make_mut(&mut self.context.topology);
+        let mut only = topology.partitions[&partition(0)].clone();
+        only.isr.remove(&BrokerId(2));
+        topology
+            .topics
+            .insert(topic(9), Topic { name: "__consumer_offsets".to_owned(), internal: true, min_isr: Some(2) });
+        topology.partitions.insert(PartitionId { topic: topic(9), number: 0 }, only);
+        self.commit_every_s = u64::MAX;
+    }
+}
+
+fn billing(report: &GroupReport) -> &GroupView {
+    &report.all.groups[0]
+}
+
+fn sentences(report: &GroupReport) -> String {
+    let (group, now) = (billing(report), report.all.read_wall_ms);
+    format!("{} {}", text::verdict(group, now), text::explanation(group, now).join(" ")).trim_end().to_owned()
+}
+
+type Case = (&'static str, fn(&mut World));
+
+#[test]
+fn planted_causes_are_named_and_no_others() {
+    let cases: [Case; 15] = [
+        ("consumers stop", World::stop_consumers),
+        ("member hangs", |world| world.reads[2..].fill(0)),
+        ("record fails", |world| world.reads[3] = 0),
+        ("member is slow", |world| world.reads[2..].fill(20)),
+        ("database is slow", |world| world.reads = [20; 4]),
+        ("traffic rises", |world| world.writes = [600; 4]),
+        ("one key is hot", |world| (world.writes[1], world.reads[0]) = (900, 15)),
+        ("rebalances", |world| (world.state, world.reads) = (GroupState::Rebalancing, [0; 4])),
+        ("offsets are reset", |world| world.positions = [0; 4]),
+        ("transaction hangs", |world| world.open_transaction = Some(world.positions[0])),
+        ("leader dies", |world| (world.dead, world.reads) = (Some(BrokerId(2)), [150, 150, 0, 0])),
+        ("coordinator dies", |world| (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4])),
+        ("commits fail", World::break_offsets_topic),
+        ("broker is slow", |world| (world.ping_ms[1], world.reads) = (800, [150, 150, 20, 20])),
+        ("all brokers seem slow", |world| (world.ping_ms, world.reads) = ([800; 2], [20; 4])),
+    ];
+    let mut told = String::new();
+    for (name, plant) in cases {
+        let mut world = World::new();
+        world.watch(5);
+        plant(&mut world);
+        let reports = world.watch(4);
+        let causes = reports.iter().filter_map(|report| Some(billing(report).diagnosis.as_ref()?.cause));
+        let mut named: Vec<LagCause> = causes.filter(|cause| !matches!(cause, LagCause::Unknown(_))).collect();
+        named.dedup();
+        assert!(named.len() <= 1, "{name}: {named:?}");
+        writeln!(told, "{name}: {}", sentences(reports.last().unwrap())).unwrap();
+    }
+    expect![[r#"
+        consumers stop: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; the group has had no members since 14:05:10 UTC. Start its consumers.
+        member hangs: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC. Read the consumer's log.
+        record fails: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 commits for other partitions, but not for t1-3 since 14:05:10 UTC. Check whether the consumer has paused the partition, or fails on a record.
+        member is slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 3.0 ms; the other members keep up, but member app-2 at 10.0.0.2 reads 20 records/s from t1-3, and the producers write 100 records/s. Check this consumer's host, its log and its quota.
+        database is slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 3.0 ms; the group reads 20 records/s from t1-3, and the producers write 100 records/s. Check what the consumers wait for and their quota, or add consumers.
+        traffic rises: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 3.0 ms; the producers write 600 records/s to t1-3 instead of 100 records/s, and member app-2 at 10.0.0.2 reads 152 records/s. If this lasts, add consumers.
+        one key is hot: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; t1-1 receives far more than the other partitions: 900 records/s, of which member app-1 at 10.0.0.1 reads 152 records/s. Check the keys that the producers use.
+        rebalances: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; the group keeps rebalancing. Check whether its consumers restart, or need longer than max.poll.interval.ms.
+        offsets are reset: billing is 3 min behind since 14:05:10 UTC. Kafka answers in 3.0 ms; the group's offsets went back at 14:05:10 UTC, so it reads records again.
+        transaction hangs: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; the group waits for a producer's open transaction in t1-0. Kafka's tool kafka-transactions.sh finds the producer.
+        leader dies: Tanist cannot tell how far billing is behind. b2 leads t1-3 and does not answer. See `tanist status`.
+        coordinator dies: Tanist cannot tell how far billing is behind. Its coordinator b1 does not answer. See `tanist status`.
+        commits fail: billing is 4 min behind since 14:06:00 UTC. Kafka refuses its commits, because __consumer_offsets lacks in-sync replicas. See `tanist status`.
+        broker is slow: billing is 3 min behind since 14:06:20 UTC. b2 answers in 800 ms; only the partitions of this broker are behind. Check the broker's CPU, disks and network.
+        all brokers seem slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 800 ms; the cause is not known, because Tanist cannot rule out Kafka or the network.
+    "#]].assert_eq(&told);
+}
+
+#[test]
+fn healthy_groups_are_never_accused() {
+    let cases: [Case; 5] = [
+        ("steady", |_| {}),
+        ("commits once a minute", |world| world.commit_every_s = 60),
+        ("assigns partitions itself", |world| (world.state, world.commit_every_s) = (GroupState::Empty, 300)),
+        ("no records", |world| world.writes = [0; 4]),
+        ("marker of a transaction", |world| (world.ends[0], world.writes, world.reads) = ([1; 4], [0; 4], [0; 4])),
+    ];
+    for (name, prepare) in cases {
+        let mut world = World::new();
+        prepare(&mut world);
+        let reports = world.watch(30);
+        for report in &reports {
+            let cause = billing(report).diagnosis.as_ref().map(|found| found.cause);
+            assert!(matches!(cause, None | Some(LagCause::Unknown(_))), "{name}: {}", sentences(report));
+            assert_eq!(report.alerts(&BTreeSet::new()), [].into(), "{name}");
+        }
+        assert_eq!(sentences(reports.last().unwrap()), "billing keeps up.", "{name}");
+    }
+}
+
+#[test]
+fn group_is_not_accused_after_an_outage_of_kafka() {
+    let mut world = World::new();
+    world.watch(5);
+    (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4]);
+    world.watch(5);
+    world.dead = None;
+    world.pass(10);
+    let mut reports = vec![world.read()];
+    world.reads = [150; 4];
+    reports.extend(world.watch(3));
+    let mut causes: Vec<_> = reports.iter().map(|report| billing(report).diagnosis.as_ref().unwrap().cause).collect();
+    causes.dedup();
+    assert_eq!(causes, [LagCause::Unknown(MissingEvidence::TooEarly), LagCause::CatchingUp]);
+}
+
+#[test]
+fn lag_from_before_the_start_is_known_at_the_first_reading() {
+    let mut world = World::new();
+    world.pass(3600);
+    world.stop_consumers();
+    // The traffic is uneven, so the number of records does not tell the time.
+    for (writes, seconds) in [(1, 2 * 3600), (0, 3600), (5000, 600)] {
+        world.writes = [writes; 4];
+        world.pass(seconds);
+    }
+    let report = world.read();
+    let error = billing(&report).progress.lag.time.abs_diff(Duration::from_mins(190));
+    assert!(error < Duration::from_mins(19), "{}", sentences(&report));
+    let questions = world.questions;
+    assert!(questions <= 4 * 10, "{questions}");
+    world.watch(3);
+    assert_eq!(world.questions, questions);
+}
+
+#[test]
+fn stopped_group_raises_alerts_whose_texts_do_not_change() {
+    let mut world = World::new();
+    world.context.topic_settings =
+        Arc::new([(topic(1), [("retention.ms".to_owned(), "1200000".to_owned())].into())].into());
+    world.watch(5);
+    world.stop_consumers();
+    let mut reports = world.watch(20);
+    world.log_start = world.commits[0] + 500;
+    reports.extend(world.watch(1));
+    let mut changes: Vec<_> =
+        reports.iter().map(|report| (report.all.read_wall_ms, report.alerts(&[].into()))).collect();
+    changes.dedup_by(|(_, later), (_, earlier)| later == earlier);
+    let mut told = String::new();
+    for (wall_ms, alerts) in changes {
+        for alert in alerts.values() {
+            writeln!(
+                told,
+                "minute {}: {}. {}",
+                (wall_ms - START_WALL_MS) / 60_000,
+                alert.title,
+                alert.details.join(" ")
+            )
+            .unwrap();
+        }
+    }
+    expect![[r#"
+        minute 15: the consumer group billing has stopped. billing: the group has had no members since 14:05:10 UTC. Details: tanist groups billing
+        minute 20: Kafka will soon delete records that the consumer group billing has not read. Raise the retention of t1 until billing has caught up. Details: tanist groups billing
+        minute 20: the consumer group billing has stopped. billing: the group has had no members since 14:05:10 UTC. Details: tanist groups billing
+        minute 25: Kafka deletes records that the consumer group billing has not read. Raise the retention of t1 until billing has caught up. Details: tanist groups billing
+        minute 25: the consumer group billing has stopped. billing: the group has had no members since 14:05:10 UTC. Details: tanist groups billing
+    "#]].assert_eq(&told);
+    assert_eq!(reports.last().unwrap().alerts(&["bill*".to_owned()].into()), [].into());
+}
+
+#[test]
+fn start_of_the_log_warns_if_the_retention_is_not_known() {
+    let mut world = World::new();
+    world.watch(10);
+    world.stop_consumers();
+    assert_eq!(billing(&world.watch(4).pop().unwrap()).retention, None);
+    world.log_start = world.commits[0] - 1000;
+    assert!(sentences(&world.watch(1).pop().unwrap()).contains("will soon delete records of t1"));
+}
+
+#[test]
+fn answers_show_members_and_partitions_until_the_group_is_deleted() {
+    let mut world = World::new();
+    world.watch(5);
+    world.reads[2..].fill(0);
+    let mut report = world.watch(4).pop().unwrap();
+    report.all.denied = 2;
+    let show = |report: &GroupReport, name: Option<&str>| {
+        answer(&report.answer(&GroupQuery { name: name.map(str::to_owned), topics: [].into() }), Style::plain(110))
+    };
+    let before = show(&report, None) + "\n" + &show(&report, Some("billing"));
+    world.is_deleted = true;
+    let after = world.watch(1).pop().unwrap();
+    expect![[r#"
+        The only consumer group does not keep up.
+          billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not
+            committed since 14:05:10 UTC. Read the consumer's log. Details: tanist groups billing
+        Kafka hides 2 groups from Tanist: give its user the right Describe on all groups.
+
+        GROUP    MEMBERS  TOPICS  LAG    RECORDS  BEHIND SINCE  PACE
+        billing  2        t1      3 min  48200    14:06:10 UTC  slower than producers
+
+        billing is 3 min behind since 14:06:10 UTC.
+        Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC.
+        Read the consumer's log.
+
+        MEMBER  HOST      PARTITIONS  LAG    RECORDS  BEHIND SINCE  PACE
+        app-2   10.0.0.2  2           3 min  48000    14:06:10 UTC  stands still
+        app-1   10.0.0.1  2           0 s    200      -             as fast as producers
+
+        PARTITION  MEMBER  LAG    RECORDS  BEHIND SINCE  PACE
+        t1-2       app-2   3 min  24000    14:06:10 UTC  stands still
+        t1-3       app-2   3 min  24000    14:06:10 UTC  stands still
+        t1-0       app-1   0 s    100      -             as fast as producers
+        t1-1       app-1   0 s    100      -             as fast as producers
+
+        Tanist sees no consumer group billing. It may have been deleted, or Tanist may lack the right Describe on it.
+        Tanist sees no consumer groups.
+        Kafka hides groups from users that lack the right Describe on them.
+    "#]]
+    .assert_eq(&(before + "\n" + &show(&after, Some("billing")) + &show(&after, None)));
+}
+
+#[test]
+fn offsets_partition_follows_the_hash_code_of_java() {
+    // The hash codes are 99162322 and the smallest integer, which Kafka counts as 0.
+    assert_eq!(["hello", "polygenelubricants"].map(|name| offsets_partition(name, 50)), [Some(22), Some(0)]);
+}

@@ -1,0 +1,245 @@
+//! Consumer groups: how far each one is behind, and why. All times are in milliseconds since 1970 UTC.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::question::NamedPartition;
+use super::replication::Lag;
+use crate::ids::{BrokerId, Offset};
+use crate::time::{Millis, OptionalMillis};
+
+/// Selects consumer groups. The default selects all.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct GroupQuery {
+    /// Only this group, with its members and partitions.
+    pub name: Option<String>,
+    /// Only the groups that read one of these topics, with their lag in these topics.
+    pub topics: BTreeSet<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct GroupsView {
+    pub query: GroupQuery,
+    /// The worst comes first. A long list is cut.
+    pub groups: Vec<GroupView>,
+    /// The number of selected groups, and of those among them that have a diagnosis.
+    pub count: usize,
+    pub in_trouble: usize,
+    /// The number of groups that Kafka lists, but that Tanist may not describe.
+    pub denied: usize,
+    /// Brokers that did not answer. They may know more groups.
+    pub silent_brokers: BTreeSet<BrokerId>,
+    pub read_wall_ms: u64,
+    pub cost: ReadingCost,
+}
+
+/// What it has cost the brokers to answer once about all groups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ReadingCost {
+    pub requests: u32,
+    /// The sum of the response times of the broker that needed longest.
+    #[serde(with = "Millis", rename = "busiest_broker_ms")]
+    pub busiest_broker: Duration,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GroupView {
+    pub name: String,
+    pub state: GroupState,
+    pub progress: Progress,
+    /// `None` if the group keeps up.
+    pub diagnosis: Option<Diagnosis>,
+    /// Whether a partition has had no commit for many minutes although it has unread records.
+    pub has_stopped: bool,
+    pub retention: Option<RetentionRisk>,
+    /// The topics that it reads.
+    pub topics: BTreeSet<String>,
+    /// `None` if Tanist cannot read the members, as in groups with the protocol of KIP-1071.
+    pub member_count: Option<usize>,
+    pub partition_count: usize,
+    /// The worst come first. Both lists are empty unless the query names this group, and long ones are cut.
+    pub members: Vec<MemberView>,
+    pub partitions: Vec<GroupPartition>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum GroupState {
+    /// It has no members. Consumers that assign partitions themselves can still commit offsets.
+    Empty,
+    Rebalancing,
+    Stable,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Member {
+    pub id: String,
+    /// Its `group.instance.id`, or else its `client.id`.
+    pub name: String,
+    pub host: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MemberView {
+    pub member: Member,
+    pub partition_count: usize,
+    pub progress: Progress,
+}
+
+/// A partition for which a group has committed an offset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GroupPartition {
+    pub partition: NamedPartition,
+    pub committed: Offset,
+    /// The last high watermark that Tanist could read.
+    pub end: Option<Offset>,
+    /// The name of the member that reads it.
+    pub member: Option<String>,
+    /// `false` if the members read only other topics now. The partition then does not count for the lag of the group.
+    pub is_subscribed: bool,
+    pub progress: Progress,
+}
+
+/// How well one or several partitions are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Progress {
+    /// The number of unread records, and the age of the oldest one.
+    pub lag: Lag,
+    /// Whether the real lag may be larger.
+    pub is_lower_bound: bool,
+    /// Whether the lag is more than the time between two commits explains.
+    pub is_behind: bool,
+    /// `None` if it is not behind, or if it was already when Tanist began to watch.
+    pub behind_since_wall_ms: Option<u64>,
+    /// `None` in the first minute.
+    pub rates: Option<Rates>,
+}
+
+/// Records per minute.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Rates {
+    pub read_per_min: u64,
+    pub written_per_min: u64,
+}
+
+/// How fast consumers read, compared with the producers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pace {
+    Slower,
+    Same,
+    Faster,
+}
+
+/// Why a group does not keep up, with the evidence from its worst partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Diagnosis {
+    pub cause: LagCause,
+    pub partition: NamedPartition,
+    pub member: Option<Member>,
+    pub rates: Option<Rates>,
+    /// The mean response time of the partition's leader or of the group's coordinator, whichever is slower.
+    #[serde(with = "OptionalMillis", rename = "kafka_answers_in_ms")]
+    pub kafka_answers_in: Option<Duration>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LagCause {
+    /// The group's coordinator does not answer, or it has none.
+    NoCoordinator(Option<BrokerId>),
+    /// The group's partition of `__consumer_offsets` has too few in-sync replicas.
+    CommitsRefused,
+    /// The partition's leader does not answer, or it has none.
+    NoLeader(Option<BrokerId>),
+    SlowBroker(BrokerId),
+    /// Consumers with `read_committed` wait at the last stable offset (KIP-98).
+    OpenTransaction,
+    /// The time is `None` if Tanist has never seen a member.
+    NoMembers {
+        since_wall_ms: Option<u64>,
+    },
+    Rebalances,
+    /// The member commits for none of its partitions.
+    StuckMember {
+        since_wall_ms: u64,
+    },
+    /// The member commits for its other partitions.
+    StuckPartition {
+        since_wall_ms: u64,
+    },
+    OffsetsReset {
+        at_wall_ms: u64,
+    },
+    /// The partition receives far more records than the others of its topic.
+    HotPartition,
+    /// The producers write more than when the group last kept up.
+    MoreTraffic {
+        before_per_min: u64,
+    },
+    /// The other members keep up.
+    SlowMember,
+    SlowConsumers,
+    CatchingUp,
+    Unknown(MissingEvidence),
+}
+
+/// Why Tanist names no cause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MissingEvidence {
+    /// Tanist has not watched long enough since its start, or since something has changed.
+    TooEarly,
+    /// The unread offsets may belong to transactions, which consumers skip without a commit.
+    FewRecords,
+    /// Tanist cannot rule out Kafka, or its own network.
+    KafkaUnclear,
+    /// The lag neither grows nor shrinks.
+    SamePace,
+}
+
+/// Kafka deletes unread records of a topic soon, or has done so.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RetentionRisk {
+    pub topic: String,
+    /// The unread records of its worst partition that are deleted already.
+    pub lost_records: u64,
+}
+
+impl Progress {
+    /// Adds up records and rates. The times are those of the worst part.
+    pub fn sum(parts: impl IntoIterator<Item = Self>) -> Self {
+        let add = |all: Self, part: Self| {
+            let behind = [all, part].into_iter().filter(|one| one.is_behind);
+            let rates = all.rates.into_iter().chain(part.rates).reduce(|all, part| Rates {
+                read_per_min: all.read_per_min.saturating_add(part.read_per_min),
+                written_per_min: all.written_per_min.saturating_add(part.written_per_min),
+            });
+            let records = all.lag.records.saturating_add(part.lag.records);
+            Self {
+                lag: Lag { time: all.lag.time.max(part.lag.time), records },
+                is_lower_bound: all.is_lower_bound || part.is_lower_bound,
+                is_behind: all.is_behind || part.is_behind,
+                // `None` is earlier than any time.
+                behind_since_wall_ms: behind.map(|one| one.behind_since_wall_ms).min().flatten(),
+                rates,
+            }
+        };
+        parts.into_iter().fold(Self::default(), add)
+    }
+}
+
+impl Rates {
+    /// Ignores differences below a tenth, because consumers commit only every few seconds.
+    pub fn pace(self) -> Pace {
+        let Self { read_per_min: read, written_per_min: written } = self;
+        match (read.abs_diff(written) <= read.max(written) / 10, read < written) {
+            (true, _) => Pace::Same,
+            (false, true) => Pace::Slower,
+            (false, false) => Pace::Faster,
+        }
+    }
+}

@@ -1,0 +1,318 @@
+//! `tanist groups`: first which consumer groups are behind and why, then the numbers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tanist_model::operator::group::{
+    Diagnosis, GroupPartition, GroupState, GroupView, GroupsView, LagCause, MissingEvidence, Pace, Progress, Rates,
+};
+
+use super::Style;
+use super::alerts::AlertText;
+use super::formatting::{
+    count_text, duration_text, escape, full_sentence, join_and, join_commas, precise_duration_text, shell_word, table,
+    table_text, time_text, wrap,
+};
+
+/// The alerts about consumer groups, by their keys.
+pub type GroupAlerts = BTreeMap<&'static str, AlertText>;
+
+/// A list or an alert explains at most this many groups.
+pub const EXPLAINED_MAX: usize = 3;
+
+/// From this lag on, "keeps up" would promise too much.
+const NOTABLE_LAG: Duration = Duration::from_secs(20);
+
+/// The headings of [`progress_cells`].
+pub const PROGRESS_COLUMNS: [&str; 4] = ["Lag", "Records", "Behind since", "Pace"];
+
+pub(super) fn groups(view: &GroupsView, style: Style) -> String {
+    let lines = |lines: Vec<String>| lines.iter().map(|line| wrap(line, style)).collect::<String>();
+    let now = view.read_wall_ms;
+    let progress_table = |first: &[&str], rows: Vec<(Vec<String>, Progress)>| {
+        if rows.is_empty() {
+            return String::new();
+        }
+        let mut table = table(style, &[first, &PROGRESS_COLUMNS].concat());
+        for (cells, progress) in rows {
+            table.add_row(cells.into_iter().chain(progress_cells(progress, now)).collect::<Vec<_>>());
+        }
+        format!("\n{}", table_text(&table))
+    };
+    if let (Some(_), [group]) = (&view.query.name, view.groups.as_slice()) {
+        let members = group.members.iter().map(|row| {
+            (vec![escape(&row.member.name), escape(&row.member.host), row.partition_count.to_string()], row.progress)
+        });
+        let partitions =
+            group.partitions.iter().map(|row| (vec![row.partition.to_string(), reader(row)], row.progress));
+        return lines([verdict(group, now)].into_iter().chain(explanation(group, now)).collect())
+            + &progress_table(&["member", "host", "partitions"], members.collect())
+            + &progress_table(&["partition", "member"], partitions.collect())
+            + &lines(left_out(group.partition_count, group.partitions.len(), "partition").into_iter().collect());
+    }
+    let in_trouble = view.groups.iter().filter(|group| group.diagnosis.is_some()).take(EXPLAINED_MAX);
+    let explained = in_trouble.map(|group| {
+        format!("  {} {} Details: {}", verdict(group, now), explanation(group, now).join(" "), command(group))
+    });
+    let rows = view
+        .groups
+        .iter()
+        .map(|group| (vec![escape(&group.name), members_text(group), join_commas(&group.topics)], group.progress));
+    lines([headline(view)].into_iter().chain(explained).chain(blind_spots(view)).collect())
+        + &progress_table(&["group", "members", "topics"], rows.collect())
+        + &lines(left_out(view.count, view.groups.len(), "group").into_iter().collect())
+}
+
+/// Says in one sentence how many groups do not keep up.
+pub fn headline(view: &GroupsView) -> String {
+    let topics = &view.query.topics;
+    let of = match topics.first() {
+        Some(topic) if topics.len() == 1 => format!(" of {}", escape(topic)),
+        Some(_) => " of these topics".to_owned(),
+        None => String::new(),
+    };
+    match (view.in_trouble, view.count) {
+        (_, 0) => format!("Tanist sees no consumer groups{of}."),
+        (0, 1) => format!("The only consumer group{of} keeps up."),
+        (0, 2) => format!("Both consumer groups{of} keep up."),
+        (0, all) => format!("All {all} consumer groups{of} keep up."),
+        (_, 1) => format!("The only consumer group{of} does not keep up."),
+        (1, all) => format!("1 of {all} consumer groups{of} does not keep up."),
+        (some, all) => format!("{some} of {all} consumer groups{of} do not keep up."),
+    }
+}
+
+/// Says which groups Tanist cannot see, and what to do about it.
+pub fn blind_spots(view: &GroupsView) -> Vec<String> {
+    let mut lines = Vec::new();
+    if 0 < view.denied {
+        let groups = count_text(view.denied, "group");
+        lines.push(format!("Kafka hides {groups} from Tanist: give its user the right Describe on all groups."));
+    } else if view.count == 0 {
+        lines.push("Kafka hides groups from users that lack the right Describe on them.".to_owned());
+    }
+    if !view.silent_brokers.is_empty() {
+        lines.push(format!("Groups may be missing, because {} did not answer.", join_and(&view.silent_brokers)));
+    }
+    lines
+}
+
+/// Says how many rows a list lacks.
+pub fn left_out(all: usize, shown: usize, noun: &str) -> Option<String> {
+    (shown < all).then(|| format!("These are the worst {shown} of {}.", count_text(all, noun)))
+}
+
+/// Says in one sentence whether a group is behind, and since when.
+pub fn verdict(group: &GroupView, now_wall_ms: u64) -> String {
+    let (name, progress) = (escape(&group.name), group.progress);
+    if progress.is_behind {
+        let since = progress.behind_since_wall_ms.map(|since| format!(" since {}", time_text(since, now_wall_ms)));
+        format!("{name} is {} behind{}.", lag_time(progress), since.unwrap_or_default())
+    } else if group.diagnosis.is_some() {
+        format!("Tanist cannot tell how far {name} is behind.")
+    } else if group.partition_count == 0 {
+        format!("{name} has not committed any offset, so its lag is not known.")
+    } else if NOTABLE_LAG <= progress.lag.time {
+        format!("{name} has a lag of {}, too little to count as behind.", lag_time(progress))
+    } else {
+        format!("{name} keeps up.")
+    }
+}
+
+/// Returns the cause with its evidence, what to do, and whether records get lost.
+pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if let Some(diagnosis) = &group.diagnosis {
+        let (cause, advice) = cause_text(diagnosis, now_wall_ms);
+        let time = diagnosis.kafka_answers_in.map(precise_duration_text);
+        sentences.push(match (diagnosis.cause, time) {
+            (LagCause::SlowBroker(broker), Some(time)) => format!("{broker} answers in {time}; {cause}."),
+            (LagCause::NoCoordinator(_) | LagCause::NoLeader(_) | LagCause::CommitsRefused, _) | (_, None) => {
+                full_sentence(&cause)
+            }
+            (_, Some(time)) => format!("Kafka answers in {time}; {cause}."),
+        });
+        sentences.extend(advice.map(str::to_owned));
+    }
+    sentences.extend(group.retention.as_ref().map(|risk| match risk.lost_records {
+        0 => format!("Kafka will soon delete records of {} that the group has not read.", risk.topic),
+        lost => format!("Kafka has deleted at least {lost} records of {} that the group had not read.", risk.topic),
+    }));
+    sentences
+}
+
+/// Returns a part of a sentence with the cause, and a sentence that says what to do.
+fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<&'static str>) {
+    let Diagnosis { cause, partition, member, rates, .. } = diagnosis;
+    let time = |wall_ms| time_text(wall_ms, now_wall_ms);
+    let member = member.as_ref().map(|member| format!("member {} at {}", escape(&member.name), escape(&member.host)));
+    let member = member.as_deref().unwrap_or("the group");
+    let Rates { read_per_min, written_per_min } = rates.unwrap_or(Rates { read_per_min: 0, written_per_min: 0 });
+    let (read, written) = (rate_text(read_per_min), rate_text(written_per_min));
+    let speeds = format!("reads {read} from {partition}, and the producers write {written}");
+    let see_status = "See `tanist status`.";
+    let (text, advice) = match *cause {
+        LagCause::NoCoordinator(Some(broker)) => (format!("its coordinator {broker} does not answer"), see_status),
+        LagCause::NoCoordinator(None) => ("its partition of __consumer_offsets has no leader".to_owned(), see_status),
+        LagCause::CommitsRefused => {
+            ("Kafka refuses its commits, because __consumer_offsets lacks in-sync replicas".to_owned(), see_status)
+        }
+        LagCause::NoLeader(Some(broker)) => (format!("{broker} leads {partition} and does not answer"), see_status),
+        LagCause::NoLeader(None) => (format!("its partition {partition} has no leader"), see_status),
+        LagCause::SlowBroker(_) => {
+            ("only the partitions of this broker are behind".to_owned(), "Check the broker's CPU, disks and network.")
+        }
+        LagCause::OpenTransaction => (
+            format!("the group waits for a producer's open transaction in {partition}"),
+            "Kafka's tool kafka-transactions.sh finds the producer.",
+        ),
+        LagCause::NoMembers { since_wall_ms: Some(since) } => {
+            (format!("the group has had no members since {}", time(since)), "Start its consumers.")
+        }
+        LagCause::NoMembers { since_wall_ms: None } => (
+            "the group has no members".to_owned(),
+            "Check whether its consumers run. Those that assign partitions themselves, as in Flink, are never members.",
+        ),
+        LagCause::Rebalances => (
+            "the group keeps rebalancing".to_owned(),
+            "Check whether its consumers restart, or need longer than max.poll.interval.ms.",
+        ),
+        LagCause::StuckMember { since_wall_ms } => {
+            (format!("{member} has not committed since {}", time(since_wall_ms)), "Read the consumer's log.")
+        }
+        LagCause::StuckPartition { since_wall_ms } => (
+            format!("{member} commits for other partitions, but not for {partition} since {}", time(since_wall_ms)),
+            "Check whether the consumer has paused the partition, or fails on a record.",
+        ),
+        LagCause::HotPartition => (
+            format!(
+                "{partition} receives far more than the other partitions: {written}, of which {member} reads {read}"
+            ),
+            "Check the keys that the producers use.",
+        ),
+        LagCause::MoreTraffic { before_per_min } => (
+            format!(
+                "the producers write {written} to {partition} instead of {}, and {member} reads {read}",
+                rate_text(before_per_min)
+            ),
+            "If this lasts, add consumers.",
+        ),
+        LagCause::SlowMember => (
+            format!("the other members keep up, but {member} {speeds}"),
+            "Check this consumer's host, its log and its quota.",
+        ),
+        LagCause::SlowConsumers => {
+            (format!("the group {speeds}"), "Check what the consumers wait for and their quota, or add consumers.")
+        }
+        LagCause::OffsetsReset { at_wall_ms } => {
+            return (format!("the group's offsets went back at {}, so it reads records again", time(at_wall_ms)), None);
+        }
+        LagCause::CatchingUp => return (format!("the group is catching up: it {speeds}"), None),
+        LagCause::Unknown(missing) => {
+            let why = match missing {
+                MissingEvidence::TooEarly => "Tanist has to watch the group for some more minutes",
+                MissingEvidence::FewRecords => {
+                    "the few unread offsets may be aborted transactions, which consumers skip"
+                }
+                MissingEvidence::KafkaUnclear => "Tanist cannot rule out Kafka or the network",
+                MissingEvidence::SamePace => "the group now reads as fast as the producers write",
+            };
+            return (format!("the cause is not known, because {why}"), None);
+        }
+    };
+    (text, Some(advice))
+}
+
+fn rate_text(per_min: u64) -> String {
+    if per_min < 600 { format!("{per_min} records/min") } else { format!("{} records/s", per_min / 60) }
+}
+
+/// The time is an estimate, so a long one has no seconds.
+fn lag_time(progress: Progress) -> String {
+    let time = match progress.lag.time.as_secs() {
+        0 => "0 s".to_owned(),
+        seconds @ 1..60 => format!("{seconds} s"),
+        seconds => duration_text(Duration::from_mins(seconds / 60)),
+    };
+    if progress.is_lower_bound { format!("at least {time}") } else { time }
+}
+
+/// Returns the cells of [`PROGRESS_COLUMNS`].
+pub fn progress_cells(progress: Progress, now_wall_ms: u64) -> [String; 4] {
+    let since = match progress.behind_since_wall_ms {
+        Some(since) => time_text(since, now_wall_ms),
+        None if progress.is_behind => "unknown".to_owned(),
+        None => "-".to_owned(),
+    };
+    let pace = progress.rates.map_or("not known yet", |rates| match rates.pace() {
+        Pace::Slower | Pace::Same if rates.read_per_min == 0 && progress.is_behind => "stands still",
+        Pace::Same if rates.written_per_min == 0 => "no new records",
+        Pace::Slower => "slower than producers",
+        Pace::Same => "as fast as producers",
+        Pace::Faster => "faster than producers",
+    });
+    [lag_time(progress), progress.lag.records.to_string(), since, pace.to_owned()]
+}
+
+pub fn members_text(group: &GroupView) -> String {
+    let count = group.member_count.map_or_else(|| "unknown".to_owned(), |count| count.to_string());
+    if group.state == GroupState::Rebalancing { format!("{count}, rebalancing") } else { count }
+}
+
+/// Says who reads a partition.
+pub fn reader(row: &GroupPartition) -> String {
+    row.member
+        .as_deref()
+        .map_or_else(|| if row.is_subscribed { "-" } else { "no longer subscribed" }.to_owned(), escape)
+}
+
+fn command(group: &GroupView) -> String {
+    let end_of_options = if group.name.starts_with('-') { "-- " } else { "" };
+    format!("tanist groups {end_of_options}{}", shell_word(&group.name))
+}
+
+pub(super) fn not_found(name: &str, similar: &[String]) -> String {
+    let similar = match similar {
+        [] => String::new(),
+        names => format!(" Similar names: {}.", join_commas(names.iter().map(|name| escape(name)))),
+    };
+    format!(
+        "Tanist sees no consumer group {}. It may have been deleted, or Tanist may lack the right Describe on it.{similar}",
+        escape(name)
+    )
+}
+
+/// Describes the groups that have stopped, if there are any. The text has no numbers that change with each reading.
+pub fn groups_stopped(groups: &[&GroupView], now_wall_ms: u64) -> Option<AlertText> {
+    let title = match groups {
+        [] => return None,
+        [group] => format!("the consumer group {} has stopped", escape(&group.name)),
+        _ => format!("{} consumer groups have stopped", groups.len()),
+    };
+    let detail = |group: &&GroupView| {
+        let cause = match &group.diagnosis {
+            Some(found) if matches!(found.cause, LagCause::NoMembers { .. } | LagCause::StuckMember { .. }) => {
+                cause_text(found, now_wall_ms).0
+            }
+            _ => "a partition has unread records, but no commits".to_owned(),
+        };
+        format!("{}: {cause}. Details: {}", escape(&group.name), command(group))
+    };
+    Some(AlertText { title, details: groups.iter().take(EXPLAINED_MAX).map(detail).collect() })
+}
+
+/// Describes the groups whose unread records Kafka deletes, if there are any.
+pub fn groups_lose_records(groups: &[&GroupView]) -> Option<AlertText> {
+    let has_lost = groups.iter().any(|group| group.retention.as_ref().is_some_and(|risk| 0 < risk.lost_records));
+    let deletes = if has_lost { "deletes" } else { "will soon delete" };
+    let title = match groups {
+        [] => return None,
+        [group] => format!("Kafka {deletes} records that the consumer group {} has not read", escape(&group.name)),
+        _ => format!("Kafka {deletes} records that {} consumer groups have not read", groups.len()),
+    };
+    let detail = |group: &&GroupView| {
+        let (name, topic) = (escape(&group.name), &group.retention.as_ref()?.topic);
+        Some(format!("Raise the retention of {topic} until {name} has caught up. Details: {}", command(group)))
+    };
+    Some(AlertText { title, details: groups.iter().take(EXPLAINED_MAX).filter_map(detail).collect() })
+}
