@@ -25,6 +25,8 @@ PAGES = {
     "topic": f"{NODE}/topics/orders",
     "topics": f"{NODE}/topics",
     "partitions": f"{NODE}/partitions?search=ord",
+    "groups": f"{NODE}/groups",
+    "group": f"{NODE}/groups?name=reports",
     "audit": f"{NODE}/audit",
     "settings": f"{NODE}/settings",
 }

@@ -21,6 +21,7 @@ const SYMBOLS: PreEscaped<&str> = PreEscaped(include_str!("symbols.svg"));
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tab {
     Cluster,
+    Groups,
     Alerts,
     Incidents,
     Changes,
@@ -123,6 +124,7 @@ pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
             (other_clusters(&site.options.clusters))
             nav aria-label="Pages" {
                 (entry(Tab::Cluster, "/", "Cluster", html! {}))
+                (entry(Tab::Groups, "/groups", "Groups", html! {}))
                 (entry(Tab::Alerts, "/alerts", "Alerts", html! { @if 0 < pages {
                     " " span.count.bad { (pages) span.visually-hidden { " need you now" } }
                 } }))

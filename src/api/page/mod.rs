@@ -14,6 +14,7 @@ mod controls;
 pub mod demo;
 mod forms;
 mod frame;
+mod groups;
 mod incident;
 mod partitions;
 mod parts;

@@ -10,7 +10,7 @@ use maud::Markup;
 
 use super::frame::{self, Tab};
 use super::{
-    alerts, audit, broker, changes, chat, cluster, forms, incident, partitions, parts, settings, topic, topics,
+    alerts, audit, broker, changes, chat, cluster, forms, groups, incident, partitions, parts, settings, topic, topics,
 };
 use crate::api::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeId};
@@ -63,6 +63,8 @@ pub(super) enum Screen {
     Topic(TopicName),
     Topics,
     Partitions(PartitionQuery),
+    /// The consumer group with this name, or all.
+    Groups(Option<String>),
     Audit(audit::Search),
     Settings,
 }
@@ -144,6 +146,7 @@ impl Site {
             Screen::Topic(name) => topic::page_or_search(self, &status, name).await?,
             Screen::Partitions(query) => partitions::page(self, &status, query).await?,
             Screen::Topics => topics::page(self).await?,
+            Screen::Groups(name) => groups::page(self, name.as_deref()).await,
             Screen::Audit(search) => audit::page(self, &status, search).await?,
             Screen::Settings => settings::page(self, &status).await,
         };
@@ -171,6 +174,7 @@ impl Screen {
             ["partitions"] => Self::Partitions(partitions::query_at(uri)?),
             ["topics"] => Self::Topics,
             ["topics", name] => Self::Topic(name.parse().ok()?),
+            ["groups"] => Self::Groups(parameter(uri, "name")),
             ["audit"] => Self::Audit(audit::Search::at(uri)),
             ["settings"] => Self::Settings,
             _ => return None,

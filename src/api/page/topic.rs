@@ -34,6 +34,7 @@ pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> 
     let show = html! { @if sign == Sign::Bad { a.button href="#partitions" { "Show the partitions" } } };
     let parts = vec![
         parts::verdict_with(sign, &headline, &html! { (more) }, &show),
+        super::groups::of_topic(site, name).await,
         change(name, &view, &site.visitor),
         partitions::list(&query, &view, status),
         html! { section.part id="size" { @if let Some(size) = size { (facts(size)) } } },

@@ -1,0 +1,144 @@
+//! The pages of consumer groups: all of them, one of them, and those of a topic.
+
+use maud::{Markup, html};
+
+use super::frame::Tab;
+use super::parts::{self, Sign};
+use super::site::{Page, Site};
+use tanist_model::operator::group::{GroupQuery, GroupView, GroupsView, Progress};
+use tanist_model::operator::{OperatorResponse, RequestBody, TopicName};
+use tanist_text::render::{self, Style, groups as text};
+
+/// Returns the page of the group with this name, or of all groups.
+///
+/// It has the same parts whatever the answer is, so that an open page says so if its group is deleted.
+pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
+    let query = GroupQuery { name: name.map(str::to_owned), ..GroupQuery::default() };
+    let (sign, headline, more, sections) = match ask(site, query).await {
+        Ok(view) => match view.groups.first().filter(|_| name.is_some()) {
+            Some(group) => {
+                let now = view.read_wall_ms;
+                let (more, sections) =
+                    (text::explanation(group, now).join(" "), [members(group, now), partitions(group, now)]);
+                (sign(group.diagnosis.is_some(), group.partition_count), text::verdict(group, now), more, sections)
+            }
+            None => {
+                let more = text::blind_spots(&view).join(" ");
+                (
+                    sign(0 < view.in_trouble, view.count),
+                    text::headline(&view),
+                    more,
+                    [html! { (search()) (list(&view)) }, html! {}],
+                )
+            }
+        },
+        Err(why) => {
+            let (first, more) = why.split_once(". ").unwrap_or((why.trim_end_matches('.'), ""));
+            (Sign::Unknown, format!("{first}."), more.to_owned(), [search(), html! {}])
+        }
+    };
+    let [first, second] = sections;
+    let parts = vec![
+        parts::verdict_with(sign, &headline, &parts::linked(&more), &html! {}),
+        html! { section.part id="groups" { (first) } },
+        html! { section.part id="partitions" { (second) } },
+    ];
+    Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Groups, parts }
+}
+
+/// Returns the part of a topic's page with the groups that read it.
+pub(super) async fn of_topic(site: &Site, topic: &TopicName) -> Markup {
+    let answer = ask(site, GroupQuery { name: None, topics: [topic.text().to_owned()].into() }).await;
+    html! { section.part id="groups" { @match answer {
+        Ok(view) => {
+            (parts::heading("Consumer groups", &format!("{} {}", text::headline(&view), text::blind_spots(&view).join(" "))))
+            (list(&view))
+        },
+        Err(why) => (parts::heading("Consumer groups", &why)),
+    } } }
+}
+
+/// The error says why there is no answer.
+async fn ask(site: &Site, query: GroupQuery) -> Result<Box<GroupsView>, String> {
+    match site.ask(RequestBody::Groups(query)).await {
+        OperatorResponse::Groups(view) => Ok(view),
+        other => Err(render::answer(&other, Style::plain(u16::MAX)).trim_end().to_owned()),
+    }
+}
+
+fn sign(is_in_trouble: bool, known: usize) -> Sign {
+    match (is_in_trouble, known) {
+        (true, _) => Sign::Warning,
+        (false, 0) => Sign::Unknown,
+        (false, _) => Sign::Good,
+    }
+}
+
+fn search() -> Markup {
+    html! { header {
+        div { h2 { "Consumer groups" } " " p { "The worst first." } }
+        form.actions action="/groups" {
+            label.actions.soft { "Group " input name="name" placeholder="billing" required size="14"; } button.button { "Show" }
+        }
+    } }
+}
+
+fn list(view: &GroupsView) -> Markup {
+    let now = view.read_wall_ms;
+    let rows = view.groups.iter().map(|group| {
+        let name: String = form_urlencoded::byte_serialize(group.name.as_bytes()).collect();
+        let link = html! { a href={ "/groups?name=" (name) } { (render::escape(&group.name)) } };
+        let topics = html! { @for topic in &group.topics { a href={ "/topics/" (topic) } { (topic) } " " } };
+        (link, vec![html! { (text::members_text(group)) }, topics], group.progress)
+    });
+    html! {
+        @for group in view.groups.iter().filter(|group| group.diagnosis.is_some()).take(text::EXPLAINED_MAX) {
+            p { b { (text::verdict(group, now)) } " " (text::explanation(group, now).join(" ")) }
+        }
+        (table("Group", &["Members", "Topics"], rows.collect(), now))
+        @if let Some(note) = text::left_out(view.count, view.groups.len(), "group") { p.soft { (note) } }
+    }
+}
+
+fn members(group: &GroupView, now_wall_ms: u64) -> Markup {
+    let rows = group.members.iter().map(|row| {
+        let more = vec![html! { (row.member.host) }, html! { (row.partition_count) }];
+        (html! { (render::escape(&row.member.name)) }, more, row.progress)
+    });
+    html! {
+        (parts::heading("Members", if group.members.is_empty() { "Tanist sees none." } else { "The worst first." }))
+        (table("Member", &["Host", "Partitions"], rows.collect(), now_wall_ms))
+    }
+}
+
+fn partitions(group: &GroupView, now_wall_ms: u64) -> Markup {
+    let rows = group.partitions.iter().map(|row| {
+        let link = html! { a href={ "/topics/" (row.partition.topic) } { (row.partition) } };
+        (link, vec![html! { (text::reader(row)) }], row.progress)
+    });
+    html! {
+        (parts::heading("Partitions", &format!("Read at {}.", render::time_text(now_wall_ms, now_wall_ms))))
+        (table("Partition", &["Member"], rows.collect(), now_wall_ms))
+        @if let Some(note) = text::left_out(group.partition_count, group.partitions.len(), "partition") { p.soft { (note) } }
+    }
+}
+
+/// Each row has a name, more cells and its progress. A narrow screen shows only the name and the lag.
+fn table(name: &str, more: &[&str], rows: Vec<(Markup, Vec<Markup>, Progress)>, now_wall_ms: u64) -> Markup {
+    let [lag, records, since, pace] = text::PROGRESS_COLUMNS;
+    html! { @if !rows.is_empty() { table.table {
+        thead { tr {
+            th scope="col" { (name) } @for heading in more { th.wide scope="col" { (heading) } }
+            th.num scope="col" { (lag) } th.num scope="col" { (records) }
+            th.num.wide scope="col" { (since) } th.num.wide scope="col" { (pace) }
+        } }
+        tbody { @for (name, more, progress) in rows {
+            @let [lag, records, since, pace] = text::progress_cells(progress, now_wall_ms);
+            tr {
+                th scope="row" { (name) } @for cell in more { td.wide { (cell) } }
+                td.num { @if progress.is_behind { b.warn { (lag) } } @else { (lag) } } td.num { (records) }
+                td.num.wide { (since) } td.num.wide { (pace) }
+            }
+        } }
+    } } }
+}
