@@ -15,6 +15,7 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
 use strum::VariantArray;
 
+use tanist_core::monitor::groups::GroupReport;
 use tanist_core::monitor::{BUCKETS, ClusterMetrics, DurationCounts, ReplicationMetrics, TopicMetrics};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::BrokerId;
@@ -56,6 +57,8 @@ pub struct Metrics {
     pub logins: LoginProblems,
     /// `None` if this node does not show metrics of single topics.
     pub topics: Option<TopicMetrics>,
+    /// Shown only together with `topics`.
+    pub groups: Option<Arc<GroupReport>>,
     /// The host and the port of each broker.
     pub addresses: BTreeMap<BrokerId, (String, u16)>,
 }
@@ -82,6 +85,9 @@ impl Collector for Metrics {
             write_log_dirs(&mut page, replication)?;
             if let Some(topics) = &self.topics {
                 kafka_exporter::write(&mut page, topics, &self.addresses)?;
+                if let Some(groups) = &self.groups {
+                    kafka_exporter::write_groups(&mut page, topics, groups)?;
+                }
             }
         }
         write_changes(&mut page, &self.cluster)?;

@@ -79,7 +79,8 @@ impl MonitoringPages {
                 (cluster, if shows_topics { monitor.topic_metrics() } else { None })
             });
             let logins = handler.kafka.login_problems();
-            Metrics { status, cluster, logins, topics, addresses }.encode(format)
+            let groups = handler.groups.borrow().clone();
+            Metrics { status, cluster, logins, topics, groups, addresses }.encode(format)
         });
         match text.await {
             Ok(Ok(text)) => Ok(text.into()),

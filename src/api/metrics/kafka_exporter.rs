@@ -1,13 +1,13 @@
-//! Metrics of single topics, with the names and labels of kafka_exporter, so that existing dashboards work.
-//!
-//! Consumer groups and the oldest offsets are missing, because Tanist does not read them.
+//! Metrics of topics and consumer groups, with the names and labels of kafka_exporter, so that existing dashboards work.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::{NO_LABELS, Page};
 use tanist_core::monitor::TopicMetrics;
+use tanist_core::monitor::groups::GroupReport;
 use tanist_model::ids::BrokerId;
+use tanist_model::operator::group::GroupPartition;
 use tanist_model::topology::Partition;
 
 struct PartitionRow<'a> {
@@ -60,4 +60,34 @@ pub(super) fn write(
     each("kafka_topic_partition_under_replicated_partition", "Whether a replica is not in sync", |row| {
         Some((row.partition.isr.len() < row.partition.replicas.len()).into())
     })
+}
+
+pub(super) fn write_groups(page: &mut Page<'_>, topics: &TopicMetrics, report: &GroupReport) -> fmt::Result {
+    let starts = report.log_starts.iter().filter_map(|(id, start)| {
+        let topic = topics.topology.topics.get(&id.topic)?.name.as_str();
+        Some((([("topic", topic)], [("partition", id.number)]), start.0))
+    });
+    page.gauge("kafka_topic_partition_oldest_offset", "Start of the leader's log", starts)?;
+    let groups = &report.all.groups;
+    let members =
+        groups.iter().filter_map(|group| Some(([("consumergroup", group.name.as_str())], group.member_count?)));
+    page.gauge("kafka_consumergroup_members", "Number of members", members)?;
+    let times =
+        groups.iter().map(|group| ([("consumergroup", group.name.as_str())], group.progress.lag.time.as_secs()));
+    page.gauge("tanist_consumergroup_lag_seconds", "Age of the oldest record that the group has not read", times)?;
+    let mut each_and_sum = |name: &str, help: &str, value: fn(&GroupPartition) -> Option<u64>| {
+        let mut sums: BTreeMap<[(&str, &str); 2], u64> = BTreeMap::new();
+        let rows = groups.iter().flat_map(|group| group.partitions.iter().map(move |row| (&group.name, row)));
+        let values = rows.filter_map(|(group, row)| {
+            let (labels, value) =
+                ([("consumergroup", group.as_str()), ("topic", row.partition.topic.as_str())], value(row)?);
+            let sum = sums.entry(labels).or_default();
+            *sum = sum.saturating_add(value);
+            Some(((labels, [("partition", row.partition.number)]), value))
+        });
+        page.gauge(name, help, values)?;
+        page.gauge(&format!("{name}_sum"), &format!("{help}, summed over the partitions"), sums)
+    };
+    each_and_sum("kafka_consumergroup_current_offset", "Committed offset", |row| Some(row.committed.0))?;
+    each_and_sum("kafka_consumergroup_lag", "Unread records", |row| row.end.map(|_| row.progress.lag.records))
 }

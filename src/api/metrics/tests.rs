@@ -134,7 +134,7 @@ fn metrics(silence: Duration) -> Metrics {
     let addresses = [1, 2, 3].map(|id| (BrokerId(id), (format!("kafka-{id}"), 9092))).into();
     let expiring = "The certificate of kafka-1:9093 expires soon.".to_owned();
     let logins = LoginProblems { expiring_certificates: vec![expiring], ..LoginProblems::default() };
-    Metrics { status, cluster, logins, topics: monitor.topic_metrics(), addresses }
+    Metrics { status, cluster, logins, topics: monitor.topic_metrics(), groups: None, addresses }
 }
 
 /// Returns the page without metrics of single topics.
