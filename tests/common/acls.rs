@@ -3,31 +3,38 @@
 
 use std::net::SocketAddr;
 
-use bytes::{Buf as _, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::{ApiKey, CreateAclsRequest, CreateAclsResponse, RequestHeader};
-use kafka_protocol::protocol::{Decodable as _, Encodable as _, StrBytes};
+use kafka_protocol::protocol::{Decodable as _, Encodable, StrBytes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Sends the request to a broker or to the active controller, whose listener must use plain text.
 pub(crate) async fn create_acls(node: SocketAddr, acls: Vec<AclCreation>) {
     const VERSION: i16 = 3;
+    let (mut stream, request) =
+        (TcpStream::connect(node).await.unwrap(), CreateAclsRequest::default().with_creations(acls));
+    let mut answer = exchange(&mut stream, ApiKey::CreateAcls, VERSION, &request).await;
+    let answer = CreateAclsResponse::decode(&mut answer, VERSION).unwrap();
+    assert!(answer.results.iter().all(|result| result.error_code == 0), "{answer:?}");
+}
+
+/// Sends a request with the flexible encoding. Returns the body of the answer.
+pub(crate) async fn exchange(stream: &mut TcpStream, api: ApiKey, version: i16, body: &impl Encodable) -> Bytes {
     let header = RequestHeader::default()
-        .with_request_api_key(ApiKey::CreateAcls as i16)
-        .with_request_api_version(VERSION)
+        .with_request_api_key(api as i16)
+        .with_request_api_version(version)
         .with_client_id(Some(StrBytes::from_static_str("test")));
     let mut request = BytesMut::new();
     header.encode(&mut request, 2).unwrap();
-    CreateAclsRequest::default().with_creations(acls).encode(&mut request, VERSION).unwrap();
-    let mut stream = TcpStream::connect(node).await.unwrap();
-    stream.write_i32(i32::try_from(request.len()).unwrap()).await.unwrap();
-    stream.write_all(&request).await.unwrap();
+    body.encode(&mut request, version).unwrap();
+    let length = i32::try_from(request.len()).unwrap().to_be_bytes();
+    stream.write_all(&[&length[..], &request].concat()).await.unwrap();
     let mut answer = vec![0; usize::try_from(stream.read_i32().await.unwrap()).unwrap()];
     stream.read_exact(&mut answer).await.unwrap();
     // Skip the response header: the correlation ID and an empty list of tags.
-    let mut answer = bytes::Bytes::from(answer);
+    let mut answer = Bytes::from(answer);
     answer.advance(5);
-    let answer = CreateAclsResponse::decode(&mut answer, VERSION).unwrap();
-    assert!(answer.results.iter().all(|result| result.error_code == 0), "{answer:?}");
+    answer
 }

@@ -1,12 +1,11 @@
 //! The usual jobs of an SRE, each asked in plain English and through the tools of an assistant.
 
-use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
-use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use serde_json::{Value, json};
 use tanist_lab::client::Probe;
 use tanist_lab::{Acks, Listener};
 
 use crate::assistant::use_tools;
+use crate::groups::{commit_as, groups};
 use crate::skip::skip;
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, Testbed, followers_cut_off, until, with_testbed};
@@ -120,20 +119,13 @@ async fn ask_while_followers_are_cut_off(testbed: &Testbed, nodes: &TestTrio, fo
     .await;
 }
 
-/// Lets a consumer group store its position in a topic.
-async fn read_as(group: &str, testbed: &Testbed, topic: &str) {
-    let brokers: Vec<String> = testbed.cluster.bootstrap(Listener::Clients).iter().map(ToString::to_string).collect();
-    let consumer: BaseConsumer =
-        ClientConfig::new().set("bootstrap.servers", brokers.join(",")).set("group.id", group).create().unwrap();
-    let mut position = TopicPartitionList::new();
-    position.add_partition_offset(topic, 0, Offset::Offset(0)).unwrap();
-    until("a stored position", PATIENCE, async || consumer.commit(&position, CommitMode::Sync).ok()).await;
-}
-
 /// After b1 was killed.
 async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, name: &str) {
     let ask = |question: &str| question.replace("TOPIC", name);
-    read_as("billing", testbed, name).await;
+    until("the group billing", PATIENCE, async || {
+        groups(nodes, follower).await?.groups.iter().any(|group| group.topics.contains(name)).then_some(())
+    })
+    .await;
     testbed.kill_victim();
     until("the failover and its events", PATIENCE, async || {
         let status = nodes.run_command(follower, &["status"]).await.stdout;
@@ -155,6 +147,7 @@ async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, na
                 ("events", json!({ "since": "10 min ago" })),
                 &["b1 is down"],
             ),
+            (ask("who reads TOPIC?"), ("groups", json!({ "topic": name })), &["billing"]),
             (format!("why {incident}?"), ("why", json!({ "question": incident })), &["consumer groups: billing"]),
             (
                 ask("who led TOPIC-0 1 second ago?"),
@@ -170,6 +163,7 @@ async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, na
 fn jobs_of_an_sre_are_answered() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await;
+        commit_as("billing", &testbed.cluster, &topic.name).await;
         let nodes = TestTrio::open(testbed, options("auto")).await;
         let (_, follower) = nodes.await_ready().await;
         ask_while_healthy(&nodes, follower, &topic.name).await;

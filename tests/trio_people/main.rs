@@ -13,6 +13,7 @@ mod assistant;
 mod bad_input;
 mod changes;
 mod cluster_questions;
+mod groups;
 mod jobs;
 mod minority;
 mod observe;

@@ -7,9 +7,24 @@ use serde_json::Value;
 use tanist::adapters::http_client::install_ring;
 use tanist_lab::trio::NODE_IDS;
 
+use crate::groups::commit_as;
 use crate::skip::skip;
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, VICTIM, until, with_testbed};
+
+/// What the panels and variables of kafka_exporter's own dashboard need, and then its other metrics of groups.
+const KAFKA_EXPORTER_QUERIES: [&str; 10] = [
+    "sum by (topic) (rate(kafka_topic_partition_current_offset{topic!=''}[1m])) > 0",
+    "sum by (consumergroup, topic) (kafka_consumergroup_lag{topic!='', consumergroup='a \"quoted\" name'}) > 0",
+    "delta(kafka_consumergroup_current_offset{topic!='', consumergroup!='', partition='0'}[5m])",
+    "kafka_topic_partitions{topic!=''}",
+    "count(count by (job, instance) (kafka_consumergroup_current_offset)) == 1",
+    "kafka_consumergroup_lag_sum{topic!='', consumergroup!=''} > 0",
+    "kafka_consumergroup_current_offset_sum{topic!='', consumergroup!=''}",
+    "kafka_consumergroup_members{consumergroup!=''}",
+    "kafka_topic_partition_current_offset - kafka_topic_partition_oldest_offset > 0",
+    "tanist_consumergroup_lag_seconds{consumergroup!=''}",
+];
 
 struct Prometheus {
     process: Child,
@@ -80,8 +95,9 @@ async fn get(url: &str) -> Option<(u16, String)> {
 fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
     install_ring();
     with_testbed(async |testbed| {
-        testbed.topic().await;
-        let nodes = TestTrio::open(testbed, options("auto")).await;
+        let topic = testbed.topic().await;
+        commit_as("a \"quoted\" name", &testbed.cluster, &topic.name).await;
+        let nodes = TestTrio::open(testbed, options("auto").with_setting("metrics.topics", "\"kafka_exporter\"")).await;
         let (leader, follower) = nodes.await_ready().await;
         let page = |id: u8, page: &str| format!("http://{}/{page}", nodes.trio.http_address(id).unwrap());
         for id in NODE_IDS {
@@ -96,6 +112,9 @@ fn prometheus_collects_metrics_and_evaluates_the_alert_rules() {
         };
         prometheus.until("count(tanist_partitions > 0) == 3").await;
         prometheus.until("min(tanist_controller_active) == 1 and min(tanist_quorum_nodes) == 3").await;
+        for query in KAFKA_EXPORTER_QUERIES {
+            prometheus.until(query).await;
+        }
         testbed.kill_victim();
         prometheus.until(&format!("max(tanist_broker_votes_failed{{broker=\"{}\"}}) > 1", VICTIM.0)).await;
         prometheus.until("max(tanist_leader_changes_total) > 0 and max(tanist_failover_seconds_count) > 0").await;

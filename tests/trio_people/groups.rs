@@ -1,0 +1,350 @@
+//! Consumer lag on a real cluster: planted causes with real clients, and what thousands of groups cost a broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::future::join_all;
+use kafka_protocol::messages::create_acls_request::AclCreation;
+use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_protocol::messages::{ApiKey, GroupId, OffsetCommitRequest};
+use kafka_protocol::protocol::StrBytes;
+use rdkafka::admin::{AdminClient, AdminOptions};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
+use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
+use tanist::adapters::clock;
+use tanist::adapters::kafka::wire::{Connection, Endpoint, LogPoint, Options, Rights, TopicPartition, topic_name};
+use tanist_lab::trio::Trio;
+use tanist_lab::{Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, Listener, TopicPlan};
+use tanist_model::operator::group::{GroupsView, LagCause};
+use tokio::net::TcpStream;
+
+use crate::acls::{create_acls, exchange};
+use crate::test_trio::{TestTrio, options};
+use crate::testbed::{PATIENCE, until, with_testbed};
+
+/// Each group reads the topic of its name. With it stands the cause that Tanist must name, as in JSON.
+const PLANTED: [(&str, &str); 11] = [
+    ("consumers-stop", "no_members"),
+    ("member-hangs", "stuck_member"),
+    ("record-fails", "stuck_partition"),
+    ("member-is-slow", "slow_member"),
+    ("database-is-slow", "slow_consumers"),
+    ("traffic-rises", "more_traffic"),
+    ("key-is-hot", "hot_partition"),
+    ("members-restart", "rebalances"),
+    ("offsets-are-reset", "offsets_reset"),
+    ("transaction-hangs", "open_transaction"),
+    ("leader-dies", "no_leader"),
+];
+
+const HEALTHY: [&str; 5] = ["steady", "new-protocol", "commits-rarely", "ends-with-marker", "has-old-offsets"];
+
+const PARTITIONS: i32 = 4;
+
+/// In each tick, a partition gets one record, and a member reads up to three from its two partitions.
+const TICK: Duration = Duration::from_millis(100);
+
+type Writer = ThreadedProducer<DefaultProducerContext>;
+
+#[derive(Default)]
+struct Phase {
+    is_planted: AtomicBool,
+    is_over: AtomicBool,
+}
+
+/// Ends the clients, also if the test fails.
+struct Clients(Arc<Phase>);
+
+impl Drop for Clients {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
+fn config(cluster: &Cluster) -> ClientConfig {
+    let brokers: Vec<String> = cluster.bootstrap(Listener::Clients).iter().map(ToString::to_string).collect();
+    ClientConfig::new().set("bootstrap.servers", brokers.join(",")).clone()
+}
+
+/// Lets a consumer group commit the offset 0 of the first partition of a topic.
+pub(crate) async fn commit_as(group: &str, cluster: &Cluster, topic: &str) {
+    let consumer: BaseConsumer = config(cluster).set("group.id", group).create().unwrap();
+    let mut position = TopicPartitionList::new();
+    position.add_partition_offset(topic, 0, Offset::Offset(0)).unwrap();
+    until("a commit", PATIENCE, async || consumer.commit(&position, CommitMode::Sync).ok()).await;
+}
+
+/// Returns `None` until the leader has read the groups.
+pub(crate) async fn groups(nodes: &TestTrio, id: u8) -> Option<GroupsView> {
+    let answer = nodes.run_command(id, &["groups", "-o", "json"]).await.json().ok()?;
+    serde_json::from_value(answer["groups"].clone()).ok()
+}
+
+fn send(producer: &Writer, topic: &str, partition: i32, wall_ms: u64) {
+    let record = BaseRecord::<(), str>::to(topic).partition(partition).payload("x");
+    producer.send(record.timestamp(i64::try_from(wall_ms).unwrap())).map_err(|(error, _)| error).unwrap();
+}
+
+/// Calls `tick` with its number and with whether the causes are planted, until the test is over.
+fn every_tick(phase: &Arc<Phase>, mut tick: impl FnMut(u32, bool) + Send + 'static) {
+    let (phase, began) = (Arc::clone(phase), clock::now());
+    std::thread::spawn(move || {
+        for number in (1..).take_while(|_| !phase.is_over.load(Ordering::Relaxed)) {
+            tick(number, phase.is_planted.load(Ordering::Relaxed));
+            std::thread::sleep((TICK * number).saturating_sub(began.elapsed()));
+        }
+    });
+}
+
+fn produce(cluster: &Cluster, phase: &Arc<Phase>) {
+    let producer: Writer = config(cluster).set("linger.ms", "100").create().unwrap();
+    every_tick(phase, move |_, is_planted| {
+        for topic in PLANTED.map(|(name, _)| name).into_iter().chain(HEALTHY) {
+            for partition in 0..PARTITIONS {
+                let records = match (topic, is_planted, partition) {
+                    ("ends-with-marker", ..) => 0,
+                    ("traffic-rises", true, _) => 10,
+                    ("key-is-hot", true, 0) => 20,
+                    _ => 1,
+                };
+                (0..records).for_each(|_| send(&producer, topic, partition, clock::wall_ms()));
+            }
+        }
+    });
+}
+
+fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u8) {
+    let mut config = config(cluster);
+    config.set("group.id", group).set("client.id", format!("app-{member}")).set("auto.offset.reset", "earliest");
+    let protocol = if matches!(group, "new-protocol" | "member-hangs") { "consumer" } else { "classic" };
+    config.set("enable.auto.commit", "false").set("group.protocol", protocol);
+    let join = move || {
+        let consumer: BaseConsumer = config.create().unwrap();
+        consumer.subscribe(&[group]).unwrap();
+        Some(consumer)
+    };
+    let (mut running, mut read, mut was_planted) = (join(), BTreeMap::new(), false);
+    every_tick(phase, move |tick, is_planted| {
+        let fault = if is_planted { group } else { "" };
+        match fault {
+            "consumers-stop" => running = None,
+            "members-restart" if member == 2 && tick.is_multiple_of(80) => running = join(),
+            _ => {}
+        }
+        let Some(consumer) = &running else { return };
+        if fault == "offsets-are-reset" && !was_planted {
+            for own in consumer.assignment().unwrap().elements() {
+                consumer.seek(group, own.partition(), Offset::Beginning, PATIENCE).unwrap();
+            }
+        }
+        was_planted = is_planted;
+        let records = match (fault, member) {
+            ("member-hangs", 2) => 0,
+            ("member-is-slow", 2) | ("database-is-slow", _) => u32::from(tick.is_multiple_of(4)),
+            ("offsets-are-reset", _) => 2,
+            _ => 3,
+        };
+        for record in (0..records).filter_map(|_| consumer.poll(Duration::ZERO)?.ok()) {
+            if fault != "members-restart" && (fault, record.partition()) != ("record-fails", 3) {
+                read.insert((group.to_owned(), record.partition()), Offset::Offset(record.offset() + 1));
+            }
+        }
+        if tick.is_multiple_of(if group == "commits-rarely" { 600 } else { 20 }) && !read.is_empty() {
+            let offsets = TopicPartitionList::from_topic_map(&std::mem::take(&mut read).into_iter().collect()).unwrap();
+            // It fails during a rebalance, and the next one makes up for it.
+            let _ = consumer.commit(&offsets, CommitMode::Async);
+        }
+    });
+}
+
+/// Writes one record in a transaction, and leaves that open.
+fn begin_transaction(cluster: &Cluster, topic: &str) -> Writer {
+    let producer: Writer =
+        config(cluster).set("transactional.id", topic).set("transaction.timeout.ms", "600000").create().unwrap();
+    producer.init_transactions(PATIENCE).unwrap();
+    producer.begin_transaction().unwrap();
+    send(&producer, topic, 0, clock::wall_ms());
+    producer.flush(PATIENCE).unwrap();
+    producer
+}
+
+/// Creates the topics, and the group `forgotten`, which has not read for two hours. Returns a broker that only `leader-dies`
+/// needs.
+async fn prepare_topics(cluster: &Cluster) -> BrokerId {
+    let create = async |name: &str, broker| {
+        let settings = vec![("retention.ms".to_owned(), "9000000".to_owned())];
+        let replicas = vec![vec![broker]; usize::try_from(PARTITIONS).unwrap()];
+        cluster.create_topic(&TopicPlan { name: name.to_owned(), replicas, settings }).await.unwrap();
+    };
+    // The first commit creates `__consumer_offsets`.
+    create("first", BrokerId(1)).await;
+    commit_as("first", cluster, "first").await;
+    let coordinator = BrokerId(cluster.topic("__consumer_offsets").await.unwrap().partitions[0].leader.unwrap());
+    cluster.delete_topic("first").await.unwrap();
+    let doomed = cluster.brokers().into_iter().find(|broker| *broker != coordinator).unwrap();
+    for name in PLANTED.map(|(name, _)| name).into_iter().chain(HEALTHY).chain(["forgotten"]) {
+        create(name, if name == "leader-dies" { doomed } else { coordinator }).await;
+    }
+    let producer: Writer = config(cluster).create().unwrap();
+    (0..=120).rev().for_each(|minutes| send(&producer, "forgotten", 0, clock::wall_ms() - minutes * 60_000));
+    producer.flush(PATIENCE).unwrap();
+    commit_as("forgotten", cluster, "forgotten").await;
+    commit_as("has-old-offsets", cluster, "steady").await;
+    begin_transaction(cluster, "ends-with-marker").commit_transaction(PATIENCE).unwrap();
+    doomed
+}
+
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
+fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
+    with_testbed(async |testbed| {
+        let (cluster, clients) = (&testbed.cluster, Clients(Arc::default()));
+        let doomed = prepare_topics(cluster).await;
+        for group in PLANTED.map(|(name, _)| name).into_iter().chain(HEALTHY) {
+            (1..=2).for_each(|member| consume(cluster, &clients.0, group, member));
+        }
+        produce(cluster, &clients.0);
+        let nodes = TestTrio::open(testbed, options("observe")).await;
+        let (_, follower) = nodes.await_ready_without_topic().await;
+        let mut named = BTreeSet::new();
+        let mut look = async || {
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            let view = groups(&nodes, follower).await?;
+            for (group, found) in view.groups.iter().filter_map(|group| Some((group, group.diagnosis.as_ref()?))) {
+                let cause = serde_json::to_string(&found.cause).unwrap().split('"').nth(1).unwrap().to_owned();
+                if !matches!(found.cause, LagCause::Unknown(_)) && group.name != "forgotten" {
+                    named.insert((group.name.clone(), cause));
+                }
+            }
+            Some((view, named.clone()))
+        };
+        let within = Duration::from_secs(150);
+        until("the usual rates", within, async || {
+            let (view, _) = look().await?;
+            let steady = view.groups.iter().find(|group| group.name == "steady")?;
+            steady.progress.rates.map(drop)
+        })
+        .await;
+        let transaction = begin_transaction(cluster, "transaction-hangs");
+        clients.0.is_planted.store(true, Ordering::Relaxed);
+        cluster.inject(&Fault::kill(doomed)).unwrap();
+        let (expected, end) =
+            (PLANTED.map(|(group, cause)| (group.to_owned(), cause.to_owned())), clock::now() + within);
+        let (view, named) = until("all causes", 2 * within, async || {
+            look().await.filter(|(_, named)| expected.iter().all(|one| named.contains(one)) || end < clock::now())
+        })
+        .await;
+        println!("{}", nodes.run_expecting(follower, &["groups"], 0).await.stdout);
+        for (group, _) in PLANTED {
+            println!("{}", nodes.run_expecting(follower, &["groups", group], 0).await.stdout);
+        }
+        assert_eq!(named, expected.into());
+        let group = |name: &str| view.groups.iter().find(|group| group.name == name).unwrap();
+        HEALTHY.into_iter().for_each(|name| assert_eq!(group(name).diagnosis, None, "{name}"));
+        for name in ["member-hangs", "member-is-slow"] {
+            assert_eq!(group(name).diagnosis.as_ref().unwrap().member.as_ref().unwrap().name, "app-2");
+        }
+        let lag = group("forgotten").progress.lag.time;
+        assert!(lag.abs_diff(Duration::from_hours(2)) < Duration::from_mins(12), "{lag:?}");
+        let alerts = nodes.run_command(follower, &["status"]).await.stdout;
+        assert!(alerts.contains("group forgotten has stopped") && alerts.contains("will soon delete"), "{alerts}");
+
+        let admin: AdminClient<DefaultClientContext> = config(cluster).create().unwrap();
+        admin.delete_groups(&["forgotten"], &AdminOptions::new()).await.unwrap().remove(0).unwrap();
+        until("the deleted group to disappear", PATIENCE, async || {
+            let answer = nodes.run_command(follower, &["groups", "forgotten"]).await;
+            (answer.exit_code == 1 && (answer.stdout + &answer.stderr).contains("may have been deleted")).then_some(())
+        })
+        .await;
+        // The other tests share the cluster.
+        drop((clients, transaction));
+        for name in PLANTED.map(|(name, _)| name).into_iter().chain(HEALTHY).chain(["forgotten"]) {
+            cluster.delete_topic(name).await.unwrap();
+        }
+    });
+}
+
+const GROUPS: i32 = 10_000;
+const COMMITS_PER_GROUP: i32 = 20;
+/// A test machine cannot run 200,000 partitions, so the groups share these.
+const REAL_PARTITIONS: i32 = 1000;
+
+async fn commit_for_many_groups(broker: SocketAddr) {
+    const CONNECTIONS: usize = 50;
+    let commit = async |first| {
+        let mut stream = TcpStream::connect(broker).await.unwrap();
+        for group in (first..GROUPS).step_by(CONNECTIONS) {
+            let partitions = (group * COMMITS_PER_GROUP..(group + 1) * COMMITS_PER_GROUP)
+                .map(|number| OffsetCommitRequestPartition::default().with_partition_index(number % REAL_PARTITIONS));
+            let topic = OffsetCommitRequestTopic::default().with_name(topic_name("large"));
+            let request = OffsetCommitRequest::default()
+                .with_group_id(GroupId(StrBytes::from_string(format!("group-{group:04}"))))
+                .with_topics(vec![topic.with_partitions(partitions.collect())]);
+            exchange(&mut stream, ApiKey::OffsetCommit, 8, &request).await;
+        }
+    };
+    join_all((0..).take(CONNECTIONS).map(commit)).await;
+}
+
+/// Sends the requests that the logs of 200,000 partitions need. Returns the sum of their response times.
+async fn look_up_200_000_logs(broker: SocketAddr) -> Duration {
+    let peer = Endpoint::new(broker.ip().to_string(), broker.port());
+    let connection = Connection::open(&peer, &Options::new(Rights::ReadOnly)).await.unwrap();
+    let mut busy = Duration::ZERO;
+    for point in [LogPoint::Start, LogPoint::LastStable, LogPoint::HighWatermark] {
+        let points: Vec<_> = (0..REAL_PARTITIONS).map(|number| (TopicPartition::new("large", number), point)).collect();
+        for _ in 0..200_000 / REAL_PARTITIONS {
+            let answer = connection.look_up(&points, PATIENCE).await.unwrap();
+            assert_eq!(answer.body.len(), points.len());
+            busy += answer.round_trip;
+        }
+    }
+    busy
+}
+
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
+fn ten_thousand_groups_need_few_requests_and_hidden_ones_are_counted() {
+    with_testbed(async |_testbed| {
+        let (kraft_mode, authorization) = (KraftMode::Combined, Authorization::Acls);
+        let cluster =
+            Cluster::start(ClusterOptions { brokers: 1, kraft_mode, authorization, ..ClusterOptions::default() });
+        let cluster = cluster.await.unwrap();
+        let partitions = usize::try_from(REAL_PARTITIONS).unwrap();
+        cluster.create_topic(&TopicPlan::led_by("large", BrokerId(1), partitions, &[])).await.unwrap();
+        commit_as("group-0000", &cluster, "large").await;
+        let broker = cluster.direct_broker_address(BrokerId(1), Listener::Clients).unwrap();
+        commit_for_many_groups(broker).await;
+        println!("the logs of 200,000 partitions: {:?}", look_up_200_000_logs(broker).await);
+        let folder = tempfile::tempdir().unwrap();
+        let nodes = TestTrio::begin(Trio::prepare(&cluster, folder.path(), options("observe")).unwrap(), folder).await;
+        let next = async |last: u64| {
+            until("a reading of the groups", 3 * PATIENCE, async || {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                groups(&nodes, 1).await.filter(|view| last < view.read_wall_ms)
+            })
+            .await
+        };
+        let first = next(0).await;
+        println!("{} groups: {:?}", first.count, first.cost);
+        assert_eq!((first.count, first.groups[0].partition_count), (10_000, 20));
+        assert!(first.cost.requests < 120);
+
+        // The user may no longer describe groups whose names begin with `group-9`.
+        let text = StrBytes::from_static_str;
+        let acl = AclCreation::default().with_resource_type(3).with_resource_name(text("group-9"));
+        let acl = acl.with_resource_pattern_type(4).with_principal(text("User:ANONYMOUS")).with_host(text("*"));
+        create_acls(cluster.controller_addresses()[0], vec![acl.with_operation(8).with_permission_type(2)]).await;
+        let second = next(first.read_wall_ms).await;
+        let pause = Duration::from_millis(second.read_wall_ms - first.read_wall_ms);
+        println!("{pause:?} later: {:?}", second.cost);
+        assert!(20 * first.cost.busiest_broker <= pause);
+        let answer = nodes.run_expecting(1, &["groups"], 0).await.stdout;
+        assert!(answer.contains("Kafka hides 1000 groups from Tanist"), "{answer}");
+    });
+}
