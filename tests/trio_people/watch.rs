@@ -104,6 +104,9 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
             text(&tanist(&["change", "setting", "act.mode=auto", "--server", &watch.server]).output().unwrap());
         assert!(refusal.contains("A single node only observes"), "{refusal}");
 
+        let groups = || tanist(&["groups", "--server", &watch.server]).output().unwrap();
+        until("the consumer groups", PATIENCE, async || groups().status.success().then_some(())).await;
+
         testbed.freeze_victim();
         watch.await_page("it would have moved the leadership").await;
         let why = text(&tanist(&["why", &VICTIM.to_string(), "--server", &watch.server]).output().unwrap());
