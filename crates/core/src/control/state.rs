@@ -88,7 +88,8 @@ pub struct State {
     /// Cool-downs by broker.
     pub cool_downs: BTreeMap<BrokerId, CoolDown>,
     /// Brokers that lost leadership through a plan. Until then, they are the last choice as leaders.
-    pub demoted: BTreeMap<BrokerId, CoolDown>,
+    #[serde(alias = "demoted")]
+    pub deprioritized: BTreeMap<BrokerId, CoolDown>,
     /// The active alerts by their keys.
     pub alerts: BTreeMap<String, Notification>,
     /// By broker, the last incident if it is closed and people still have its alert.
@@ -210,7 +211,7 @@ impl State {
         ActiveConstraints {
             paused: self.operator_pause.is_some() || is_paused_by_file,
             cool_downs: self.cool_downs.clone(),
-            deprioritized: self.demoted.clone(),
+            deprioritized: self.deprioritized.clone(),
             maintenance: self.active_maintenance(now),
             in_flight: self.intents.values().map(|intent| intent.incident).next(),
             incidents: incidents.collect(),
@@ -350,7 +351,7 @@ impl State {
         let now = self.last_record_at;
         self.maintenance.retain(|_, maintenance| now < maintenance.until);
         self.cool_downs.retain(|_, cool_down| now < cool_down.until);
-        self.demoted.retain(|_, cool_down| now < cool_down.until);
+        self.deprioritized.retain(|_, cool_down| now < cool_down.until);
     }
 
     fn open_incident(&mut self, record: &Record, finding: &Finding) {
@@ -421,7 +422,13 @@ impl State {
         }
     }
 
-    fn apply_intent(&mut self, intent: Intent, digest: PlanDigest, cool_down_until: LogTime, demoted_until: LogTime) {
+    fn apply_intent(
+        &mut self,
+        intent: Intent,
+        digest: PlanDigest,
+        cool_down_until: LogTime,
+        deprioritized_until: LogTime,
+    ) {
         let incident = intent.incident;
         self.hold_change(Some(incident), None);
         if let Origin::Finding { broker, .. } = &intent.plan.origin {
@@ -442,7 +449,7 @@ impl State {
                 incident.planned = incident.planned.iter().chain(planned).collect();
             });
             self.cool_downs.insert(*broker, CoolDown { incident, until: cool_down_until });
-            self.demoted.insert(*broker, CoolDown { incident, until: demoted_until });
+            self.deprioritized.insert(*broker, CoolDown { incident, until: deprioritized_until });
         }
         self.update_incident(Some(incident), |incident| {
             incident.last_plan = Some((digest, None));
@@ -492,7 +499,7 @@ impl State {
         let Some(id) = id else { return };
         if resolution == Resolution::FailedBack {
             // The broker has recovered, and may be the only one left when the next one fails.
-            self.demoted.retain(|_, demoted| demoted.incident != id);
+            self.deprioritized.retain(|_, cool_down| cool_down.incident != id);
         }
         if let Some(Incident { finding, alert, failures, .. }) = self.incidents.remove(&id)
             && self.alerts.contains_key(&alert.to_string())
