@@ -7,7 +7,7 @@ mod clusters;
 mod kafka_rule;
 mod readings;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
@@ -18,7 +18,7 @@ use nix::time::{ClockId, clock_gettime};
 use tanist_core::decide::balance::{
     Balance, BalanceInput, BalanceLimits, Goal, PlacedPartition, balance_leaders, balance_replicas,
 };
-use tanist_core::decide::change::{advise, plan_change};
+use tanist_core::decide::change::{PlannedWork, advise, plan_change};
 use tanist_core::decide::policy::Policy;
 use tanist_model::change::{BalanceGoal, ChangeRefusal, ChangeRequest};
 
@@ -73,14 +73,16 @@ fn main() -> anyhow::Result<()> {
         let known = readings(&cluster);
         let plan = |what| {
             let request = ChangeRequest::Balance { what, bytes_max: None };
-            match measure(|| plan_change(&request, &known, &BTreeMap::new(), &BTreeSet::new(), &Policy::default()))? {
+            match measure(|| {
+                plan_change(&request, &known, &BTreeMap::new(), &PlannedWork::default(), &Policy::default())
+            })? {
                 (Ok(_) | Err(ChangeRefusal::NothingToChange), time) => Ok(time),
                 (Err(why), _) => bail!("Tanist refuses to balance the cluster with {name}: {why:?}"),
             }
         };
         let (leaders_plan, replicas_plan) = (plan(BalanceGoal::Leaders)?, plan(BalanceGoal::Replicas)?);
         let (advice, advice_time) =
-            measure(|| advise(&known, &BTreeMap::new(), &BTreeSet::new(), &Policy::default(), REPLICAS_MIN))?;
+            measure(|| advise(&known, &BTreeMap::new(), &PlannedWork::default(), &Policy::default(), REPLICAS_MIN))?;
         ensure!(advice.is_ok(), "there is no advice for the cluster with {name}: {advice:?}");
         let name = format!("{} brokers, {} partitions, {name}", spec.brokers, spec.partitions);
         writeln!(rows, "| {name} | before | {} | | | | |", percents(&leaders, false))?;

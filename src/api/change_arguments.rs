@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use super::cli::Query;
+use super::demotion::{DemoteArguments, PromoteArguments};
 use tanist_core::decide::change::read_reassignment;
 use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount};
 use tanist_model::ids::BrokerId;
@@ -96,6 +97,12 @@ enum RequestSubcommand {
         #[arg(long)]
         reason: Option<Reason>,
     },
+    /// Move the leadership away from brokers (the same as `tanist demote`)
+    #[command(display_order = 5)]
+    Demote(DemoteArguments),
+    /// Move the leadership back to demoted brokers (the same as `tanist promote`)
+    #[command(display_order = 5)]
+    Promote(PromoteArguments),
     /// Spread the load evenly over the brokers
     #[command(display_order = 6)]
     Balance(BalanceArguments),
@@ -167,6 +174,8 @@ impl RequestSubcommand {
     fn into_request(self) -> ChangeRequest {
         match self {
             Self::Direct(request) => request,
+            Self::Demote(arguments) => arguments.into(),
+            Self::Promote(arguments) => arguments.into(),
             Self::Partitions { topic, count: PartitionCountArguments { to, by } } => {
                 let count = match (to, by) {
                     (Some(to), _) => PartitionCount::To(to),
@@ -252,6 +261,8 @@ mod tests {
             "config --broker 2 num.io.threads=16",
             "config --all-brokers message.max.bytes=default",
             "setting act.mode=auto",
+            "demote 2 3 --until 7200s",
+            "promote 2",
         ] {
             assert_eq!(request_command(&parse_request(line).unwrap()), format!("tanist change {line}"));
         }

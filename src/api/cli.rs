@@ -11,11 +11,12 @@ use strum::VariantNames as _;
 
 use super::change_arguments::{ChangeArguments, size};
 use super::client::ApiAddress;
+use super::demotion::{DemoteArguments, PromoteArguments};
 use super::people::{PersonName, role_request, token_request};
 use super::simulate::{DemoArguments, SimulateArguments, Simulation};
 use super::since::Since;
 use super::tls::TlsFiles;
-use tanist_model::change::{ChangeCommand, ChangeId};
+use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
 use tanist_model::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
 use tanist_model::maintenance::MAINTENANCE_MAX;
 use tanist_model::notification::AlertLevel;
@@ -228,6 +229,12 @@ enum CommandArguments {
     Advise,
     /// Change topics, replicas and leaders (--dry-run shows only the plan)
     Change(ChangeArguments),
+    /// Move the leadership away from brokers, and keep it away (copies no data)
+    ///
+    /// To see only the plan: tanist change demote BROKER --dry-run
+    Demote(DemoteArguments),
+    /// Move the leadership back to demoted brokers
+    Promote(PromoteArguments),
     /// Restore the leaders and the replica order from before an incident
     Undo {
         /// ID of the incident, such as inc-17
@@ -428,7 +435,7 @@ enum AuditArguments {
 
 #[derive(Debug, Subcommand)]
 enum MaintenanceArguments {
-    /// Ignore a broker for a while: no alerts, no failover, and no new leadership for it
+    /// Move the leadership away from a broker, and ignore it for a while: no alerts and no failover
     ///
     /// This also silences the alerts of this broker in Alertmanager.
     Begin {
@@ -725,6 +732,8 @@ impl Arguments {
             }
             CommandArguments::Advise => Query::Single(RequestBody::Change(ChangeCommand::Advise)),
             CommandArguments::Change(arguments) => arguments.into_query(),
+            CommandArguments::Demote(arguments) => propose(arguments.into()),
+            CommandArguments::Promote(arguments) => propose(arguments.into()),
             CommandArguments::Undo { incident } => Query::Single(RequestBody::Undo { incident }),
             CommandArguments::Pause { reason } => Query::Single(RequestBody::Pause { reason }),
             CommandArguments::Resume => Query::Single(RequestBody::Resume),
@@ -733,6 +742,10 @@ impl Arguments {
         };
         Ok(Command::Ask { query, target: Target { server, config, tls } })
     }
+}
+
+fn propose(request: ChangeRequest) -> Query {
+    Query::Single(RequestBody::Change(ChangeCommand::Propose { request }))
 }
 
 /// Reads a command of the chat, such as `tanist restart-check b2`.
@@ -811,7 +824,6 @@ impl AuditArguments {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_model::change::ChangeRequest;
 
     #[test]
     fn arguments_are_valid_for_clap() {

@@ -8,6 +8,7 @@ mod chat;
 pub mod cli;
 pub mod client;
 pub mod commands;
+mod demotion;
 pub mod exit;
 pub mod http;
 pub mod mcp;

@@ -21,6 +21,7 @@ use tanist_text::render::{self, Style};
 use super::chat::{Prompt, Respondent, ask, chat};
 use super::cli::{ListAmount, Listing, OutputFormat, Query};
 use super::client::{self, ApiAddress, AskError};
+use super::demotion::{await_maintenance, follow_change};
 use super::exit::{CommandError, ExitStatus};
 use super::people::{create_token, token_request};
 use super::tls::TlsFiles;
@@ -51,7 +52,18 @@ pub async fn run_query(
                 // Scripts must notice that Tanist has not accepted the request.
                 return Ok(ExitStatus::No);
             }
-            answer
+            match (&body, &answer) {
+                (RequestBody::BeginMaintenance { brokers, .. }, OperatorResponse::Maintenance(_)) => {
+                    style.print(&answer, out)?;
+                    return await_maintenance(&mut node, brokers, style, out).await;
+                }
+                (RequestBody::Change(ChangeCommand::Propose { .. }), OperatorResponse::Change(view))
+                    if view.plan.request.demotes_or_promotes() =>
+                {
+                    return follow_change(&mut node, view, style, out).await;
+                }
+                _ => answer,
+            }
         }
         Query::Alerts => match node.ask(&RequestBody::Status).await? {
             OperatorResponse::Status(view) => {

@@ -12,6 +12,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::demotion::DemotionEnd;
 use super::ids::{BrokerId, IdError, IncidentId, PartitionId, TopicId};
 use super::operator::restart_check::NamedPartitions;
 use super::operator::{Reason, TopicName};
@@ -87,6 +88,16 @@ pub enum ChangeRequest {
     /// Moves the replicas back that left a broker when it was drained.
     #[command(about = "Move the replicas back to a drained broker", display_order = 5)]
     Return { broker: BrokerId },
+    /// Moves the leadership away from brokers, and keeps it away. Copies no data.
+    #[command(skip)]
+    Demote {
+        brokers: BTreeSet<BrokerId>,
+        #[serde(default)]
+        end: DemotionEnd,
+    },
+    /// Gives demoted brokers their leadership back.
+    #[command(skip)]
+    Promote { brokers: BTreeSet<BrokerId> },
     /// Spreads the load evenly.
     #[command(skip)]
     Balance { what: BalanceGoal, bytes_max: Option<u64> },
@@ -104,6 +115,21 @@ pub enum ChangeRequest {
     /// Restores what a change has replaced.
     #[command(about = "Restore what a change has replaced", display_order = 8)]
     Undo { change: ChangeId },
+}
+
+impl ChangeRequest {
+    pub fn demotes_or_promotes(&self) -> bool {
+        matches!(self, Self::Demote { .. } | Self::Promote { .. })
+    }
+
+    /// Returns the promotion that undoes a demotion, and the other way round. `None` for other requests.
+    pub fn opposite(&self) -> Option<Self> {
+        match self {
+            Self::Demote { brokers, .. } => Some(Self::Promote { brokers: brokers.clone() }),
+            Self::Promote { brokers } => Some(Self::Demote { brokers: brokers.clone(), end: DemotionEnd::OnRequest }),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -410,6 +436,8 @@ pub enum ChangeWarning {
     DiskFills { broker: BrokerId, within_s: u64, fits_ms: Option<u64> },
     /// Tanist no longer replaces leaders that fail.
     EndsFailover,
+    /// A demoted broker continues to lead these partitions, because no other replica can.
+    KeepsLeading { partitions: NamedPartitions },
     /// The undo restores only the rest.
     ChangedSince(ChangedSince),
 }
@@ -436,6 +464,7 @@ impl ChangeWarning {
             | Self::HotPartitions { .. }
             | Self::MoreMoves { .. }
             | Self::SizesUnknown
+            | Self::KeepsLeading { .. }
             | Self::InternalTopic
             | Self::OldValueUnknown
             // People must be able to stop Tanist at once.
@@ -571,6 +600,13 @@ pub enum ChangeRefusal {
     },
     /// The broker was not drained by Tanist, so it is unknown which replicas to move back.
     NotDrained {
+        broker: BrokerId,
+    },
+    NotDemoted {
+        broker: BrokerId,
+    },
+    /// A broker in maintenance gets no leadership.
+    InMaintenance {
         broker: BrokerId,
     },
     /// The change added partitions or created a topic, which Tanist does not undo.

@@ -350,6 +350,7 @@ impl StatusView {
             settings: ChangedSettings::new(),
             paused: None,
             maintenance: Maintenances::new(),
+            demotions: BTreeMap::new(),
             policy: Digest::default(),
             nodes: Vec::new(),
             controller: None,

@@ -18,6 +18,7 @@ pub mod canonical_json;
 pub mod chain;
 pub mod change;
 pub mod checkup;
+pub mod demotion;
 pub mod finding;
 pub mod fixture;
 pub mod ids;

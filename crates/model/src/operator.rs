@@ -126,7 +126,8 @@ pub enum RequestBody {
         reason: Reason,
     },
     Resume,
-    /// Ignores brokers while somebody works on them. If one is in maintenance already, this replaces the end.
+    /// Demotes brokers and ignores them while somebody works on them. If one is in maintenance already, this replaces the
+    /// end.
     BeginMaintenance {
         brokers: BTreeSet<BrokerId>,
         #[serde(with = "Millis", rename = "lasts_ms")]

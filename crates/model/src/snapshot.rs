@@ -93,6 +93,9 @@ pub struct ActiveConstraints {
     /// Brokers that lost leadership through Tanist recently. They are the last choice as new leaders.
     pub deprioritized: BTreeMap<BrokerId, CoolDown>,
     pub maintenance: BTreeSet<BrokerId>,
+    /// Brokers that people have demoted. They are the last choice as new leaders too.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub demoted: BTreeSet<BrokerId>,
     /// The incident whose plan is running. Only one disruptive plan runs at a time.
     pub in_flight: Option<IncidentId>,
     /// Open incidents by broker. An incident stays open until the broker is healthy.

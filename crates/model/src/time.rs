@@ -60,7 +60,8 @@ pub fn truncate_to_ms(span: Duration) -> Duration {
     Duration::from_millis(millis(span))
 }
 
-pub(crate) fn millis(span: Duration) -> u64 {
+/// Returns a duration in whole milliseconds.
+pub fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 

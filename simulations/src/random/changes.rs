@@ -35,6 +35,9 @@ const APPROVAL_TIME: (Duration, Duration) = (Duration::from_millis(300), Duratio
 const INTERRUPTED_AFTER: (Duration, Duration) = (Duration::ZERO, Duration::from_secs(6));
 const INTERRUPTION: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(60));
 
+/// How long a broker is demoted. Many faults begin or end within this time.
+const DEMOTION: Duration = Duration::from_secs(45);
+
 const FAULT_PERMILLE: u64 = 600;
 const FOLLOW_UP_PERMILLE: u64 = 400;
 
@@ -118,6 +121,7 @@ fn draw_request(rng: &mut SimRng, plan: &RandomWorld, drained: &mut Option<Broke
             ChangeAction::Drain(broker)
         }
         4 | 5 => ChangeAction::Return(drained.take().unwrap_or(broker)),
+        6 if 2 < more => ChangeAction::Demote(broker, Some(DEMOTION)),
         6 => ChangeAction::Balance(BalanceGoal::Leaders),
         7 => ChangeAction::Balance(BalanceGoal::Replicas),
         8 => ChangeAction::Replicas(more.min(plan.brokers)),

@@ -86,6 +86,9 @@ pub enum ChangeAction {
     Partitions(u32),
     Drain(BrokerId),
     Return(BrokerId),
+    /// With a time, the demotion ends by itself.
+    Demote(BrokerId, Option<Duration>),
+    Promote(BrokerId),
     Balance(BalanceGoal),
     /// Changes `min.insync.replicas`.
     MinIsr(u16),
@@ -105,6 +108,9 @@ impl fmt::Display for ChangeAction {
             Self::Partitions(total) => write!(f, "partitions {total}"),
             Self::Drain(broker) => write!(f, "drain {broker}"),
             Self::Return(broker) => write!(f, "return {broker}"),
+            Self::Demote(broker, None) => write!(f, "demote {broker}"),
+            Self::Demote(broker, Some(lasts)) => write!(f, "demote {broker} for {}", Span(*lasts)),
+            Self::Promote(broker) => write!(f, "promote {broker}"),
             Self::Balance(BalanceGoal::Leaders) => f.write_str("balance leaders"),
             Self::Balance(BalanceGoal::Replicas) => f.write_str("balance replicas"),
             Self::MinIsr(least) => write!(f, "min-isr {least}"),

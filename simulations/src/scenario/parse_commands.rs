@@ -158,6 +158,11 @@ fn parse_change<'a>(at: usize, rest: &'a [&'a str]) -> Result<(ChangeAction, &'a
         ["partitions", total, rest @ ..] => (ChangeAction::Partitions(total.parse().map_err(|_| error(total))?), rest),
         ["drain", id, rest @ ..] => (ChangeAction::Drain(id.parse().map_err(|_| error(id))?), rest),
         ["return", id, rest @ ..] => (ChangeAction::Return(id.parse().map_err(|_| error(id))?), rest),
+        ["demote", id, "for", lasts, rest @ ..] => {
+            (ChangeAction::Demote(id.parse().map_err(|_| error(id))?, Some(parse_duration(at, lasts)?)), rest)
+        }
+        ["demote", id, rest @ ..] => (ChangeAction::Demote(id.parse().map_err(|_| error(id))?, None), rest),
+        ["promote", id, rest @ ..] => (ChangeAction::Promote(id.parse().map_err(|_| error(id))?), rest),
         ["balance", "leaders", rest @ ..] => (ChangeAction::Balance(BalanceGoal::Leaders), rest),
         ["balance", "replicas", rest @ ..] => (ChangeAction::Balance(BalanceGoal::Replicas), rest),
         ["min-isr", least, rest @ ..] => (ChangeAction::MinIsr(least.parse().map_err(|_| error(least))?), rest),

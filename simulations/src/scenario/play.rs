@@ -13,6 +13,7 @@ use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_core::control::event::PauseFile;
 use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{NodeId, PartitionId, RecordIndex, TopicId};
 use tanist_model::operator::{DigestPrefix, OperatorResponse, Reason, RequestBody, TopicName};
 use tanist_model::record::Record;
@@ -409,6 +410,11 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
         }
         ChangeAction::Drain(broker) => ChangeRequest::Drain { broker },
         ChangeAction::Return(broker) => ChangeRequest::Return { broker },
+        ChangeAction::Demote(broker, lasts) => {
+            let end = lasts.map_or(DemotionEnd::OnRequest, |lasts| DemotionEnd::After { lasts });
+            ChangeRequest::Demote { brokers: [broker].into(), end }
+        }
+        ChangeAction::Promote(broker) => ChangeRequest::Promote { brokers: [broker].into() },
         ChangeAction::Balance(what) => ChangeRequest::Balance { what, bytes_max: None },
         ChangeAction::MinIsr(least) => ChangeRequest::Setting {
             topic: topic()?,

@@ -404,9 +404,12 @@ impl World {
 
     fn unrestored_order(&self, scene: Scene<'_>) -> Option<Violation> {
         let truth = self.kafka.truth();
+        let demotions = self.leader().and_then(|leader| self.state_of(leader)).map(|state| &state.demotions);
         let wrong = self.initial_orders.iter().find_map(|(id, order)| {
             let replicas = truth.replicas(*id)?;
-            (!self.checks.has_wanted_replicas(*id, order, replicas) && !self.checks.waits_for_people(scene, *id))
+            // A failback leaves a demoted broker at the end.
+            let has_demoted = demotions.is_some_and(|all| replicas.iter().any(|broker| all.contains_key(broker)));
+            (!has_demoted && !self.checks.waits_for_people(scene, *id) && !self.checks.has_wanted_replicas(*id, order, replicas))
                 .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
         });
         wrong.and_then(|what| scene.violation("L5", what))

@@ -24,7 +24,7 @@ const fn tool(command: &'static str, tool: &'static str, argument: Argument) -> 
 }
 
 /// Longer commands come before their beginnings.
-const TOOL_COMMANDS: [ToolCommand; 26] = [
+const TOOL_COMMANDS: [ToolCommand; 28] = [
     tool("status", "status", Argument::None),
     tool("advise", "advise", Argument::None),
     tool("brokers", "brokers", Argument::None),
@@ -50,6 +50,8 @@ const TOOL_COMMANDS: [ToolCommand; 26] = [
     tool("change balance", "suggest_change", Argument::Whole("change")),
     tool("change drain", "suggest_change", Argument::Whole("change")),
     tool("change return", "suggest_change", Argument::Whole("change")),
+    tool("change demote", "suggest_change", Argument::Whole("change")),
+    tool("change promote", "suggest_change", Argument::Whole("change")),
     tool("change undo", "suggest_change", Argument::Whole("change")),
 ];
 

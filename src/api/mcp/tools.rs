@@ -33,7 +33,8 @@ const PROBLEMS: [&str; 6] = ["any", "offline", "under_min_isr", "at_min_isr", "u
 const SUGGESTIONS: &str = "One of these, with your names and values: `replicas orders 3`, `partitions clicks --to 24` (the new \
     total), `partitions clicks --by 6` (how many to add), `config orders retention.ms=7d`, `config --broker b2 \
     num.io.threads=16` (a setting of one broker), `config --all-brokers log.retention.ms=7d`, `drain b4` (moves everything \
-    away from a broker), `return b4`, `balance --leaders` (copies no data), `balance --replicas --max-bytes 50GB`, `create \
+    away from a broker), `return b4`, `demote b4` (moves only its leadership away), `promote b4`, \
+    `balance --leaders` (copies no data), `balance --replicas --max-bytes 50GB`, `create \
     payments --partitions 12 --profile critical` (or standard, scratch), `undo chg-31`. With --dry-run at the end, you only \
     get the plan. To end a suggestion of your own that \
     still waits, write withdraw and its ID.";
@@ -242,7 +243,7 @@ mod tests {
 
     #[test]
     fn examples_in_descriptions_are_valid() {
-        for (name, field, count) in [("risks", "if_fails", 2), ("why", "question", 6), ("suggest_change", "change", 12)]
+        for (name, field, count) in [("risks", "if_fails", 2), ("why", "question", 6), ("suggest_change", "change", 14)]
         {
             let tool = list().into_iter().find(|tool| tool.name == name).unwrap();
             let schema = Value::Object(tool.input_schema.as_ref().clone());

@@ -12,6 +12,7 @@ use super::site::{Page, Problem, Site};
 use super::topics;
 use crate::api::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeRequest};
+use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::event::EventFilter;
@@ -181,6 +182,11 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
     if !parts::may(visitor, &begin) {
         return html! { section.part id="service" {} };
     }
+    let brokers = [id].into();
+    let (request, label) = match status.demotions.contains_key(&id) {
+        true => (ChangeRequest::Promote { brokers }, "Plan the promotion"),
+        false => (ChangeRequest::Demote { brokers, end: DemotionEnd::OnRequest }, "Plan the demotion"),
+    };
     let hours = html! {
         select name="/begin_maintenance/lasts_ms" aria-label="How long" {
             @for hours in MAINTENANCE_HOURS { option value=(hours * 3_600_000) { (hours) " h" } }
@@ -190,9 +196,15 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
     html! {
         section.part id="service" {
             h2 { "Take " (id) " out of service" }
+            article.change.brief id="demotion" {
+                div { h3 { "Only as a leader" } " "
+                    p.soft { "Other brokers lead the partitions of a demoted broker. Kafka copies no data." }
+                }
+                (parts::button(visitor, &RequestBody::Change(ChangeCommand::Preview { request }), label, false))
+            }
             article.change.brief id="maintenance" {
                 div { h3 { "For a few hours" } " "
-                    p.soft { "Tanist raises no alerts about " (id) " and gives it no partitions to lead. This ends by itself." }
+                    p.soft { "Tanist demotes " (id) " and raises no alerts about it. This ends by itself." }
                 }
                 @if status.maintenance.contains_key(&id) {
                     (parts::button(visitor, &RequestBody::EndMaintenance { brokers: [id].into() }, "End maintenance", true))

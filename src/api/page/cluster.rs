@@ -192,6 +192,8 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
         "in maintenance".to_owned()
     } else if broker.is_unreachable() {
         "does not answer".to_owned()
+    } else if data.status.demotions.contains_key(&broker.id) {
+        "demoted".to_owned()
     } else {
         broker.state.to_string()
     };

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::decide::change::{change_effect, foreign_throttles, may_undo_itself, measure, plan_change};
+use crate::decide::change::{change_effect, foreign_throttles, may_undo_itself, measure};
 use crate::decide::policy::Mode;
-use tanist_model::change::{Change, ChangeId, ChangeRecord, ChangeRequest, ChangeStatus};
+use tanist_model::change::{Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{Person, RequestId};
 use tanist_model::plan::Risk;
 use tanist_model::record::Body;
@@ -43,7 +43,8 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     let Some(ended_at) = change.ended_at.filter(|_| change.status == ChangeStatus::Done) else { return };
     let (wait, ended_ago) = (policy.change.measure_after, now.since(ended_at));
     let is_due = change.effect.is_none() && wait <= ended_ago && ended_ago < wait.saturating_add(MEASURED_WITHIN);
-    if !is_due || !is_calm(round) {
+    // Other brokers are meant to be busier after a demotion.
+    if !is_due || change.plan.request.demotes_or_promotes() || !is_calm(round) {
         return;
     }
     let (readings, past) = (round.step.observations.tracker.readings(), state.past_changes());
@@ -60,21 +61,25 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     if is_worse
         && may_act
         && may_undo_itself(&change.plan)
-        && let Ok(plan) =
-            plan_change(&ChangeRequest::Undo { change: id }, readings, &past, &constraints.maintenance, policy)
+        && let Ok(plan) = round.step.plan_now(&ChangeRequest::Undo { change: id })
         && plan.risk <= Risk::Reversible
     {
-        let record = ChangeRecord::Requested {
-            plan: Arc::new(plan),
-            approvals_needed: 0,
-            expires_at: now,
-            by: Person::tanist(),
-            request: RequestId(id.0.0),
-            replaces: None,
-            by_assistant: false,
-        };
-        round.records.write(IncidentRef::New, Body::Change(record));
+        start_own_change(round, plan, RequestId(id.0.0));
     }
+}
+
+/// Records a change that Tanist itself requests, and that needs no approval.
+pub(super) fn start_own_change(round: &mut DecisionContext<'_, '_>, plan: Arc<ChangePlan>, request: RequestId) {
+    let record = ChangeRecord::Requested {
+        plan,
+        approvals_needed: 0,
+        expires_at: round.snapshot.taken_at,
+        by: Person::tanist(),
+        request,
+        replaces: None,
+        by_assistant: false,
+    };
+    round.records.write(IncidentRef::New, Body::Change(record));
 }
 
 /// Returns whether nothing but the change can be the reason for a difference.

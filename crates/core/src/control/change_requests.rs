@@ -12,6 +12,7 @@ use tanist_model::change::{
     Change, ChangeCommand, ChangeId, ChangePlan, ChangeRecord, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeStep,
     ChangeSummary, ChangeView, ChangeWait, ChangeWarning, ReplicaChange,
 };
+use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
 use tanist_model::operator::{NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::plan::Risk;
@@ -393,7 +394,14 @@ impl RequestContext<'_, '_> {
         if 0 < partitions && OPEN_PARTITIONS_MAX < partitions.saturating_add(change.plan.partition_count()) {
             return Some(refused(ChangeRefusal::TooManyOpenChanges));
         }
-        let record = ChangeRecord::Requested {
+        let record = self.requested(&change);
+        let answer = show(self.step, None, change);
+        self.record_and_answer(IncidentRef::New, record, answer)
+    }
+
+    /// Returns the record of a new change.
+    fn requested(&self, change: &Change) -> Body {
+        Body::Change(ChangeRecord::Requested {
             plan: Arc::clone(&change.plan),
             approvals_needed: change.approvals_needed,
             expires_at: self.step.log_time.plus(self.step.options.policy.act.approval_expires),
@@ -401,9 +409,13 @@ impl RequestContext<'_, '_> {
             request: self.request.id,
             replaces: change.replaces,
             by_assistant: change.by_assistant,
-        };
-        let answer = show(self.step, None, change);
-        self.record_and_answer(IncidentRef::New, Body::Change(record), answer)
+        })
+    }
+
+    /// Returns the record that demotes brokers for planned work. It needs the same approvals as `tanist demote`.
+    pub(super) fn demotion_for_work(&self, brokers: BTreeSet<BrokerId>) -> Result<Body, ChangeRefusal> {
+        let plan = self.step.plan_now(&ChangeRequest::Demote { brokers, end: DemotionEnd::AfterWork })?;
+        Ok(self.requested(&new_change(self.step, plan, &self.request.by, 0)))
     }
 
     /// Ends a change whose plan is out of date, and records the new plan for its request.

@@ -32,6 +32,7 @@ use super::lost_replicas::{LostReplicas, stop_late_removals};
 use super::operator_requests::{RequestContext, needs_committed_records};
 use super::planning::NewPlan;
 use super::probe_requests::ProbeRequests;
+use super::promotions::promote_due_brokers;
 use super::records::{IncidentRef, RecordWriter};
 use super::review::{PlanContext, request_review_once};
 use super::verification::reconciled_outcome;
@@ -367,6 +368,7 @@ impl Leader {
         stop_late_removals(&mut round);
         fail_back(&mut round, &found);
         run_changes(&mut round);
+        promote_due_brokers(&mut round);
         let request = self.lost_replicas.request(&round, &found);
         // The request comes from Tanist itself, so the answer goes to no client.
         self.requests.extend(request.map(|request| WaitingRequest { ticket: u64::MAX, request, plan: None }));

@@ -9,6 +9,7 @@
 //! | `notifications` | the alerts that this node sends to people |
 //! | `leader` | what only the Raft leader does |
 //! | `operator_requests` | approve, reject, undo, pause |
+//! | `promotions` | ends demotions |
 //! | `change_requests`, `changes`, `change_effects`, `lost_replicas` | changes: requests, next steps and effects |
 //! | `planning` | plans changes on another thread |
 //! | `failback` | returns leadership and closes the incident |
@@ -43,6 +44,7 @@ mod observations;
 mod operator_requests;
 pub mod planning;
 mod probe_requests;
+mod promotions;
 mod records;
 mod review;
 pub mod router;

@@ -105,7 +105,7 @@ impl<'b> RequestContext<'_, 'b> {
         })
     }
 
-    /// Begins the maintenance of brokers. Answers with all brokers that are then in maintenance.
+    /// Begins the maintenance of brokers and demotes them. Answers with all brokers that are then in maintenance.
     fn begin_maintenance(
         &mut self,
         brokers: &BTreeSet<BrokerId>,
@@ -125,7 +125,14 @@ impl<'b> RequestContext<'_, 'b> {
         let mut all = maintenance(self.step);
         all.extend(brokers.iter().map(|broker| (*broker, new.clone())));
         let body = Body::MaintenanceBegan { brokers: brokers.clone(), lasts, by, reason, request: self.request.id };
-        self.record_and_answer(IncidentRef::None, body, OperatorResponse::Maintenance(all))
+        self.records.write_for(self.ticket, IncidentRef::None, body, OperatorResponse::Maintenance(all));
+        // The maintenance also begins if the leaders cannot move. The status then shows that the brokers are not demoted.
+        if self.step.options.policy.mode != Mode::Observe
+            && let Ok(demotion) = self.demotion_for_work(brokers.clone())
+        {
+            self.records.write(IncidentRef::New, demotion);
+        }
+        None
     }
 
     fn end_maintenance(&mut self, brokers: &BTreeSet<BrokerId>) -> Option<OperatorResponse> {

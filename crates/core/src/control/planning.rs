@@ -4,15 +4,14 @@
 //! meanwhile. So it only collects what a plan depends on. The driver runs the [`PlanningJob`] on another thread, and the
 //! result comes back as an event.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::decide::change::{advise, plan_change, readings_after};
+use crate::decide::change::{PlannedWork, advise, plan_change, readings_after};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
 use tanist_model::change::advice::AdviceView;
 use tanist_model::change::{ChangeCommand, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
-use tanist_model::ids::BrokerId;
 use tanist_model::operator::{OperatorRequest, RequestBody};
 
 use super::context::StepContext;
@@ -29,7 +28,7 @@ pub struct PlanningJob {
     subject: PlanningSubject,
     readings: Readings,
     past: BTreeMap<ChangeId, Arc<ChangePlan>>,
-    maintenance: BTreeSet<BrokerId>,
+    work: PlannedWork,
     queued: Vec<Arc<ChangePlan>>,
     policy: Policy,
     replicas_min: u32,
@@ -63,18 +62,26 @@ impl PlanningJob {
     /// Makes the plan. This takes seconds in a large cluster.
     pub fn run(self) -> Event {
         let readings = readings_after(&self.queued, self.readings);
-        let (past, maintenance, policy) = (&self.past, &self.maintenance, &self.policy);
+        let (past, work, policy) = (&self.past, &self.work, &self.policy);
         let planned = match self.subject {
             PlanningSubject::Change(request) => {
-                Planned::Change(plan_change(&request, &readings, past, maintenance, policy).map(Arc::new))
+                Planned::Change(plan_change(&request, &readings, past, work, policy).map(Arc::new))
             }
-            PlanningSubject::Advice => Planned::Advice(advise(&readings, past, maintenance, policy, self.replicas_min)),
+            PlanningSubject::Advice => Planned::Advice(advise(&readings, past, work, policy, self.replicas_min)),
         };
         Event::Planned { ticket: self.ticket, request: Box::new(self.request), planned: Box::new(planned) }
     }
 }
 
 impl StepContext<'_> {
+    /// Makes a plan in the controller itself. This is only for requests that need no search.
+    pub(super) fn plan_now(&self, request: &ChangeRequest) -> NewPlan {
+        let (state, readings) = (self.state, self.observations.tracker.readings());
+        let readings = readings_after(&state.queued_plans(), readings.clone());
+        let work = state.planned_work(self.log_time);
+        plan_change(request, &readings, &state.past_changes(), &work, &self.options.policy).map(Arc::new)
+    }
+
     /// Orders a plan. The request comes back with it.
     pub(super) fn order_plan(&mut self, ticket: u64, request: &OperatorRequest, subject: PlanningSubject) {
         let job = PlanningJob {
@@ -83,7 +90,7 @@ impl StepContext<'_> {
             subject,
             readings: self.observations.tracker.readings().clone(),
             past: self.state.past_changes(),
-            maintenance: self.state.active_maintenance(self.log_time),
+            work: self.state.planned_work(self.log_time),
             queued: self.state.queued_plans(),
             policy: self.options.policy.clone(),
             replicas_min: self.options.replicas_min,

@@ -3,6 +3,7 @@
 //! It uses neither a clock nor settings: everything that a rule needs, such as an expiry, is in the record.
 
 mod changes;
+mod demotions;
 mod parts;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,6 +17,7 @@ use tanist_model::canonical_json::{CanonicalError, from_canonical_bytes, to_cano
 use tanist_model::chain::ChainHead;
 use tanist_model::chain::chunk::Assembler;
 use tanist_model::change::{Change, ChangeId};
+use tanist_model::demotion::{Demotions, ReplicaOrders};
 use tanist_model::finding::Finding;
 use tanist_model::ids::{BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex, RequestId};
 use tanist_model::maintenance::{Maintenance, Maintenances};
@@ -73,6 +75,12 @@ pub struct State {
     pub operator_pause: Option<OperatorPause>,
     /// Brokers in maintenance, also those whose maintenance has ended since the last record.
     pub maintenance: Maintenances,
+    /// The demoted brokers, until they are promoted.
+    #[serde(default)]
+    pub demotions: Demotions,
+    /// The replica orders that a promotion restores.
+    #[serde(default)]
+    pub orders_before_demotion: ReplicaOrders,
     /// The nodes with a pause file, according to their last reports.
     pub pause_files: BTreeMap<NodeId, PauseFile>,
     /// The open incidents.
@@ -213,6 +221,7 @@ impl State {
             cool_downs: self.cool_downs.clone(),
             deprioritized: self.deprioritized.clone(),
             maintenance: self.active_maintenance(now),
+            demoted: self.demotions.keys().copied().collect(),
             in_flight: self.intents.values().map(|intent| intent.incident).next(),
             incidents: incidents.collect(),
         }

@@ -51,6 +51,7 @@ pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         settings: state.settings.clone(),
         paused: pause_view(context),
         maintenance: maintenance(context),
+        demotions: state.demotions.clone(),
         policy: state.policy.unwrap_or(context.policy_digest),
         nodes: node_views(context),
         controller: snapshot.controller,

@@ -6,6 +6,7 @@
 mod advice;
 mod cluster;
 mod copy;
+mod demotion;
 mod effect;
 mod ownership;
 mod progress;
@@ -40,6 +41,7 @@ use tanist_model::change::{
     ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning, ReplicaChange,
     SettingChange,
 };
+use tanist_model::demotion::ReplicaOrders;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::plan::Risk;
@@ -55,18 +57,29 @@ const MOVED_PARTITIONS_MAX: usize = 20_000;
 /// This much may still be copied to a disk that is too full, if it has ten times as much free space.
 const SMALL_COPY_BYTES: u64 = 100_000_000;
 
+/// The brokers that people have taken out of service for a while.
+#[derive(Debug, Clone, Default)]
+pub struct PlannedWork {
+    /// They get no replicas unless the request names them.
+    pub maintenance: BTreeSet<BrokerId>,
+    /// They get no leadership unless the request names them.
+    pub demoted: BTreeSet<BrokerId>,
+    /// What a promotion restores.
+    pub orders_before_demotion: ReplicaOrders,
+}
+
 /// Plans a request, or returns why that is not possible.
 ///
 /// `past` are the changes that were carried out. Only `Return` and `Undo` need them, and to know which brokers are
-/// drained. Brokers in `maintenance` get no replicas unless the request names them.
+/// drained.
 pub fn plan_change(
     request: &ChangeRequest,
     readings: &Readings,
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
-    maintenance: &BTreeSet<BrokerId>,
+    work: &PlannedWork,
     policy: &Policy,
 ) -> Result<ChangePlan, ChangeRefusal> {
-    let planner = Planner { request, cluster: Cluster::new(readings, past)?.without(maintenance), past, policy };
+    let planner = Planner { request, cluster: Cluster::new(readings, past)?.during(work), past, policy };
     match request {
         ChangeRequest::Replicas { topic, count, internal } => planner.set_replication_factor(topic, *count, *internal),
         ChangeRequest::Partitions { topic, count } => planner.add_partitions(topic, *count),
@@ -75,6 +88,8 @@ pub fn plan_change(
         }
         ChangeRequest::Drain { broker } => planner.drain(*broker),
         ChangeRequest::Return { broker } => planner.return_replicas(*broker),
+        ChangeRequest::Demote { brokers, .. } => planner.demote(brokers),
+        ChangeRequest::Promote { brokers } => planner.promote(brokers),
         ChangeRequest::Balance { what, bytes_max } => planner.balance(*what, *bytes_max),
         ChangeRequest::Create { topic, partitions, profile } => planner.create_topic(topic, *partitions, *profile),
         ChangeRequest::Reassign { replicas } => planner.reassign(replicas),
@@ -163,7 +178,7 @@ fn setting_changes<'a>(steps: impl IntoIterator<Item = &'a ChangeStep>) -> impl 
 }
 
 /// Returns the new replicas and leaders of all partitions. A partition can be in two steps.
-fn moved_partitions(plan: &ChangePlan) -> impl Iterator<Item = &ReplicaChange> {
+pub fn moved_partitions(plan: &ChangePlan) -> impl Iterator<Item = &ReplicaChange> {
     plan.steps.iter().flat_map(|step| match step {
         ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions } => partitions.as_slice(),
         _ => &[],

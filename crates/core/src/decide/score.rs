@@ -294,11 +294,12 @@ fn broker_candidate(
     let rack = snapshot.topology.brokers.get(&broker).and_then(|registration| registration.rack.clone());
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
     let failed_rack = snapshot.topology.brokers.get(&failed_broker).and_then(|registration| registration.rack.clone());
-    // A broker that lost leadership recently is the last choice, but still eligible.
+    // A broker that is demoted or lost leadership recently is the last choice, but still eligible.
     let deprioritized =
         snapshot.constraints.deprioritized.get(&broker).is_some_and(|cool_down| snapshot.taken_at < cool_down.until);
     let configured = policy.score.promotion.get(&broker).copied().unwrap_or(PromotionRule::Neutral);
-    let rule = if deprioritized { PromotionRule::PreferNot } else { configured };
+    let is_last_choice = deprioritized || snapshot.constraints.demoted.contains(&broker);
+    let rule = if is_last_choice { PromotionRule::PreferNot } else { configured };
     BrokerCandidate {
         ineligible: ineligible_broker(broker, failed_broker, snapshot, policy),
         promotion: match rule {

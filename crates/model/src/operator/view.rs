@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::change::ChangeSummary;
+use crate::demotion::Demotions;
 use crate::finding::FindingKind;
 use crate::ids::{
     BrokerId, ClusterId, ControllerId, Digest, IdError, IncidentId, NodeId, Person, Rack, RecordIndex, Term, TopicId,
@@ -50,6 +51,9 @@ pub struct StatusView {
     pub paused: Option<PauseView>,
     /// The brokers in maintenance.
     pub maintenance: Maintenances,
+    /// The demoted brokers.
+    #[serde(default)]
+    pub demotions: Demotions,
     pub policy: Digest,
     pub nodes: Vec<NodeView>,
     pub controller: Option<ControllerId>,

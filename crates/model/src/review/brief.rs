@@ -59,6 +59,10 @@ pub enum RequestedChange {
     Drain,
     #[strum(to_string = "move replicas back to a broker")]
     Return,
+    #[strum(to_string = "move the leadership away from brokers")]
+    Demote,
+    #[strum(to_string = "move the leadership back to brokers")]
+    Promote,
     #[strum(to_string = "spread the load over the brokers")]
     Balance,
     #[strum(to_string = "create a topic")]

@@ -78,6 +78,7 @@ pub(super) fn change(view: &ChangeView, style: Style) -> String {
     text.push_str(&plan_text(&view.plan, view.summary.id, &names, style));
     match &view.effect {
         Some(effect) => text.push_str(&format!("\n{}", effect_table(&view.plan.preview, effect, style))),
+        None if view.plan.request.demotes_or_promotes() => {}
         None if view.summary.status == ChangeStatus::Done && view.plan.tanist_setting().is_none() => {
             let line = "Tanist measures the effect some minutes after the end, if nothing else happens meanwhile.";
             text.push_str(&format!("\n{}", wrap(line, style)));

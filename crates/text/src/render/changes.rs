@@ -14,6 +14,7 @@ use tanist_model::change::{
     ChangeWarning, ChangedSince, DiskForecast, ExcludedBrokers, PartitionCount, ReplicaChange, RetentionForecast,
     SettingChange, SettingOwner, TopicOwner, TopicToCreate,
 };
+use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::people::PersonSetting;
 use tanist_model::plan::Risk;
@@ -29,6 +30,7 @@ const NAMES_MAX: usize = 8;
 /// Returns the command that makes the request.
 pub fn request_command(request: &ChangeRequest) -> String {
     let internal = |internal: bool| if internal { " --internal" } else { "" };
+    let ids = |brokers: &BTreeSet<BrokerId>| brokers.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(" ");
     let words = match request {
         ChangeRequest::Replicas { topic, count, internal: is_internal } => {
             format!("replicas {} {count}{}", topic.text(), internal(*is_internal))
@@ -52,6 +54,11 @@ pub fn request_command(request: &ChangeRequest) -> String {
         }
         ChangeRequest::Drain { broker } => format!("drain {}", broker.0),
         ChangeRequest::Return { broker } => format!("return {}", broker.0),
+        ChangeRequest::Demote { brokers, end: DemotionEnd::After { lasts } } => {
+            format!("demote {} --until {}s", ids(brokers), lasts.as_secs())
+        }
+        ChangeRequest::Demote { brokers, .. } => format!("demote {}", ids(brokers)),
+        ChangeRequest::Promote { brokers } => format!("promote {}", ids(brokers)),
         ChangeRequest::Balance { what, bytes_max } => {
             let what = match what {
                 BalanceGoal::Leaders => "--leaders",
@@ -112,7 +119,7 @@ fn plan_lines(plan: &ChangePlan, id: Option<ChangeId>, names: &Topology) -> Vec<
             "Not possible: Kafka cannot remove partitions, and Tanist deletes no topics.".to_owned()
         }
         (_, Risk::DataLoss) => format!("`{command}` restores the setting, but not the records."),
-        _ => command,
+        (request, _) => request.opposite().as_ref().map_or(command, request_command),
     };
     lines.push(("undo", undo));
     lines.extend(plan.warnings.iter().map(|warning| ("warning", warning_text(warning, names))));
@@ -141,6 +148,9 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<String> {
             "{broker} can get new replicas again. Its old ones do not move back: they have changed since, or the disk of \
              {broker} has too little space. To move others there: tanist change balance --replicas"
         ));
+    }
+    if plan.request.demotes_or_promotes() && plan.steps.is_empty() {
+        lines.push("No leader has to move now.".to_owned());
     }
     let mut moved: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
     for step in &plan.steps {
@@ -361,6 +371,7 @@ fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
     Some(format!("{at_least}{}{min_isr}{}", parts.join(" "), leaders.unwrap_or_default()))
 }
 
+#[expect(clippy::too_many_lines, reason = "one text for each warning")]
 fn warning_text(warning: &ChangeWarning, names: &Topology) -> String {
     match warning {
         ChangeWarning::KeysMoveToOtherPartitions => {
@@ -368,6 +379,10 @@ fn warning_text(warning: &ChangeWarning, names: &Topology) -> String {
              read them in a different order."
                 .to_owned()
         }
+        ChangeWarning::KeepsLeading { partitions } => format!(
+            "The leadership of {} stays where it is: no other replica is in sync and may lead, or Kafka is moving them.",
+            named_partitions(partitions)
+        ),
         ChangeWarning::ConsumersMissRecords => {
             "Consumers with auto.offset.reset=latest, which is the default, miss the first records of the new partitions: \
              they notice them only after up to 5 minutes (metadata.max.age.ms). Before this change, restart them with \
@@ -599,6 +614,13 @@ fn reason(refusal: &ChangeRefusal) -> String {
         ChangeRefusal::NotDrained { broker } => format!(
             "Tanist has not drained {broker}, so it does not know which replicas to move back. To use the broker again: \
              tanist change balance --replicas"
+        ),
+        ChangeRefusal::NotDemoted { broker } => {
+            format!("{broker} is not demoted. To spread the leaders evenly: tanist change balance")
+        }
+        ChangeRefusal::InMaintenance { broker } => format!(
+            "{broker} is in maintenance, so it gets no leadership. To end that: tanist maintenance end --broker {}",
+            broker.0
         ),
         ChangeRefusal::CannotUndo { change } => format!(
             "{change} cannot be undone: it has created partitions. Kafka cannot remove partitions, and Tanist deletes no \

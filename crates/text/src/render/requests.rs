@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::formatting::{count_text, escape, full_sentence, quoted};
+use super::formatting::{count_text, duration_text, escape, full_sentence, join_and, quoted};
 use tanist_model::change::{BalanceGoal, ChangeRequest, PartitionCount, TopicProfile};
+use tanist_model::demotion::DemotionEnd;
 use tanist_model::people::PersonSetting;
 
 /// Returns the request as a full sentence.
@@ -52,6 +53,15 @@ fn sentence(request: &ChangeRequest) -> String {
         },
         ChangeRequest::Drain { broker } => format!("drain broker {}", broker.0),
         ChangeRequest::Return { broker } => format!("move the replicas back to broker {}", broker.0),
+        ChangeRequest::Demote { brokers, end } => {
+            let end = match end {
+                DemotionEnd::OnRequest => String::new(),
+                DemotionEnd::After { lasts } => format!(" for {}", duration_text(*lasts)),
+                DemotionEnd::AfterWork => " until the planned work is over".to_owned(),
+            };
+            format!("move the leadership away from {}{end}", join_and(brokers))
+        }
+        ChangeRequest::Promote { brokers } => format!("move the leadership back to {}", join_and(brokers)),
         ChangeRequest::Balance { what: BalanceGoal::Leaders, .. } => "balance the leaders".to_owned(),
         ChangeRequest::Balance { what: BalanceGoal::Replicas, bytes_max: None } => "balance the replicas".to_owned(),
         ChangeRequest::Balance { what: BalanceGoal::Replicas, bytes_max: Some(bytes) } => {

@@ -22,6 +22,7 @@ use tanist_model::tanist_setting::ChangedSettings;
 
 use super::alerts::alert_line;
 use super::change_status::open_change;
+use super::demotions::demotion_lines;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences, quoted, table, table_text,
     time_text, utc_minute_text, utc_text, wrap,
@@ -48,6 +49,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> String {
             ("Plans", plans.collect()),
             ("Changes", view.changes.iter().map(open_change).collect()),
             ("Planned work", maintenance_lines(&view.maintenance)),
+            ("Leadership", demotion_lines(view)),
             ("Problems of this node", view.problems.iter().map(|problem| escape(problem)).collect()),
             ("Disks", failed_log_dirs(view)),
             ("Settings", changed_settings(&view.settings).chain(other_policies(view)).collect()),

@@ -67,6 +67,20 @@ impl State {
     }
 
     pub(super) fn apply_change(&mut self, record: &Record, change: &ChangeRecord) {
+        let id = record.incident.map(ChangeId);
+        let is_done = |state: &Self| {
+            id.and_then(|id| state.changes.get(&id)).is_some_and(|change| change.status == ChangeStatus::Done)
+        };
+        let was_done = is_done(self);
+        self.update_changes(record, change);
+        if let Some(id) = id
+            && (matches!(change, ChangeRecord::Began { .. }) || !was_done && is_done(self))
+        {
+            self.update_demotions(id, record);
+        }
+    }
+
+    fn update_changes(&mut self, record: &Record, change: &ChangeRecord) {
         match change {
             ChangeRecord::Requested { plan, approvals_needed, expires_at, by, request, replaces, by_assistant } => {
                 let mut change =

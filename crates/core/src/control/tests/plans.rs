@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
-use super::fixtures::{FOLLOWER, GONE, auto, begin_maintenance, failing_over, in_mode, policy};
+use super::fixtures::{FOLLOWER, GONE, auto, begin_maintenance, failing_over, in_mode, pause, policy};
 use super::world::{TERM, VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile, ReadBackResult};
 use crate::decide::policy::{ActPolicy, Limits, Mode, PLAN_VALID_FOR, Policy};
+use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{BrokerId, Term};
+use tanist_model::operator::RequestBody;
 use tanist_model::plan::{Action, Candidate, CandidateResult, Ineligible};
 use tanist_model::record::{DecisionVerdict, FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
 use tanist_model::snapshot::CoolDown;
@@ -235,7 +237,13 @@ fn cool_downs_end_before_the_broker_leads_again() {
 fn broker_in_maintenance_gets_no_plan_and_no_leaders() {
     let maintained = |broker: BrokerId| {
         let mut world = auto();
-        world.request_and_commit(1, begin_maintenance(broker, 60));
+        // Without its demotion, the broker keeps its leadership.
+        world.request_and_commit(1, pause());
+        world.request_and_commit(2, begin_maintenance(broker, 60));
+        let change = *world.controller.state().changes.keys().next().unwrap();
+        let reject = ChangeCommand::Reject { change, reason: "no".parse().unwrap() };
+        world.request_and_commit(3, RequestBody::Change(reject));
+        world.request_and_commit(4, RequestBody::Resume);
         world.kill_and_commit();
         world
     };

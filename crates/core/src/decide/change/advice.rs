@@ -7,13 +7,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Cluster, Planner, count, factor, min_isr, plan_change};
+use super::{Cluster, PlannedWork, Planner, count, factor, min_isr, plan_change};
 use crate::decide::balance::{Balance, BrokenRule, Goal, GoalProgress, balance_leaders, balance_replicas};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
 use tanist_model::change::advice::{Advice, AdviceView, HotPartition, Problem, Remedy, UncheckedLoad};
 use tanist_model::change::{BalanceGoal, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::ids::{PartitionId, TopicId};
 use tanist_model::operator::TopicName;
 use tanist_model::topic_setting::{MIN_ISR, UNCLEAN_ELECTIONS};
 use tanist_model::topology::{BrokerState, Topic};
@@ -29,11 +29,11 @@ const REPLICAS_FOR_LOWER_MIN_ISR: u16 = 3;
 pub fn advise(
     readings: &Readings,
     past: &BTreeMap<ChangeId, Arc<ChangePlan>>,
-    maintenance: &BTreeSet<BrokerId>,
+    work: &PlannedWork,
     policy: &Policy,
     replicas_min: u32,
 ) -> Result<AdviceView, ChangeRefusal> {
-    let cluster = Cluster::new(readings, past)?.without(maintenance);
+    let cluster = Cluster::new(readings, past)?.during(work);
     let replicas_min = u16::try_from(replicas_min).unwrap_or(u16::MAX);
     let advisor = Advisor { cluster, past, policy, replicas_min };
     let (load, unchecked) = advisor.spread_load()?;
@@ -79,7 +79,7 @@ impl WeakTopic<'_> {
 
 impl<'a> Advisor<'a> {
     fn plan(&self, request: &ChangeRequest) -> Result<ChangePlan, ChangeRefusal> {
-        plan_change(request, self.cluster.readings, self.past, &self.cluster.excluded.maintenance, self.policy)
+        plan_change(request, self.cluster.readings, self.past, &self.cluster.work, self.policy)
     }
 
     fn spread_load(&self) -> Result<(Vec<Advice>, Option<UncheckedLoad>), ChangeRefusal> {
@@ -114,7 +114,7 @@ impl<'a> Advisor<'a> {
     ) -> Result<Option<Advice>, ChangeRefusal> {
         let Some(problem) = problem else { return Ok(None) };
         let request = ChangeRequest::Balance { what, bytes_max: None };
-        let cluster = Cluster::new(self.cluster.readings, self.past)?.without(&self.cluster.excluded.maintenance);
+        let cluster = Cluster::new(self.cluster.readings, self.past)?.during(&self.cluster.work);
         let plan = Planner { request: &request, cluster, past: self.past, policy: self.policy }.plan_moves(found);
         Ok(advice(problem, request, plan))
     }

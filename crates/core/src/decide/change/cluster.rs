@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::undo::drained_brokers;
-use super::{DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, SMALL_COPY_BYTES};
+use super::{DISK_PERCENT_MAX, MOVED_PARTITIONS_MAX, PlannedWork, SMALL_COPY_BYTES};
 use crate::decide::balance::{BalanceInput, BalanceLimits, BrokerCapacity, PlacedPartition};
 use crate::decide::policy::{Policy, PromotionRule};
 use crate::decide::readings::{BrokerLogDirs, Disks, Readings, Volume, per_replica};
@@ -18,6 +18,7 @@ pub(super) struct Cluster<'a> {
     pub(super) topology: &'a Topology,
     moving: BTreeSet<PartitionId>,
     pub(super) excluded: ExcludedBrokers,
+    pub(super) work: PlannedWork,
 }
 
 /// Returns whether a volume has so much space left that a small copy does no harm, however full it is.
@@ -33,13 +34,19 @@ impl<'a> Cluster<'a> {
     ) -> Result<Self, ChangeRefusal> {
         let topology = &readings.topology.as_ref().ok_or(ChangeRefusal::ClusterUnknown)?.topology;
         let excluded = ExcludedBrokers { drained: drained_brokers(past, topology), ..ExcludedBrokers::default() };
-        Ok(Self { readings, topology, moving: readings.moving_partitions(), excluded })
+        Ok(Self { readings, topology, moving: readings.moving_partitions(), excluded, work: PlannedWork::default() })
     }
 
-    /// Gives no new replicas to these brokers.
-    pub(super) fn without(mut self, maintenance: &BTreeSet<BrokerId>) -> Self {
-        self.excluded.maintenance.clone_from(maintenance);
+    /// Gives no new replicas to brokers in maintenance, and no leadership to demoted ones.
+    pub(super) fn during(mut self, work: &PlannedWork) -> Self {
+        self.excluded.maintenance.clone_from(&work.maintenance);
+        self.work.clone_from(work);
         self
+    }
+
+    /// Returns `false` if the broker is demoted, or if the settings exclude it.
+    pub(super) fn may_lead(&self, broker: BrokerId, policy: &Policy) -> bool {
+        policy.score.promotion.get(&broker) != Some(&PromotionRule::Never) && !self.work.demoted.contains(&broker)
     }
 
     pub(super) fn topic(&self, name: &TopicName) -> Result<(TopicId, &Topic), ChangeRefusal> {
@@ -117,7 +124,7 @@ impl<'a> Cluster<'a> {
         let replica_bytes = self.mean_replica_bytes();
         let broker = |id: &BrokerId| {
             let (rack, disk_bytes) = (self.rack(*id).cloned(), self.kafka_disk_bytes(*id, replica_bytes));
-            let may_lead = policy.score.promotion.get(id) != Some(&PromotionRule::Never);
+            let may_lead = self.may_lead(*id, policy);
             (*id, BrokerCapacity { rack, disk_bytes, usable: self.is_usable(*id), may_lead })
         };
         let sizes = per_replica(&self.readings.log_dirs, |dirs| dirs.replica_sizes());

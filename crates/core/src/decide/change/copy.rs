@@ -43,10 +43,7 @@ impl Planner<'_> {
         if changes.is_empty() {
             return Err(ChangeRefusal::NothingToChange);
         }
-        if MOVED_PARTITIONS_MAX < changes.len() {
-            let (partitions, limit) = (count(changes.len()), count(MOVED_PARTITIONS_MAX));
-            return Err(ChangeRefusal::PlanTooLarge { partitions, limit });
-        }
+        check_size(&changes)?;
         self.check_safety(&changes)?;
         let new_leaders: Vec<ReplicaChange> = changes.iter().filter(|change| has_new_leader(change)).cloned().collect();
         let warnings = self.warnings(&changes);
@@ -58,9 +55,7 @@ impl Planner<'_> {
         let mut preview =
             Costs::new(&self.cluster).of(batches.iter().map(Vec::as_slice), self.policy.change.throttle.0)?;
         (preview.racks, preview.leaders_percent) = (racks, leaders_percent);
-        let step_size = self.partitions_per_step();
-        let move_leaders = |partitions: &[ReplicaChange]| ChangeStep::MoveLeaders { partitions: partitions.to_vec() };
-        let mut steps: Vec<ChangeStep> = reordered.chunks(step_size).map(move_leaders).collect();
+        let mut steps: Vec<ChangeStep> = self.leader_steps(&reordered).collect();
         let throttle = preview.throttle_bytes_per_s;
         let active = self.cluster.active_brokers();
         // Without a throttle, this step is empty. It keeps a stopped change active until its copies are cancelled.
@@ -71,8 +66,13 @@ impl Planner<'_> {
         steps.extend(copy_steps(batches, throttle, &active));
         // If a broker with the old leader keeps its replica, Kafka leaves the leadership there.
         let late: Vec<ReplicaChange> = new_leaders.into_iter().filter(|change| change.moves_replicas()).collect();
-        steps.extend(late.chunks(step_size).map(move_leaders));
+        steps.extend(self.leader_steps(&late));
         Ok(ChangePlan { request: self.request.clone(), risk, steps, finally, preview, warnings })
+    }
+
+    /// Returns the steps that reorder these replicas and elect the first ones.
+    pub(super) fn leader_steps(&self, changes: &[ReplicaChange]) -> impl Iterator<Item = ChangeStep> {
+        changes.chunks(self.partitions_per_step()).map(|batch| ChangeStep::MoveLeaders { partitions: batch.to_vec() })
     }
 
     /// Refuses changes that would make a partition less safe.
@@ -213,6 +213,14 @@ impl Planner<'_> {
         batches.extend(removals.chunks(self.partitions_per_step()).map(<[ReplicaChange]>::to_vec));
         batches
     }
+}
+
+pub(super) fn check_size(changes: &[ReplicaChange]) -> Result<(), ChangeRefusal> {
+    if MOVED_PARTITIONS_MAX < changes.len() {
+        let (partitions, limit) = (count(changes.len()), count(MOVED_PARTITIONS_MAX));
+        return Err(ChangeRefusal::PlanTooLarge { partitions, limit });
+    }
+    Ok(())
 }
 
 fn has_new_leader(change: &ReplicaChange) -> bool {

@@ -14,7 +14,7 @@ use self::clusters::{Cluster, show, topic};
 use super::throttle::READ_WITHIN;
 use super::*;
 use crate::decide::balance::{Balance, ReplicaMove};
-use crate::decide::fixture::log_dir;
+use crate::decide::fixture::{log_dir, partition};
 use crate::decide::policy::PromotionRule;
 use tanist_model::change::{
     BalanceGoal, Change, ChangeStatus, PartitionCount, ReplicaChange, TopicOwner, TopicProfile,
@@ -237,7 +237,7 @@ fn brokers_in_maintenance_get_nothing_and_some_never_lead() {
     assert!(
         matches!(&refusal, ChangeRefusal::TooFewBrokers { excluded, .. } if excluded.maintenance == [BrokerId(4)].into())
     );
-    excluded.maintenance.clear();
+    excluded.work.maintenance.clear();
     assert!(excluded.plan(&replicas(4)).is_ok());
 
     excluded.policy.score.promotion.insert(BrokerId(2), PromotionRule::Never);
@@ -833,4 +833,30 @@ fn cancelled_copies_begin_again_and_foreign_moves_stay() {
     assert_eq!((partitions[0].partition.number, &partitions[0].from), (0, &vec![BrokerId(2), BrokerId(1)]));
     cluster.finish(&step);
     assert_eq!(next(&cluster, 2), NextStep::Done);
+}
+
+#[test]
+fn demotion_spreads_leaders_and_names_those_that_stay() {
+    let cluster = "broker b1\nbroker b2\nbroker b3\np0..p3 led b1 of 1,2,3 isr 1,2,3\np4 led b1 of 1,2,3 isr 1\n\
+        p5 led b3 of 1,2,3 isr 2,3\np6 led b2 of 2,1,3 isr 1,2,3\n";
+    let request = ChangeRequest::Demote { brokers: [BrokerId(1)].into(), end: Default::default() };
+    check(
+        cluster,
+        &request,
+        &expect![[r#"
+        reversible
+          move leaders p0 1,2,3->2,3,1 p1 1,2,3->3,2,1 p2 1,2,3->2,3,1 p3 1,2,3->3,2,1 p5 1,2,3->3,2,1
+          warning: KeepsLeading { partitions: {"t1": {4}} }
+    "#]],
+    );
+}
+
+#[test]
+fn promotion_needs_a_demoted_broker_that_is_in_sync() {
+    let mut cluster = Cluster::parse("broker b1\nbroker b2\np0 led b2 of 2,1 isr 2\n");
+    let (broker, request) = (BrokerId(1), ChangeRequest::Promote { brokers: [BrokerId(1)].into() });
+    assert_eq!(cluster.plan(&request), Err(ChangeRefusal::NotDemoted { broker }));
+    cluster.work.demoted.insert(broker);
+    cluster.work.orders_before_demotion.insert(partition(0), vec![broker, BrokerId(2)]);
+    assert!(matches!(cluster.plan(&request), Err(ChangeRefusal::Unhealthy { .. })));
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::copy::is_throttle;
-use super::{Planner, moved_partitions, setting_changes};
+use super::{Planner, moved_partitions, plan_change, setting_changes};
 use tanist_model::change::{
     Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeWarning, ChangedSince,
     ReplicaChange, SettingChange, SettingOwner,
@@ -41,6 +41,8 @@ pub fn drains<'a>(past: impl IntoIterator<Item = (ChangeId, &'a Arc<ChangePlan>)
             | ChangeRequest::Setting { .. }
             | ChangeRequest::BrokerSetting { .. }
             | ChangeRequest::TanistSetting { .. }
+            | ChangeRequest::Demote { .. }
+            | ChangeRequest::Promote { .. }
             | ChangeRequest::Balance { .. }
             | ChangeRequest::Create { .. }
             | ChangeRequest::Reassign { .. } => {}
@@ -80,6 +82,10 @@ impl Planner<'_> {
         let past = self.past.get(&change).ok_or(ChangeRefusal::UnknownChange { change })?;
         if !past.can_undo() {
             return Err(ChangeRefusal::CannotUndo { change });
+        }
+        // The old order of the replicas alone would not end a demotion.
+        if let Some(request) = past.request.opposite() {
+            return plan_change(&request, self.cluster.readings, self.past, &self.cluster.work, self.policy);
         }
         let mut since = ChangedSince::default();
         let settings = self.old_settings(past, &mut since);

@@ -52,6 +52,8 @@ pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
         }
         ChangeRequest::Drain { .. } => RequestedChange::Drain,
         ChangeRequest::Return { .. } => RequestedChange::Return,
+        ChangeRequest::Demote { .. } => RequestedChange::Demote,
+        ChangeRequest::Promote { .. } => RequestedChange::Promote,
         ChangeRequest::Balance { .. } => RequestedChange::Balance,
         ChangeRequest::Create { .. } => RequestedChange::Create,
         ChangeRequest::Reassign { .. } => RequestedChange::Reassign,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::super::{NextStep, advise, measure, next_step, plan_change};
+use super::super::{NextStep, PlannedWork, advise, measure, next_step, plan_change};
 use crate::decide::fixture::{log_dir, log_dirs_reading, parse, partition, topic as topic_id};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
@@ -20,7 +20,7 @@ use tanist_model::topology::{Partition, Topic, Topology};
 
 pub(super) struct Cluster {
     pub(super) readings: Readings,
-    pub(super) maintenance: BTreeSet<BrokerId>,
+    pub(super) work: PlannedWork,
     pub(super) policy: Policy,
     past: BTreeMap<ChangeId, Arc<ChangePlan>>,
 }
@@ -43,7 +43,8 @@ impl Cluster {
         let (own, fixture): (Vec<&str>, Vec<&str>) = text.lines().partition(is_own);
         let (snapshot, policy) = parse(&fixture.join("\n"));
         let (readings, maintenance) = (Readings::default(), snapshot.constraints.maintenance.clone());
-        let mut cluster = Self { readings, maintenance, policy, past: BTreeMap::new() };
+        let work = PlannedWork { maintenance, ..PlannedWork::default() };
+        let mut cluster = Self { readings, work, policy, past: BTreeMap::new() };
         cluster.set_topology((*snapshot.topology).clone());
         let words: Vec<Vec<&str>> = own.iter().map(|line| line.split_whitespace().collect()).collect();
         let numbers = |word: &str| -> Option<Vec<u64>> {
@@ -91,7 +92,7 @@ impl Cluster {
     }
 
     pub(super) fn plan(&self, request: &ChangeRequest) -> Result<ChangePlan, ChangeRefusal> {
-        plan_change(request, &self.readings, &self.past, &self.maintenance, &self.policy)
+        plan_change(request, &self.readings, &self.past, &self.work, &self.policy)
     }
 
     pub(super) fn measure(&self, plan: &ChangePlan) -> Measurement {
@@ -100,7 +101,7 @@ impl Cluster {
 
     /// Returns advice for topics that should have three replicas.
     pub(super) fn advise(&self) -> AdviceView {
-        advise(&self.readings, &self.past, &self.maintenance, &self.policy, 3).unwrap()
+        advise(&self.readings, &self.past, &self.work, &self.policy, 3).unwrap()
     }
 
     pub(super) fn replicas(&self) -> Vec<Vec<BrokerId>> {

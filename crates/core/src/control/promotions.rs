@@ -1,0 +1,63 @@
+//! Promotes brokers whose demotion is over, as a person would with `tanist promote`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::decide::detect::is_reachable;
+use crate::decide::partition_health::is_in_sync;
+use crate::decide::plan::is_stable;
+use crate::decide::policy::Mode;
+use tanist_model::change::{Change, ChangeRefusal, ChangeRequest, ChangeStatus};
+use tanist_model::ids::{BrokerId, RequestId};
+
+use super::change_effects::start_own_change;
+use super::decision::DecisionContext;
+
+/// How long Tanist waits after a promotion has failed or was rejected, before it requests the next one.
+const REPEAT_AFTER: Duration = Duration::from_mins(10);
+
+/// Starts the promotion of the brokers that are due. It needs no approval, because the end was a part of the demotion.
+pub(super) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
+    end_promotions_in_maintenance(round);
+    let (state, snapshot) = (round.step.state, round.snapshot);
+    let may_act = round.step.options.policy.mode != Mode::Observe && !snapshot.constraints.paused;
+    let brokers: BTreeSet<BrokerId> = state.demotions.keys().copied().filter(|id| is_due(round, *id)).collect();
+    if may_act
+        && !brokers.is_empty()
+        && state.queue().is_empty()
+        && let Ok(plan) = round.step.plan_now(&ChangeRequest::Promote { brokers })
+    {
+        start_own_change(round, plan, RequestId(state.head.index.0));
+    }
+}
+
+fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
+    let (state, snapshot, policy) = (round.step.state, round.snapshot, &round.step.options.policy);
+    let (now, constraints) = (snapshot.taken_at, &snapshot.constraints);
+    let is_over = state.demotions.get(&broker).and_then(|demotion| demotion.until).is_some_and(|until| until <= now);
+    let was_tried = |change: &Change| {
+        matches!(&change.plan.request, ChangeRequest::Promote { brokers } if brokers.contains(&broker))
+            && change.status != ChangeStatus::Done
+            && change.ended_at.is_none_or(|at| now.since(at) < REPEAT_AFTER)
+    };
+    is_over
+        && !constraints.maintenance.contains(&broker)
+        && is_reachable(broker, snapshot, policy)
+        // After a failure, the broker has to be healthy for as long as before a failback.
+        && (!constraints.incidents.contains_key(&broker) || is_stable(broker, snapshot, policy))
+        && snapshot.topology.is_active(broker)
+        && !state.changes.values().any(was_tried)
+        && is_in_sync(broker, &snapshot.topology)
+}
+
+/// Ends promotions of brokers whose maintenance has begun meanwhile. They would wait, and other changes behind them.
+fn end_promotions_in_maintenance(round: &mut DecisionContext<'_, '_>) {
+    for (id, change) in round.step.state.queue() {
+        if let ChangeRequest::Promote { brokers } = &change.plan.request
+            && let Some(broker) = brokers.intersection(&round.snapshot.constraints.maintenance).next()
+        {
+            let why = ChangeRefusal::InMaintenance { broker: *broker };
+            round.records.write_status(id, ChangeStatus::OutOfDate { why });
+        }
+    }
+}

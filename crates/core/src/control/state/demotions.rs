@@ -1,0 +1,94 @@
+//! How changes demote and promote brokers in the replicated state.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::decide::change::{PlannedWork, moved_partitions};
+use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
+use tanist_model::demotion::{Demotion, DemotionEnd, with_demoted_last};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::record::Record;
+use tanist_model::time::{LogTime, millis};
+use tanist_model::topology::has_same_brokers;
+
+use super::State;
+
+impl State {
+    /// Returns which brokers new plans have to spare.
+    pub(in crate::control) fn planned_work(&self, now: LogTime) -> PlannedWork {
+        // If the preferred leader has failed, only its failback may give it the partition again.
+        let awaits_failback = |id: &PartitionId, order: &[BrokerId]| {
+            self.original_orders.contains_key(id)
+                && !order.first().is_some_and(|first| self.demotions.contains_key(first))
+        };
+        let mut orders_before_demotion = self.orders_before_demotion.clone();
+        orders_before_demotion.retain(|id, order| !awaits_failback(id, order));
+        let demoted = self.demotions.keys().copied().collect();
+        PlannedWork { maintenance: self.active_maintenance(now), demoted, orders_before_demotion }
+    }
+
+    /// Notes that a change begins or is done. A broker is demoted from the first step on, and promoted after the last one.
+    pub(super) fn update_demotions(&mut self, id: ChangeId, record: &Record) {
+        let Some(change) = self.changes.get(&id) else { return };
+        let (plan, by, is_done) = (Arc::clone(&change.plan), change.by.clone(), change.status == ChangeStatus::Done);
+        match &plan.request {
+            ChangeRequest::Demote { brokers, end } => {
+                let lasts = match end {
+                    DemotionEnd::OnRequest => None,
+                    DemotionEnd::After { lasts } => Some(*lasts),
+                    DemotionEnd::AfterWork => Some(Duration::ZERO),
+                };
+                let until_wall_ms = lasts.map(|lasts| record.wall_ms.saturating_add(millis(lasts)));
+                let demotion = Demotion { by, until: lasts.map(|lasts| record.at.plus(lasts)), until_wall_ms };
+                for broker in brokers {
+                    if *end != DemotionEnd::AfterWork || !self.demotions.contains_key(broker) {
+                        self.demotions.insert(*broker, demotion.clone());
+                    }
+                }
+                self.remember_orders(&plan);
+            }
+            ChangeRequest::Promote { brokers } if is_done => self.end_demotions(brokers),
+            ChangeRequest::Promote { .. } => {}
+            // A promotion must not take back what somebody has requested since.
+            _ => {
+                for moved in moved_partitions(&plan) {
+                    self.orders_before_demotion.remove(&moved.partition);
+                }
+            }
+        }
+    }
+
+    /// Remembers the replica orders from before a demotion, and keeps failbacks from electing a demoted broker.
+    fn remember_orders(&mut self, plan: &ChangePlan) {
+        let is_demoted = |broker: &BrokerId| self.demotions.contains_key(broker);
+        let mut remember = |id: PartitionId, order: &[BrokerId]| {
+            if !self.orders_before_demotion.get(&id).is_some_and(|known| has_same_brokers(known, order)) {
+                self.orders_before_demotion.insert(id, order.to_vec());
+            }
+        };
+        for (id, original) in &mut self.original_orders {
+            if original.replicas.first().is_some_and(is_demoted) {
+                remember(*id, &original.replicas);
+                original.replicas = with_demoted_last(&original.replicas, is_demoted);
+            }
+        }
+        for moved in moved_partitions(plan) {
+            let before_failover = self.original_orders.get(&moved.partition);
+            remember(moved.partition, before_failover.map_or(&moved.from, |original| &original.replicas));
+        }
+    }
+
+    /// Forgets the demotions of these brokers. Later failbacks restore the replica orders from before.
+    fn end_demotions(&mut self, brokers: &BTreeSet<BrokerId>) {
+        self.demotions.retain(|broker, _| !brokers.contains(broker));
+        let is_demoted = |broker: &BrokerId| self.demotions.contains_key(broker);
+        for (id, original) in &mut self.original_orders {
+            let order = self.orders_before_demotion.get(id);
+            if let Some(order) = order.filter(|order| has_same_brokers(order, &original.replicas)) {
+                original.replicas = with_demoted_last(order, is_demoted);
+            }
+        }
+        self.orders_before_demotion.retain(|_, order| order.iter().any(is_demoted));
+    }
+}
