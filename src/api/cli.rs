@@ -13,6 +13,7 @@ use super::change_arguments::{ChangeArguments, size};
 use super::client::ApiAddress;
 use super::demotion::{DemoteArguments, PromoteArguments};
 use super::people::{PersonName, role_request, token_request};
+use super::restart::{RestartArguments, RestartCall};
 use super::simulate::{DemoArguments, SimulateArguments, Simulation};
 use super::since::Since;
 use super::tls::TlsFiles;
@@ -128,6 +129,13 @@ enum CommandArguments {
         #[arg(long)]
         accept_interruption: bool,
     },
+    /// Restart brokers and controllers one after the other, with a command of yours
+    ///
+    /// For example: tanist restart --all --command 'ssh kafka-{broker} sudo systemctl restart kafka'
+    ///
+    /// Tanist moves the leaders away first, and goes on only when all replicas are in sync. It stops at the first surprise.
+    /// The command runs here, with your rights. The nodes never see it.
+    Restart(RestartArguments),
     /// Approve a plan or a change, so that it can run
     Approve {
         /// Its ID, for example 50a4345521fd or chg-31
@@ -584,6 +592,8 @@ pub enum Query {
     Watch(Listing),
     /// Ask whether a broker may be restarted, and wait up to `wait` for a yes.
     RestartCheck { check: RestartCheck, wait: Duration },
+    /// Run the commands of a rolling restart. Only the command line does this.
+    Restart(RestartCall),
     /// Print the new replicas of the change or preview that this command shows, for `kafka-reassign-partitions`.
     Reassignment(ChangeCommand),
     /// Answer a sentence.
@@ -706,6 +716,7 @@ impl Arguments {
                 let interruption = if accept_interruption { Interruption::Accepted } else { Interruption::Forbidden };
                 Query::RestartCheck { check: RestartCheck { broker, interruption }, wait }
             }
+            CommandArguments::Restart(arguments) => arguments.into_query(),
             CommandArguments::Why { question, details } => {
                 let mut question: WhyQuestion = question.join(" ").parse()?;
                 question.detail = if details { Detail::Full } else { question.detail };
@@ -874,6 +885,19 @@ mod tests {
     }
 
     #[test]
+    fn chat_and_assistants_cannot_run_a_restart_command() {
+        for line in [
+            "restart --all --command {broker}",
+            "restart b1 k101 --command {broker}",
+            "restart resume --command {broker}",
+        ] {
+            assert!(matches!(asks(line), Query::Restart(_)), "{line}");
+            assert!(read_request(&format!("tanist {line}")).is_err(), "{line}");
+        }
+        assert_eq!(request("restart status --config n.toml"), RequestBody::RestartStatus);
+    }
+
+    #[test]
     fn words_of_a_sentence_need_no_quotes() {
         assert_eq!(asks("ask can I restart b2?"), Query::Ask("can I restart b2?".parse().unwrap()));
         assert!(meant("ask").is_err());
@@ -947,6 +971,11 @@ mod tests {
             "maintenance end",
             "partitions --topic a/b",
             "partitions --offline --lagging",
+            "restart --all",
+            "restart --command {broker}",
+            "restart b1 --all --command {broker}",
+            "restart --all --command reboot",
+            "restart resume",
             "restart-check",
             "restart-check b2 --wait 10",
             "risks --if-fails rack:",

@@ -7,6 +7,7 @@ use tanist_model::operator::chat::{Meaning, ModelTurn};
 use tanist_model::operator::event::PastState;
 use tanist_model::operator::view::Quorum;
 use tanist_model::operator::{AnswerFound, OperatorResponse, RequestRefusal};
+use tanist_model::restart::RestartStatus;
 
 use super::client::AskError;
 
@@ -76,6 +77,7 @@ impl ExitStatus {
                 _ => Self::Yes,
             },
             OperatorResponse::RestartCheck(view) if view.may_restart => Self::Yes,
+            OperatorResponse::Restart(view) if !matches!(view.restart.status, RestartStatus::Stopped(_)) => Self::Yes,
             OperatorResponse::Checkup(view) if !view.checkup.lacks_rights() => Self::Yes,
             OperatorResponse::AlertsTested(results) if results.iter().all(|result| result.problem.is_none()) => {
                 Self::Yes
@@ -92,6 +94,7 @@ impl ExitStatus {
             OperatorResponse::PastPartition(view) if matches!(view.state, PastState::Known { .. }) => Self::Yes,
             OperatorResponse::Said(_)
             | OperatorResponse::RestartCheck(_)
+            | OperatorResponse::Restart(_)
             | OperatorResponse::Checkup(_)
             | OperatorResponse::AlertsTested(_)
             | OperatorResponse::Verified(_)
@@ -112,6 +115,7 @@ impl ExitStatus {
         match refusal {
             RequestRefusal::MissingRole { .. }
             | RequestRefusal::Change(_)
+            | RequestRefusal::Restart(_)
             | RequestRefusal::Expired { .. }
             | RequestRefusal::NotSuggested { .. }
             | RequestRefusal::ObserveOnly

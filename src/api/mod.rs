@@ -17,6 +17,7 @@ pub mod page;
 pub mod people;
 pub mod query;
 mod rest;
+mod restart;
 pub mod routes;
 pub mod simulate;
 mod since;

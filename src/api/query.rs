@@ -81,6 +81,7 @@ pub async fn run_query(
         Query::Mcp => return mcp::serve(node).await,
         Query::Watch(listing) => return watch(&mut node, &listing, style, out).await,
         Query::RestartCheck { check, wait } => restart_check(&mut node, check, wait, style, out).await?,
+        Query::Restart(call) => return call.run(&mut node, style, out).await,
         Query::Reassignment(command) => match node.ask(&RequestBody::Change(command)).await? {
             OperatorResponse::Change(view) if view.plan.partition_count() == 0 => {
                 let message = "this change moves no partitions, so kafka-reassign-partitions cannot make it".to_owned();
@@ -191,6 +192,13 @@ fn may_change(answer: &Result<OperatorResponse, AskError>) -> bool {
             let unknown = |reason: &RestartObjection| matches!(reason, RestartObjection::UnknownBroker { .. });
             !view.may_restart && !view.reasons.iter().any(unknown)
         }
+        other => is_unavailable(other),
+    }
+}
+
+/// Returns whether Tanist cannot answer at the moment, for example because a node restarts.
+pub(super) fn is_unavailable(answer: &Result<OperatorResponse, AskError>) -> bool {
+    match answer {
         Ok(answer) => matches!(ExitStatus::of_answer(answer), ExitStatus::Unreachable | ExitStatus::NoQuorum),
         Err(error) => matches!(error, AskError::Unreachable { .. } | AskError::Unanswered { .. }),
     }

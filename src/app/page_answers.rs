@@ -92,7 +92,7 @@ fn reuse_for(body: &RequestBody) -> Option<Duration> {
         | RequestBody::Interpret { .. }
         | RequestBody::Converse { .. } => None,
         // A second ago, another broker may have worked.
-        RequestBody::RestartCheck(_) => None,
+        RequestBody::RestartCheck(_) | RequestBody::RestartStatus => None,
         _ => match body.rule() {
             // Its answers can be large, and it is fast.
             RequestRule { answered_by: AnsweredBy::AuditLog, .. } => None,

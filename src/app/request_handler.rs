@@ -96,7 +96,7 @@ impl RequestHandler {
                 Err(answer) => *answer,
             },
             RequestBody::Status => self.status(&request).await.map_or_else(|answer| *answer, OperatorResponse::Status),
-            RequestBody::RestartCheck(_) => self.ask_controller(request).await,
+            RequestBody::RestartCheck(_) | RequestBody::RestartStatus => self.ask_controller(request).await,
             body if body.rule().answered_by == AnsweredBy::LeadersMonitor => self.ask_leaders_monitor(request).await,
             RequestBody::Checkup => self.checkup().await,
             RequestBody::TestAlerts { level } => {
@@ -279,7 +279,7 @@ impl RequestHandler {
             return self.answer_about_groups(query.clone()).await;
         }
         let asked_at = self.clock.now();
-        if let RequestBody::RestartCheck(_) = &request.body {
+        if let RequestBody::RestartCheck(_) | RequestBody::RestartStatus = &request.body {
             self.await_metadata(asked_at).await;
         }
         let status = match self.controller_status(request).await {

@@ -16,6 +16,7 @@ mod limits;
 mod racks;
 mod replicas;
 mod restarts;
+mod rolling;
 mod testbed;
 
 use std::future::Future;
@@ -47,6 +48,7 @@ const FULL: Cases = cases! {
     "stop" => faults::frozen_leader_is_replaced_until_it_returns,
     "client-cut" => faults::broker_without_clients_is_replaced,
     "terminate" => restarts::controlled_shutdown_is_left_to_kafka,
+    "demote" => rolling::demoted_broker_leads_nothing_until_it_is_promoted,
     "next-restart" => restarts::next_restart_waits_until_the_last_broker_is_in_sync,
     "reborn" => restarts::restarted_broker_keeps_its_replicas,
     "one-view" => limits::failure_seen_by_one_node_is_ignored,
@@ -156,7 +158,7 @@ async fn trio_handles_failures_without_losing_records() {
 /// Returns whether a case runs: those named in `TANIST_CASES`, otherwise the quick ones, or all with the feature `soak`.
 #[expect(clippy::disallowed_methods, reason = "only selects cases by hand")]
 fn wanted(name: &str) -> bool {
-    const QUICK: [&str; 4] = ["kill", "terminate", "many", "two-dead"];
+    const QUICK: [&str; 5] = ["kill", "terminate", "demote", "many", "two-dead"];
     match std::env::var("TANIST_CASES") {
         Ok(names) => names.split(',').any(|selected| selected == name),
         Err(_) => cfg!(feature = "soak") || QUICK.contains(&name),

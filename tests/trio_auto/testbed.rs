@@ -8,7 +8,7 @@ use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
 use tanist::config;
 use tanist_core::decide::evaluate::{ReplayResult, replay};
-use tanist_lab::client::{LoadOptions, Probe, SteadyLoad, final_read};
+use tanist_lab::client::{LoadOptions, LoadReport, Probe, SteadyLoad, final_read};
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, FaultKind, Listener, TopicPlan};
 use tanist_model::ids::{IncidentId, NodeId};
@@ -134,7 +134,7 @@ impl Testbed {
     }
 
     /// Stops the load and checks that all acknowledged records can be read.
-    pub(crate) async fn nothing_is_lost(&self, name: &str, steady: SteadyLoad) {
+    pub(crate) async fn nothing_is_lost(&self, name: &str, steady: SteadyLoad) -> LoadReport {
         let report = tokio::task::spawn_blocking(|| steady.stop()).await.unwrap().unwrap();
         println!(
             "{name}: {} sent, {} acknowledged, {} failed, longest produce gap {:?}, consume gap {:?}",
@@ -153,6 +153,7 @@ impl Testbed {
             read.replica_report.join("\n")
         );
         self.cluster.delete_topic(name).await.unwrap();
+        report
     }
 
     /// Ends a case. Checks that no record was lost, and that all nodes have the same valid audit log.

@@ -15,6 +15,7 @@ use crate::maintenance::Maintenances;
 use crate::notification::{AlertLevel, Notification};
 use crate::observation::{ClientTraffic, MetadataLagState, QuorumReading, Reachability};
 use crate::operator::impact::{BrokerTrouble, PartitionsAtRisk};
+use crate::operator::restart_check::Interruption;
 use crate::operator::view::{AuditHead, BrokerView, Mode, ObservationView, Quorum, StatusView};
 use crate::per_replica::PerReplica;
 use crate::plan::{
@@ -25,6 +26,7 @@ use crate::record::{
     Body, Decision, DecisionVerdict, FailoverStage, Inaction, Outcome, OutcomeStatus, Record, Resolution, StepOutcome,
     StepRefusal, StepStatus, TimelineEntry,
 };
+use crate::restart::{Restart, RestartOptions, RestartPhase, RestartStatus};
 use crate::review::{ProceedReason, ReviewOutcome};
 use crate::ruling::{Objection, Ruling};
 use crate::snapshot::{ActiveConstraints, Snapshot};
@@ -351,6 +353,7 @@ impl StatusView {
             paused: None,
             maintenance: Maintenances::new(),
             demotions: BTreeMap::new(),
+            restart: None,
             policy: Digest::default(),
             nodes: Vec::new(),
             controller: None,
@@ -363,6 +366,28 @@ impl StatusView {
             missing: BTreeSet::new(),
             unavailable_probes: BTreeSet::new(),
             problems: Vec::new(),
+        }
+    }
+}
+
+impl Restart {
+    /// Returns a restart that has just begun, of processes such as `b1 b2 k101`.
+    pub fn sample(processes: &str) -> Self {
+        let processes = processes.split(' ').filter_map(|name| Some((name.parse().ok()?, RestartPhase::Waiting)));
+        Self {
+            by: Person("ada".to_owned()),
+            call: RequestId(1),
+            options: RestartOptions {
+                at_once_max: 1,
+                timeout: Duration::from_mins(30),
+                interruption: Interruption::Forbidden,
+            },
+            status: RestartStatus::Running,
+            processes: processes.collect(),
+            last_record: RecordIndex(1),
+            last_record_at: LogTime(0),
+            began_wall_ms: 0,
+            last_record_wall_ms: 0,
         }
     }
 }

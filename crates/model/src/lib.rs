@@ -35,6 +35,7 @@ pub mod per_replica;
 pub mod places;
 pub mod plan;
 pub mod record;
+pub mod restart;
 pub mod review;
 pub mod ruling;
 pub mod sent_alert;

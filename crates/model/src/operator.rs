@@ -33,6 +33,7 @@ use super::notification::AlertLevel;
 use super::people::PeopleView;
 use super::plan::PlanDigest;
 use super::record::Record;
+use super::restart::{RestartCommand, RestartRefusal, RestartView};
 use super::time::Millis;
 use capacity::{CapacityView, Traffic};
 use chat::{ChatMessage, Focus, Interpretation, ModelTurn, Sentence};
@@ -69,6 +70,10 @@ pub enum RequestBody {
     Brokers,
     Partitions(PartitionQuery),
     RestartCheck(RestartCheck),
+    /// Returns how far the newest rolling restart is, and what comes next.
+    RestartStatus,
+    /// Records the progress of a rolling restart. The nodes restart nothing: the sender does.
+    Restart(RestartCommand),
     PlanList,
     PlanShow {
         digest: DigestPrefix,
@@ -211,6 +216,7 @@ pub enum OperatorResponse {
     Brokers(BrokersView),
     Partitions(PartitionsView),
     RestartCheck(RestartCheckView),
+    Restart(Box<RestartView>),
     Plans(Vec<PlanView>),
     Plan(Box<PlanView>),
     Records(Vec<AuditEntry>),
@@ -375,6 +381,7 @@ pub enum RequestRefusal {
     Held(Vec<super::ruling::Objection>),
     /// The requested change is not possible or not allowed.
     Change(ChangeRefusal),
+    Restart(RestartRefusal),
     /// It is not possible to make the requested plan.
     NoPlan(super::record::NoPlan),
     /// The mode is `observe`, so Tanist sends no changes.
@@ -470,6 +477,7 @@ impl RequestBody {
             | Self::Partitions(_)
             | Self::Groups(_)
             | Self::RestartCheck(_)
+            | Self::RestartStatus
             | Self::Risks
             | Self::Forecast { .. }
             | Self::Capacity(_) => (AnsweredBy::LeadersMonitor, UserRole::Reader),
@@ -486,6 +494,7 @@ impl RequestBody {
             Self::Undo { .. }
             | Self::Pause { .. }
             | Self::Resume
+            | Self::Restart(_)
             | Self::BeginMaintenance { .. }
             | Self::EndMaintenance { .. } => (AnsweredBy::LeadersController, UserRole::Operator),
             Self::Approve { .. } | Self::Reject { .. } => (AnsweredBy::LeadersController, UserRole::Approver),

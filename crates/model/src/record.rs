@@ -15,6 +15,7 @@ use super::finding::{Finding, FindingKind};
 use super::ids::{BrokerId, ClusterId, Digest, IncidentId, NodeId, Person, RequestId, Term};
 use super::notification::Notification;
 use super::plan::PlanDigest;
+use super::restart::RestartEvent;
 use super::review::Review;
 use super::time::{LogTime, Millis};
 pub use decision::{Decision, DecisionVerdict, Inaction, NoPlan};
@@ -153,6 +154,12 @@ pub enum Body {
         resolution: Resolution,
     },
     Change(ChangeRecord),
+    /// The progress of a rolling restart. `request` is missing if Tanist itself has noticed something.
+    Restart {
+        event: RestartEvent,
+        by: Person,
+        request: Option<RequestId>,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -227,6 +234,7 @@ impl Body {
             Self::AuditLogRebuilt { .. } => "audit log rebuilt",
             Self::IncidentClosed { .. } => "closed",
             Self::Change(_) => "change",
+            Self::Restart { .. } => "restart",
         }
     }
 }

@@ -18,7 +18,7 @@ use tanist_model::record::{
 };
 use tanist_model::time::Timestamp;
 use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
-use tanist_text::render::{Style, answer, change_line, change_record, no_review, sentences};
+use tanist_text::render::{Style, answer, change_line, change_record, no_review, restart_record, sentences};
 
 /// Longer values, such as lists of replicas, are left out.
 const SETTING_CHARS_MAX: usize = 40;
@@ -85,6 +85,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         Body::IncidentClosed { resolution } => ("closed", format!("{incident}{}", sentences::resolution(*resolution))),
         Body::Change(ChangeRecord::Began { .. }) => return None,
         Body::Change(change) => ("change", format!("{incident}{}", change_record(change))),
+        Body::Restart { event, by, .. } => ("restart", restart_record(event, by)),
         Body::Initialized { .. }
         | Body::LeaderElected
         | Body::PolicyChanged { .. }

@@ -182,7 +182,7 @@ fn summary(context: &StepContext<'_>, id: Option<ChangeId>, change: &Change) -> 
 }
 
 /// Returns why Tanist sends nothing to Kafka for any change.
-fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
+pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
     if context.options.policy.mode == Mode::Observe {
         return Some(ChangeWait::ObserveOnly);
     }

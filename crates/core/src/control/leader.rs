@@ -34,6 +34,7 @@ use super::planning::NewPlan;
 use super::probe_requests::ProbeRequests;
 use super::promotions::promote_due_brokers;
 use super::records::{IncidentRef, RecordWriter};
+use super::restart::watch_restart;
 use super::review::{PlanContext, request_review_once};
 use super::verification::reconciled_outcome;
 
@@ -369,6 +370,7 @@ impl Leader {
         fail_back(&mut round, &found);
         run_changes(&mut round);
         promote_due_brokers(&mut round);
+        watch_restart(&mut round);
         let request = self.lost_replicas.request(&round, &found);
         // The request comes from Tanist itself, so the answer goes to no client.
         self.requests.extend(request.map(|request| WaitingRequest { ticket: u64::MAX, request, plan: None }));

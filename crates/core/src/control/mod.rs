@@ -8,6 +8,7 @@
 //! | `status` | answers to `status` and `plan list` |
 //! | `notifications` | the alerts that this node sends to people |
 //! | `leader` | what only the Raft leader does |
+//! | `restart` | the progress of a rolling restart |
 //! | `operator_requests` | approve, reject, undo, pause |
 //! | `promotions` | ends demotions |
 //! | `change_requests`, `changes`, `change_effects`, `lost_replicas` | changes: requests, next steps and effects |
@@ -46,6 +47,7 @@ pub mod planning;
 mod probe_requests;
 mod promotions;
 mod records;
+mod restart;
 mod review;
 pub mod router;
 pub mod state;

@@ -44,7 +44,10 @@ pub(super) struct RequestContext<'a, 'b> {
 ///
 /// Otherwise, one of two approvals could be lost.
 pub(super) fn needs_committed_records(body: &RequestBody) -> bool {
-    matches!(body, RequestBody::Approve { .. } | RequestBody::Undo { .. } | RequestBody::Change(_))
+    matches!(
+        body,
+        RequestBody::Approve { .. } | RequestBody::Undo { .. } | RequestBody::Change(_) | RequestBody::Restart(_)
+    )
 }
 
 fn refused(why: RequestRefusal) -> Option<OperatorResponse> {
@@ -70,6 +73,7 @@ impl<'b> RequestContext<'_, 'b> {
             }
             RequestBody::EndMaintenance { brokers } => self.end_maintenance(brokers),
             RequestBody::Change(command) => self.carry_out_change(command),
+            RequestBody::Restart(command) => self.carry_out_restart(command),
             // These change nothing, and other parts of Tanist answer them.
             other => {
                 let answered_by = other.rule().answered_by;

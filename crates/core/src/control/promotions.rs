@@ -42,6 +42,7 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
     };
     is_over
         && !constraints.maintenance.contains(&broker)
+        && !state.restart.as_ref().is_some_and(|restart| restart.works_on(broker))
         && is_reachable(broker, snapshot, policy)
         // After a failure, the broker has to be healthy for as long as before a failback.
         && (!constraints.incidents.contains_key(&broker) || is_stable(broker, snapshot, policy))

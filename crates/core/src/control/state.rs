@@ -5,6 +5,7 @@
 mod changes;
 mod demotions;
 mod parts;
+mod restart;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -28,6 +29,7 @@ use tanist_model::record::{
     Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, PauseFile, RECORD_VERSION, Record, Resolution,
     StepRefusal, StepStatus, Withdrawal,
 };
+use tanist_model::restart::Restart;
 use tanist_model::review::ReviewOutcome;
 use tanist_model::snapshot::{ActiveConstraints, CoolDown, OpenIncident};
 use tanist_model::tanist_setting::ChangedSettings;
@@ -81,6 +83,9 @@ pub struct State {
     /// The replica orders that a promotion restores.
     #[serde(default)]
     pub orders_before_demotion: ReplicaOrders,
+    /// The newest rolling restart.
+    #[serde(default)]
+    pub restart: Option<Restart>,
     /// The nodes with a pause file, according to their last reports.
     pub pause_files: BTreeMap<NodeId, PauseFile>,
     /// The open incidents.
@@ -351,6 +356,10 @@ impl State {
             Body::IncidentClosed { resolution } => self.close_incident(record.incident, *resolution),
             Body::InactionRepeated { why, .. } => self.hold_change(record.incident, Some(why)),
             Body::Change(change) => self.apply_change(record, change),
+            Body::Restart { event, by, request } => {
+                self.apply_restart(record, event, by);
+                request.iter().for_each(|request| self.remember_request(by, *request));
+            }
             Body::LeaderElected | Body::LeadershipTransferred { .. } | Body::IntentExtended { .. } => {}
         }
     }

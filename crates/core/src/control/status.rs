@@ -52,6 +52,7 @@ pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         paused: pause_view(context),
         maintenance: maintenance(context),
         demotions: state.demotions.clone(),
+        restart: state.restart.clone(),
         policy: state.policy.unwrap_or(context.policy_digest),
         nodes: node_views(context),
         controller: snapshot.controller,

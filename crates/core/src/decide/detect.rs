@@ -171,6 +171,13 @@ pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) ->
     votes::count_votes(broker, snapshot, policy).confirmed_unreachable()
 }
 
+/// Returns `true` if the broker's process has ended, as far as the nodes can tell: it is unreachable, and either refuses
+/// connections or was fenced.
+pub fn has_exited(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let votes = votes::count_votes(broker, snapshot, policy);
+    votes.confirmed_unreachable() && (votes.mostly_refused() || !snapshot.topology.is_active(broker))
+}
+
 /// Returns `true` if a majority sees the broker as healthy. The incident then ends, and a failback may begin.
 pub fn is_reachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     votes::count_votes(broker, snapshot, policy).is_reachable_for_majority()

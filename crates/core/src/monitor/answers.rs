@@ -58,6 +58,7 @@ impl Monitor {
             RequestBody::RestartCheck(check) => {
                 OperatorResponse::RestartCheck(self.restart_check(*check, status, (asked_at, now), log_end_age_max))
             }
+            RequestBody::RestartStatus => self.restart_status(status, (asked_at, now), log_end_age_max),
             RequestBody::Risks => {
                 self.risks(status, now, settings).map_or(NO_METADATA, |view| OperatorResponse::Risks(Box::new(view)))
             }

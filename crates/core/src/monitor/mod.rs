@@ -14,6 +14,7 @@ mod leader_logs;
 mod leadership;
 mod metadata_log;
 mod metrics;
+mod next_restart;
 pub mod pauses;
 mod reassignments;
 mod replication;

@@ -85,7 +85,7 @@ impl Monitor {
             reasons
                 .extend(status.brokers.iter().filter(lags).map(|other| RestartObjection::MayHang { broker: other.id }));
         }
-        reasons.extend(self.controller_objection(check));
+        reasons.extend(self.controller_objection(ControllerId(broker.0), check.interruption));
         let running = status.plans.iter().filter(|plan| plan.state == PlanState::InFlight);
         reasons.extend(running.map(|plan| RestartObjection::PlanRunning { plan: plan.digest }));
         // The changes behind the first one have not begun to copy.
@@ -118,13 +118,16 @@ impl Monitor {
         fresh
     }
 
-    /// Objects if the broker is also a controller, and too few of the other controllers follow the active one.
-    fn controller_objection(&self, check: RestartCheck) -> Option<RestartObjection> {
+    /// Objects if a controller has this ID, and too few of the others follow the active one. A broker that is also a
+    /// controller has the same ID in both roles.
+    pub(super) fn controller_objection(
+        &self,
+        own: ControllerId,
+        interruption: Interruption,
+    ) -> Option<RestartObjection> {
         let voters = &self.readings.voters;
-        // A node that is both has one ID.
-        let own = ControllerId(check.broker.0);
         voters.get(&own)?;
-        if voters.len() < 3 && check.interruption == Interruption::Accepted {
+        if voters.len() < 3 && interruption == Interruption::Accepted {
             return None;
         }
         let not_following: BTreeSet<ControllerId> =

@@ -20,6 +20,7 @@ use crate::observation::{MetadataLagState, ProbeError, ProbeKind, Reachability};
 use crate::operator::impact::{BrokerTrouble, Impact, PartitionsAtRisk};
 use crate::plan::{Origin, Plan, PlanDigest};
 use crate::record::{Inaction, OutcomeStatus};
+use crate::restart::Restart;
 use crate::review::Review;
 use crate::ruling::Ruling;
 use crate::snapshot::MissingData;
@@ -54,6 +55,9 @@ pub struct StatusView {
     /// The demoted brokers.
     #[serde(default)]
     pub demotions: Demotions,
+    /// The newest rolling restart, also if it has ended.
+    #[serde(default)]
+    pub restart: Option<Restart>,
     pub policy: Digest,
     pub nodes: Vec<NodeView>,
     pub controller: Option<ControllerId>,

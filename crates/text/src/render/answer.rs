@@ -24,6 +24,7 @@ use super::impact::impact_text;
 use super::incident::incidents;
 use super::plans::{plan, plans};
 use super::replication::{brokers, partitions};
+use super::restart::{restart, restart_refusal};
 use super::restart_check::restart_check;
 use super::review::no_review;
 use super::risks::{failure_forecast, risks};
@@ -39,6 +40,7 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
         OperatorResponse::Brokers(view) => brokers(view, style),
         OperatorResponse::Partitions(view) => partitions(view, style),
         OperatorResponse::RestartCheck(view) => restart_check(view, style),
+        OperatorResponse::Restart(view) => restart(view, style),
         OperatorResponse::Plans(views) => plans(views, style),
         OperatorResponse::Plan(view) => plan(view, style),
         OperatorResponse::Records(entries) => records(entries, style),
@@ -206,6 +208,7 @@ fn refusal_text(why: &RequestRefusal) -> String {
             format!("Tanist holds this plan back, because {objections}")
         }
         RequestRefusal::Change(why) => change_refusal(why),
+        RequestRefusal::Restart(why) => restart_refusal(why),
         RequestRefusal::NoPlan(why) => {
             format!("Tanist cannot make a plan: {}", sentences::inaction(&Inaction::NoPlan(why.clone()), &names))
         }

@@ -30,6 +30,9 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<String> {
                 utc_minute_text(ms)
             )
         }
+        Some(_) if view.restart.as_ref().is_some_and(|restart| restart.works_on(broker)) => {
+            "It gets its leadership back after its restart".to_owned()
+        }
         Some(_) if in_maintenance => "It gets its leadership back after the maintenance".to_owned(),
         Some(_) => "It gets its leadership back when it is healthy and in sync".to_owned(),
     };

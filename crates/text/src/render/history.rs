@@ -116,6 +116,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> String {
         Body::AuditLogRebuilt { node } => format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
         Body::IncidentClosed { resolution } => format!("incident closed: {}", sentences::resolution(*resolution)),
         Body::Change(change) => change_record(change),
+        Body::Restart { event, by, .. } => super::restart_record(event, by),
     }
 }
 

@@ -30,6 +30,7 @@ use super::formatting::{
 use super::impact::impact_lines;
 use super::plans::plan_state;
 use super::probe_errors::{probe_error_lines, probe_error_name, probe_subject};
+use super::restart::open_restart;
 use super::sentences;
 use super::{Colour, Style};
 
@@ -49,6 +50,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> String {
             ("Plans", plans.collect()),
             ("Changes", view.changes.iter().map(open_change).collect()),
             ("Planned work", maintenance_lines(&view.maintenance)),
+            ("Rolling restart", open_restart(view.restart.as_ref())),
             ("Leadership", demotion_lines(view)),
             ("Problems of this node", view.problems.iter().map(|problem| escape(problem)).collect()),
             ("Disks", failed_log_dirs(view)),

@@ -63,6 +63,7 @@ impl MentionedIds {
             | Body::Resumed { .. }
             | Body::PauseFileChanged { .. }
             | Body::IncidentClosed { .. }
+            | Body::Restart { .. }
             | Body::Change(_) => {}
         }
     }

@@ -11,6 +11,7 @@ mod plans;
 mod probe_requests;
 mod reconciliation;
 mod records;
+mod restart;
 mod retries;
 mod reviews;
 mod status;

@@ -1,0 +1,93 @@
+//! How the records about a rolling restart alter the replicated state.
+
+use tanist_model::ids::Person;
+use tanist_model::record::Record;
+use tanist_model::restart::{
+    KafkaProcess, Restart, RestartEvent, RestartPhase, RestartStatus, RestartStep, RestartStop,
+};
+
+use super::State;
+
+impl State {
+    pub(super) fn apply_restart(&mut self, record: &Record, event: &RestartEvent, by: &Person) {
+        if let RestartEvent::Began { call, processes, options } = event {
+            self.restart = Some(Restart {
+                by: by.clone(),
+                call: *call,
+                options: *options,
+                status: RestartStatus::Running,
+                processes: processes.iter().map(|process| (*process, RestartPhase::Waiting)).collect(),
+                last_record: self.head.index,
+                last_record_at: record.at,
+                began_wall_ms: record.wall_ms,
+                last_record_wall_ms: record.wall_ms,
+            });
+        }
+        let Some(restart) = &mut self.restart else { return };
+        (restart.last_record, restart.last_record_at) = (self.head.index, record.at);
+        restart.last_record_wall_ms = record.wall_ms;
+        match event {
+            RestartEvent::Began { .. } => {}
+            RestartEvent::Resumed { call, options } => {
+                (restart.by, restart.call, restart.options) = (by.clone(), *call, *options);
+                restart.status = RestartStatus::Running;
+                forget_choice(restart);
+                // The new call never learns how the commands of the old one end. Only the processes can show it.
+                restart.processes.values_mut().for_each(end_command);
+            }
+            RestartEvent::Cancelled => restart.status = RestartStatus::Cancelled,
+            RestartEvent::Step(step) => apply_step(restart, step),
+        }
+    }
+}
+
+fn apply_step(restart: &mut Restart, step: &RestartStep) {
+    match step {
+        RestartStep::Choose(processes) => {
+            forget_choice(restart);
+            processes.iter().for_each(|process| set_phase(restart, process, RestartPhase::Chosen));
+        }
+        RestartStep::RunCommands(processes) => {
+            let phase = RestartPhase::CommandRuns { went_down: false };
+            processes.iter().for_each(|process| set_phase(restart, process, phase));
+        }
+        RestartStep::CommandSkipped(process) => set_phase(restart, process, RestartPhase::Waiting),
+        RestartStep::CommandSucceeded(process) => restart.processes.get_mut(process).into_iter().for_each(end_command),
+        RestartStep::WentDown(process) => {
+            if let Some(RestartPhase::CommandRuns { went_down } | RestartPhase::CommandEnded { went_down }) =
+                restart.processes.get_mut(process)
+            {
+                *went_down = true;
+            }
+        }
+        RestartStep::Returned(process) => set_phase(restart, process, RestartPhase::Restarted),
+        RestartStep::Stop(why) => {
+            forget_choice(restart);
+            if let RestartStop::CommandFailed { process, .. } | RestartStop::NotRestarted(process) = why {
+                set_phase(restart, process, RestartPhase::Waiting);
+            }
+            // The first surprise explains most.
+            if restart.status == RestartStatus::Running {
+                restart.status = RestartStatus::Stopped(why.clone());
+            }
+        }
+        RestartStep::Finish => restart.status = RestartStatus::Done,
+    }
+}
+
+fn set_phase(restart: &mut Restart, process: &KafkaProcess, phase: RestartPhase) {
+    restart.processes.entry(*process).and_modify(|known| *known = phase);
+}
+
+fn end_command(phase: &mut RestartPhase) {
+    if let RestartPhase::CommandRuns { went_down } = *phase {
+        *phase = RestartPhase::CommandEnded { went_down };
+    }
+}
+
+/// Lets the chosen processes wait again. Their brokers then get their leadership back.
+fn forget_choice(restart: &mut Restart) {
+    for phase in restart.processes.values_mut().filter(|phase| **phase == RestartPhase::Chosen) {
+        *phase = RestartPhase::Waiting;
+    }
+}

@@ -1,0 +1,164 @@
+//! `tanist restart`: how far a rolling restart is, what it waits for, and why it has stopped.
+
+use std::time::Duration;
+
+use tanist_model::ids::Person;
+use tanist_model::restart::{
+    GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartEvent, RestartNext, RestartPhase, RestartRefusal, RestartStatus,
+    RestartStep, RestartStop, RestartView,
+};
+
+use super::Style;
+use super::change_status::open_change;
+use super::formatting::{duration_text, escape, full_sentence, join_and, utc_minute_text, wrap};
+use super::restart_check::restart_objections;
+
+/// The nodes do not know the command.
+const RESUME: &str = "tanist restart resume --command COMMAND";
+
+pub(super) fn restart(view: &RestartView, style: Style) -> String {
+    let mut lines = restart_lines(&view.restart, RESUME);
+    lines.extend(view.next.as_ref().and_then(restart_next));
+    lines.iter().map(|line| wrap(line, style)).collect()
+}
+
+/// Returns the lines of `tanist status` about a restart that has not ended.
+pub(super) fn open_restart(restart: Option<&Restart>) -> Vec<String> {
+    restart.filter(|restart| !restart.has_ended()).map(|restart| restart_lines(restart, RESUME)).unwrap_or_default()
+}
+
+/// Says how far a restart is, and what to do next. `resume` is the command that goes on with it.
+pub fn restart_lines(restart: &Restart, resume: &str) -> Vec<String> {
+    let by = escape(&restart.by.0);
+    let mut lines = vec![match &restart.status {
+        RestartStatus::Running => {
+            format!(
+                "{by} runs a restart. Its last progress was at {} UTC.",
+                utc_minute_text(restart.last_record_wall_ms)
+            )
+        }
+        RestartStatus::Stopped(why) => format!("The restart has stopped: {}", stop_text(why)),
+        RestartStatus::Done => {
+            let took = Duration::from_millis(restart.last_record_wall_ms.saturating_sub(restart.began_wall_ms));
+            format!("The restart is done after {}. All replicas are in sync.", duration_text(took))
+        }
+        RestartStatus::Cancelled => "The restart was cancelled.".to_owned(),
+    }];
+    let restarted = restart.in_phase(|phase| phase == RestartPhase::Restarted);
+    let left = restart.in_phase(|phase| matches!(phase, RestartPhase::Waiting | RestartPhase::Chosen));
+    lines.extend((!restarted.is_empty()).then(|| format!("Restarted: {}", join_and(restarted))));
+    let restarting = restart.processes.iter().filter(|(_, phase)| phase.is_restarting());
+    lines.extend(restarting.map(|(process, phase)| restart_phase(*process, *phase)));
+    lines.extend((!left.is_empty()).then(|| format!("Not restarted yet: {}", join_and(left))));
+    match restart.status {
+        RestartStatus::Running => lines.push(format!("If the call of {by} has died, go on with: {resume}")),
+        RestartStatus::Stopped(_) => {
+            lines.extend([format!("To go on: {resume}"), "To give up: tanist restart cancel".to_owned()]);
+        }
+        RestartStatus::Done | RestartStatus::Cancelled => {}
+    }
+    lines
+}
+
+/// Says how far the restart of one process is.
+pub fn restart_phase(process: KafkaProcess, phase: RestartPhase) -> String {
+    let text = match (phase, process) {
+        (RestartPhase::Waiting, _) => "is not restarted yet",
+        (RestartPhase::Chosen, KafkaProcess::Broker(_)) => "is next, and its leaders move away",
+        (RestartPhase::Chosen, KafkaProcess::Controller(_)) => "is next",
+        (RestartPhase::CommandRuns { went_down: false }, _) => "still runs, and its command has begun",
+        (RestartPhase::CommandRuns { went_down: true }, _) => "went down, and its command has not ended yet",
+        (RestartPhase::CommandEnded { went_down: false }, _) => "has not gone down yet",
+        (RestartPhase::CommandEnded { went_down: true }, _) => "went down, and is not back in sync yet",
+        (RestartPhase::Restarted, _) => "is back and in sync",
+    };
+    format!("{process} {text}")
+}
+
+/// Says what a restart waits for. Returns `None` if it can take a step.
+pub fn restart_next(next: &RestartNext) -> Option<String> {
+    let wait = match next {
+        RestartNext::Step(_) => return None,
+        RestartNext::WaitForReturn(processes) => format!(" for {}.", join_and(processes)),
+        RestartNext::WaitForBrokers(brokers) => format!(" until all replicas on {} are in sync.", join_and(brokers)),
+        RestartNext::WaitForControllers(silent) if silent.is_empty() => " for an active controller.".to_owned(),
+        RestartNext::WaitForControllers(silent) => {
+            format!(" until the active controller hears from {}.", join_and(silent))
+        }
+        RestartNext::WaitForChange(change) => format!(" for a change. {}", open_change(change)),
+        RestartNext::WaitForPromotion(broker) => format!(" until {broker} has its leadership back."),
+        RestartNext::WaitForCheck(check) => {
+            format!(" until {} may be restarted. {}", check.broker, restart_objections(check))
+        }
+    };
+    Some(format!("The restart waits{wait}"))
+}
+
+fn stop_text(why: &RestartStop) -> String {
+    match why {
+        RestartStop::CommandFailed { process, exit_status } => {
+            let status = exit_status.map(|status| format!(" with exit status {status}")).unwrap_or_default();
+            format!("the command for {process} has failed{status}. If {process} is down now, start it.")
+        }
+        RestartStop::NotRestarted(process) => format!(
+            "Tanist has not seen {process} go down. Check that the command restarts {process}, and that it no longer runs."
+        ),
+        RestartStop::OtherBrokerDown { broker, incident } => {
+            format!("{broker} went down although no command ran for it. Details: tanist why {incident}")
+        }
+        RestartStop::NotDemoted(change) => {
+            format!("the leaders have not moved away. Details: tanist change show {change}")
+        }
+        RestartStop::WouldInterrupt(KafkaProcess::Broker(broker)) => format!(
+            "Kafka cannot do without {broker} (details: tanist restart-check {broker}). To restart it anyway, add \
+             --accept-interruption."
+        ),
+        RestartStop::WouldInterrupt(KafkaProcess::Controller(controller)) => format!(
+            "the controllers have no majority without {controller}. To restart it anyway, add --accept-interruption."
+        ),
+        RestartStop::MayNotAct => "Tanist was paused or set to mode observe.".to_owned(),
+        RestartStop::TimedOut => {
+            "it made no progress in time (--timeout). See `tanist status` for the reason.".to_owned()
+        }
+        RestartStop::CallEnded => "`tanist restart` was interrupted or had an error.".to_owned(),
+    }
+}
+
+/// Says what a record tells about a restart.
+pub fn restart_record(event: &RestartEvent, by: &Person) -> String {
+    let by = escape(&by.0);
+    match event {
+        RestartEvent::Began { processes, .. } => format!("{by} began a restart of {}", join_and(processes)),
+        RestartEvent::Resumed { .. } => format!("{by} resumed the restart"),
+        RestartEvent::Cancelled => format!("{by} cancelled the restart"),
+        RestartEvent::Step(step) => match step {
+            RestartStep::Choose(processes) => format!("the restart goes on with {}", join_and(processes)),
+            RestartStep::RunCommands(processes) => format!("{by} runs the command for {}", join_and(processes)),
+            RestartStep::CommandSkipped(process) => format!("{by} has not run the command for {process}"),
+            RestartStep::CommandSucceeded(process) => format!("the command for {process} has succeeded"),
+            RestartStep::WentDown(process) => format!("{process} went down for its restart"),
+            RestartStep::Returned(process) => restart_phase(*process, RestartPhase::Restarted),
+            RestartStep::Stop(why) => format!("the restart has stopped: {}", stop_text(why)),
+            RestartStep::Finish => "the restart is done".to_owned(),
+        },
+    }
+}
+
+pub(super) fn restart_refusal(why: &RestartRefusal) -> String {
+    match why {
+        RestartRefusal::NotBegun => "No restart is going on. To begin one: tanist restart --help".to_owned(),
+        RestartRefusal::NotEnded { by } => format!(
+            "The restart of {} has not ended, and only one runs at a time. To see how far it is: tanist restart status",
+            escape(&by.0)
+        ),
+        RestartRefusal::CommandMayRun(process) => format!(
+            "The command of the cancelled restart may still stop {process}. Try again in {}.",
+            duration_text(GOES_DOWN_WITHIN)
+        ),
+        RestartRefusal::UnknownProcess { process, known } => {
+            full_sentence(&format!("the cluster has no {process}, only {}", join_and(known)))
+        }
+        RestartRefusal::Paused => "Tanist is paused, so it cannot move leaders. To end that: tanist resume".to_owned(),
+        RestartRefusal::OutOfDate => "The restart has changed meanwhile: see `tanist restart status`.".to_owned(),
+    }
+}
