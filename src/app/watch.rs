@@ -22,7 +22,7 @@ use crate::api::people::create_token;
 use crate::config::Settings;
 use tanist_core::decide::policy::Mode;
 use tanist_model::ids::ClusterId;
-use tanist_text::render;
+use tanist_text::render::{self, formatting::shell_word};
 
 /// The beginning of the variables with which kafka-ui gets its first cluster.
 const KAFKA_UI_CLUSTER: &str = "KAFKA_CLUSTERS_0_";
@@ -141,12 +141,6 @@ fn property_value(value: &str) -> String {
     value.encode_utf16().map(escape).collect()
 }
 
-/// Returns a text as one word of a shell.
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.,:/".contains(letter));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', "'\\''")) }
-}
-
 /// Prints the address of the page, and opens it.
 fn announce(settings: &Settings, token: &str, output: OutputFormat) -> std::io::Result<()> {
     let listen = settings.http.listen;
@@ -199,14 +193,6 @@ mod tests {
         let password = std::fs::read_to_string(settings.brokers_security.sasl_password_file.unwrap()).unwrap();
         assert_eq!(password.trim_end(), "p\u{e4} s");
         assert!(cluster_of_kafka_ui(&BTreeMap::new()).is_none());
-    }
-
-    #[test]
-    fn printed_arguments_can_be_pasted() {
-        assert_eq!(
-            ["a:1,b:2", "[::1]:9092", "olga's file"].map(shell_word),
-            ["a:1,b:2", "'[::1]:9092'", r"'olga'\''s file'"]
-        );
     }
 
     #[tokio::test]

@@ -409,8 +409,10 @@ impl World {
             let replicas = truth.replicas(*id)?;
             // A failback leaves a demoted broker at the end.
             let has_demoted = demotions.is_some_and(|all| replicas.iter().any(|broker| all.contains_key(broker)));
-            (!has_demoted && !self.checks.waits_for_people(scene, *id) && !self.checks.has_wanted_replicas(*id, order, replicas))
-                .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
+            (!has_demoted
+                && !self.checks.waits_for_people(scene, *id)
+                && !self.checks.has_wanted_replicas(*id, order, replicas))
+            .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
         });
         wrong.and_then(|what| scene.violation("L5", what))
     }

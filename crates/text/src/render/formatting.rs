@@ -41,7 +41,7 @@ pub(super) fn quoted(text: &str) -> String {
 
 /// Quotes a text for the shell if necessary. Racks and users can have any name.
 pub fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || ":._-".contains(letter));
+    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || ":.,/_-".contains(letter));
     if is_plain { text.to_owned() } else { format!("'{}'", escape(text).replace('\'', "'\\''")) }
 }
 
