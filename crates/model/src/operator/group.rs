@@ -18,6 +18,7 @@ pub struct GroupQuery {
     /// Only this group, with its members and partitions.
     pub name: Option<String>,
     /// Only the groups that read one of these topics, with their lag in these topics.
+    #[schemars(with = "Vec<String>")]
     pub topics: BTreeSet<String>,
 }
 
