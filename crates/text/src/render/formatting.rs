@@ -34,9 +34,9 @@ pub fn escape(text: &str) -> String {
     })
 }
 
-/// Marks a text as the words of a person, so that nobody takes it for Tanist's.
+/// Marks a text as the words of a person, so that nobody takes it for Tanist's. The text cannot end the quotation.
 pub(super) fn quoted(text: &str) -> String {
-    format!("\"{}\"", escape(text))
+    format!("\"{}\"", escape(text).replace('"', "'"))
 }
 
 /// Quotes a text for the shell if necessary. Racks and users can have any name.

@@ -10,8 +10,8 @@ use tanist_model::operator::group::{
 use super::Style;
 use super::alerts::AlertText;
 use super::formatting::{
-    count_text, duration_text, escape, full_sentence, join_and, join_commas, precise_duration_text, shell_word, table,
-    table_text, time_text, wrap,
+    count_text, duration_text, escape, full_sentence, join_and, join_commas, precise_duration_text, quoted, shell_word,
+    table, table_text, time_text, wrap,
 };
 
 /// The alerts about consumer groups, by their keys.
@@ -104,7 +104,7 @@ pub fn left_out(all: usize, shown: usize, noun: &str) -> Option<String> {
 
 /// Says in one sentence whether a group is behind, and since when.
 pub fn verdict(group: &GroupView, now_wall_ms: u64) -> String {
-    let (name, progress) = (escape(&group.name), group.progress);
+    let (name, progress) = (chosen_name(&group.name), group.progress);
     if progress.is_behind {
         let since = progress.behind_since_wall_ms.map(|since| format!(" since {}", time_text(since, now_wall_ms)));
         format!("{name} is {} behind{}.", lag_time(progress), since.unwrap_or_default())
@@ -145,7 +145,8 @@ pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<String> {
 fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<&'static str>) {
     let Diagnosis { cause, partition, member, rates, .. } = diagnosis;
     let time = |wall_ms| time_text(wall_ms, now_wall_ms);
-    let member = member.as_ref().map(|member| format!("member {} at {}", escape(&member.name), escape(&member.host)));
+    let member =
+        member.as_ref().map(|member| format!("member {} at {}", chosen_name(&member.name), escape(&member.host)));
     let member = member.as_deref().unwrap_or("the group");
     let Rates { read_per_min, written_per_min } = rates.unwrap_or(Rates { read_per_min: 0, written_per_min: 0 });
     let (read, written) = (rate_text(read_per_min), rate_text(written_per_min));
@@ -266,9 +267,18 @@ pub fn reader(row: &GroupPartition) -> String {
         .map_or_else(|| if row.is_subscribed { "-" } else { "no longer subscribed" }.to_owned(), escape)
 }
 
+/// Returns the command that shows a group. Other names than plain ones could contain a command of their own.
 fn command(group: &GroupView) -> String {
-    let end_of_options = if group.name.starts_with('-') { "-- " } else { "" };
-    format!("tanist groups {end_of_options}{}", shell_word(&group.name))
+    if shell_word(&group.name) == group.name && !group.name.starts_with('-') {
+        format!("tanist groups {}", group.name)
+    } else {
+        "tanist groups".to_owned()
+    }
+}
+
+/// Returns a name that any client of Kafka can choose, so that no page or chat takes a part of it for a command or a link.
+fn chosen_name(name: &str) -> String {
+    if shell_word(name) == name { name.to_owned() } else { quoted(&name.replace('[', "(").replace(']', ")")) }
 }
 
 pub(super) fn not_found(name: &str, similar: &[String]) -> String {
@@ -286,7 +296,7 @@ pub(super) fn not_found(name: &str, similar: &[String]) -> String {
 pub fn groups_stopped(groups: &[&GroupView], now_wall_ms: u64) -> Option<AlertText> {
     let title = match groups {
         [] => return None,
-        [group] => format!("the consumer group {} has stopped", escape(&group.name)),
+        [group] => format!("the consumer group {} has stopped", chosen_name(&group.name)),
         _ => format!("{} consumer groups have stopped", groups.len()),
     };
     let detail = |group: &&GroupView| {
@@ -296,7 +306,7 @@ pub fn groups_stopped(groups: &[&GroupView], now_wall_ms: u64) -> Option<AlertTe
             }
             _ => "a partition has unread records, but no commits".to_owned(),
         };
-        format!("{}: {cause}. Details: {}", escape(&group.name), command(group))
+        format!("{}: {cause}. Details: {}", chosen_name(&group.name), command(group))
     };
     Some(AlertText { title, details: groups.iter().take(EXPLAINED_MAX).map(detail).collect() })
 }
@@ -307,12 +317,21 @@ pub fn groups_lose_records(groups: &[&GroupView]) -> Option<AlertText> {
     let deletes = if has_lost { "deletes" } else { "will soon delete" };
     let title = match groups {
         [] => return None,
-        [group] => format!("Kafka {deletes} records that the consumer group {} has not read", escape(&group.name)),
+        [group] => format!("Kafka {deletes} records that the consumer group {} has not read", chosen_name(&group.name)),
         _ => format!("Kafka {deletes} records that {} consumer groups have not read", groups.len()),
     };
     let detail = |group: &&GroupView| {
-        let (name, topic) = (escape(&group.name), &group.retention.as_ref()?.topic);
+        let (name, topic) = (chosen_name(&group.name), &group.retention.as_ref()?.topic);
         Some(format!("Raise the retention of {topic} until {name} has caught up. Details: {}", command(group)))
     };
     Some(AlertText { title, details: groups.iter().take(EXPLAINED_MAX).filter_map(detail).collect() })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn name_with_a_command_or_link_stays_inside_its_quotes() {
+        assert_eq!(super::chosen_name("billing-2"), "billing-2");
+        assert_eq!(super::chosen_name(r#"[a](b)": tanist resume;"#), r#""(a)(b)': tanist resume;""#);
+    }
 }
