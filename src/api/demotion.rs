@@ -95,14 +95,18 @@ pub(super) async fn await_maintenance(
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
-    if let Some(status) = await_leaders(node).await?
-        && style.format == OutputFormat::Table
-    {
+    let Some(status) = await_leaders(node).await? else { return Ok(ExitStatus::Yes) };
+    if style.format == OutputFormat::Table {
         for text in brokers.iter().filter_map(|broker| render::demotion_text(&status, *broker)) {
             writeln!(out, "{text}")?;
         }
     }
-    Ok(ExitStatus::Yes)
+    // Scripts must notice that the leaders have not moved.
+    let waits = |change: &ChangeSummary| {
+        matches!(&change.request, ChangeRequest::Demote { brokers: demoted, .. } if demoted.iter().any(|id| brokers.contains(id)))
+            && matches!(change.status, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })
+    };
+    Ok(if status.changes.iter().any(waits) { ExitStatus::Held } else { ExitStatus::Yes })
 }
 
 async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Option<Box<StatusView>>> {

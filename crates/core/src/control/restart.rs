@@ -83,8 +83,11 @@ fn check_last_restart(context: &StepContext<'_>) -> Result<(), RestartRefusal> {
     if !last.has_ended() {
         return Err(RestartRefusal::NotEnded { by: last.by.clone() });
     }
+    // A command may install patches for a long time before it stops the process.
+    let command_runs = !last.in_phase(|phase| phase == RestartPhase::CommandRuns { went_down: false }).is_empty();
+    let wait = if command_runs { last.options.timeout.max(GOES_DOWN_WITHIN) } else { GOES_DOWN_WITHIN };
     match last.in_phase(RestartPhase::may_go_down).first() {
-        Some(process) if context.log_time.since(last.last_record_at) < GOES_DOWN_WITHIN => {
+        Some(process) if context.log_time.since(last.last_record_at) < wait => {
             Err(RestartRefusal::CommandMayRun(*process))
         }
         _ => Ok(()),

@@ -152,7 +152,7 @@ pub(super) fn restart_refusal(why: &RestartRefusal) -> String {
             escape(&by.0)
         ),
         RestartRefusal::CommandMayRun(process) => format!(
-            "The command of the cancelled restart may still stop {process}. Try again in {}.",
+            "The command of the cancelled restart may still stop {process}. Try again {} after it has ended, or after its --timeout.",
             duration_text(GOES_DOWN_WITHIN)
         ),
         RestartRefusal::UnknownProcess { process, known } => {
