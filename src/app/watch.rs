@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::Context;
+use tokio::signal::unix::{SignalKind, signal};
 use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
@@ -20,6 +21,7 @@ use crate::api::exit::{CommandError, ExitStatus};
 use crate::api::http::HttpServer;
 use crate::api::people::create_token;
 use crate::config::Settings;
+use crate::config::sections::SecurityProtocol;
 use tanist_core::decide::policy::Mode;
 use tanist_model::ids::ClusterId;
 use tanist_text::render::{self, formatting::shell_word};
@@ -45,8 +47,8 @@ struct NamedCluster {
 /// Runs until Ctrl+C.
 pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) -> anyhow::Result<ExitStatus> {
     logging::start(output, LevelFilter::WARN);
-    // Ctrl+C must not leave the folder with the secrets behind.
-    let stopped = stop_signal()?;
+    // Ctrl+C or a closed terminal must not leave the folder with the secrets behind.
+    let (stopped, mut terminal_closed) = (stop_signal()?, signal(SignalKind::hangup())?);
     let named = named_cluster(&arguments)?;
     let (mut settings, folder) = settings_of(&named.servers, named.properties.as_ref())?;
     let first_host = settings.kafka.bootstrap_servers.first().map(|server| server.host.clone());
@@ -65,16 +67,22 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
     let cluster = tokio::select! {
         cluster = find_cluster(&kafka, named.starts_with_kafka) => cluster?,
         () = stopped => return Ok(ExitStatus::Yes),
+        _ = terminal_closed.recv() => return Ok(ExitStatus::Yes),
     };
     init::prepare_new(&settings, &cluster, *Uuid::new_v4().as_bytes())?;
 
     let token = create_token().context("the system has no random numbers")?;
     announce(&settings, &token, output)?;
-    let login =
-        arguments.command_config.map(|file| format!(" --command-config {}", shell_word(&file.to_string_lossy())));
+    // `tanist doctor` does not read the variables of kafka-ui.
+    let has_login = settings.brokers_security.protocol != SecurityProtocol::Plaintext;
+    let file = arguments.command_config.or_else(|| has_login.then(|| "client.properties".into()));
+    let login = file.map(|file| format!(" --command-config {}", shell_word(&file.to_string_lossy())));
     let arguments = format!("--bootstrap-server {}{}", shell_word(&named.servers), login.unwrap_or_default());
     let watching = Watching { token: StartToken::of(&token), arguments };
-    exit_status(run_node(&settings, cluster, http, Some(watching)).await?)
+    tokio::select! {
+        stopped = run_node(&settings, cluster, http, Some(watching)) => exit_status(stopped?),
+        _ = terminal_closed.recv() => Ok(ExitStatus::Yes),
+    }
 }
 
 /// Returns the ID of the cluster. With `waits`, tries again until a broker answers.

@@ -30,6 +30,9 @@ pub(super) fn next_steps(site: &Site) -> Markup {
     html! {
         section.part id="next-steps" {
             (parts::heading("Next steps", "Each step is useful by itself. docs/install.md has the details."))
+            @if let Some(socket) = watch_arguments.and(site.options.settings.get("api.socket")) {
+                p.soft { "To run a command that these pages name, add " code { "--server unix:" (socket) } "." }
+            }
             ol.points {
                 @if watch_arguments.is_some() { li {
                     p { b { "Keep it running. " } "One node keeps the history, sends alerts, and records what it would have done. Install the package, and write " code { (SETTINGS_FILE) } ":" }
