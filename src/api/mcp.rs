@@ -172,7 +172,7 @@ pub(super) async fn use_tool(session: &mut impl Respondent, call: &ToolCall) -> 
 
 /// Returns the tools of the chat's language model, as OpenAI's protocol writes them. Small models fail with more than ten.
 pub fn chat_tools() -> Value {
-    let is_offered = |tool: &Tool| !matches!(tool.name.as_ref(), "brokers" | "events");
+    let is_offered = |tool: &Tool| !matches!(tool.name.as_ref(), "brokers" | "events" | "groups");
     let tool = |tool: Tool| {
         let function = json!({ "name": tool.name, "description": tool.description, "parameters": *tool.input_schema });
         json!({ "type": "function", "function": function })
