@@ -42,7 +42,10 @@ impl Checks {
         if !scene.trio_healthy_for(ONE_SENDER_AFTER) {
             self.alerts.excused_repetition.clone_from(&scene.inbox.repeated);
         }
-        let repeated = scene.inbox.repeated.as_ref().filter(|_| scene.inbox.repeated != self.alerts.excused_repetition);
+        if scene.inbox.repeated == self.alerts.excused_repetition {
+            return Ok(());
+        }
+        let repeated = scene.inbox.repeated.as_ref();
         let Some((key, after)) = repeated.filter(|(_, after)| *after < REPEATED_WITHIN) else { return Ok(()) };
         scene.fail("L8", None, format!("alert {key} began again after {after:?}"))
     }

@@ -96,7 +96,7 @@ fn is_temporary(why: &ChangeRefusal) -> bool {
     )
 }
 
-/// A preview, or a recorded change whose plan nobody has seen yet.
+/// Shows a plan before its approval: a preview, or a recorded change that differs from its preview.
 fn plan(site: &Site, view: &ChangeView, attempt: &Attempt) -> Vec<Markup> {
     let summary = &view.summary;
     let (more, actions) = match (summary.id, &summary.waits) {

@@ -40,8 +40,10 @@ pub(super) fn stop_late_removals(round: &mut DecisionContext<'_, '_>) {
     let late_removals = |(id, incident): (&IncidentId, &Incident)| {
         let Some((_, Some(OutcomeStatus::Unknown))) = incident.last_plan else { return None };
         let is_removal = |id: &PartitionId| {
-            let reassignment = ongoing.get(id).filter(|_| snapshot.reassigning.contains(id));
-            reassignment.is_some_and(|it| it.only_removes() && it.removing.contains(&incident.finding.broker))
+            let Some(reassignment) = ongoing.get(id) else { return false };
+            snapshot.reassigning.contains(id)
+                && reassignment.only_removes()
+                && reassignment.removing.contains(&incident.finding.broker)
         };
         let partitions: PartitionSet = incident.planned.iter().filter(is_removal).collect();
         (!partitions.is_empty()).then_some((*id, partitions))

@@ -47,7 +47,7 @@ impl Monitor {
         OperatorResponse::Restart(Box::new(RestartView { restart, next }))
     }
 
-    /// Returns what the restart has to wait for, whoever is next.
+    /// Returns the problem of the whole cluster that the restart has to wait for.
     fn unhealthy_part(
         &self,
         restart: &Restart,
@@ -151,7 +151,8 @@ impl Monitor {
         });
         let (mut next, mut neighbours) = (BTreeSet::new(), BTreeSet::new());
         for process in left {
-            match process.broker().filter(|_| !is_controller(&process)) {
+            let plain_broker = if is_controller(&process) { None } else { process.broker() };
+            match plain_broker {
                 None if next.is_empty() => return [process].into(),
                 Some(broker) if !neighbours.contains(&broker) => {
                     next.insert(process);

@@ -34,7 +34,7 @@ pub fn escape(text: &str) -> String {
     })
 }
 
-/// Marks a text as the words of a person, so that nobody takes it for Tanist's. The text cannot end the quotation.
+/// Puts a person's words in double quotes, to set them apart from Tanist's. Double quotes inside become single ones.
 pub(super) fn quoted(text: &str) -> String {
     format!("\"{}\"", escape(text).replace('"', "'"))
 }

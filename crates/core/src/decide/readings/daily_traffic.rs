@@ -74,7 +74,7 @@ impl DailyTraffic {
     }
 
     /// Returns how fast a replica of this size would grow if Kafka deleted nothing. If Kafka deletes records after
-    /// `kept_for`, the size shows that at least so much has arrived in that time.
+    /// `kept_for`, at least `replica_bytes` have arrived in that time.
     pub fn arriving_bytes_per_s(&self, partition: &PartitionId, replica_bytes: u64, kept_for: Option<Duration>) -> u64 {
         let by_size = replica_bytes.checked_div(kept_for.map_or(0, |time| time.as_secs()));
         self.bytes_per_s(partition).max(by_size.unwrap_or(0))

@@ -196,7 +196,7 @@ impl Group {
     fn cause_in_clients(&self, id: &PartitionId, worst: &Position, now: Timestamp) -> LagCause {
         let tolerance = self.tolerance.time();
         let commits = now.since(worst.waiting_since) <= tolerance / 2;
-        let pace = worst.progress.rates.filter(|_| commits).map(|rates| (rates.pace(), rates));
+        let pace = if commits { worst.progress.rates.map(|rates| (rates.pace(), rates)) } else { None };
         let rebalanced_recently = self.rebalances.last().is_some_and(|at| now.since(*at) < tolerance);
         let reset_at = self.positions.values().filter_map(|position| position.reset_at).max();
         let reads_something =

@@ -44,7 +44,9 @@ impl GroupReport {
         let all = &self.all;
         let named = all.groups.iter().filter(|group| query.name.as_ref().is_none_or(|name| *name == group.name));
         let groups: Vec<GroupView> = named.filter_map(|group| select(group, query)).collect();
-        if let Some(name) = query.name.as_ref().filter(|_| groups.is_empty()) {
+        if let Some(name) = &query.name
+            && groups.is_empty()
+        {
             let names = all.groups.iter().map(|group| group.name.as_str());
             let similar = similar(name, names, 3).into_iter().map(str::to_owned).collect();
             return OperatorResponse::NotFound(NotFound::Group { name: name.clone(), similar });

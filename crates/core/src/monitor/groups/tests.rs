@@ -66,7 +66,7 @@ impl World {
         for _ in 0..seconds {
             self.second += 1;
             let ends: [u64; 4] = std::array::from_fn(|p| self.ends.last().unwrap()[p] + self.writes[p]);
-            let readable = |p: usize| self.open_transaction.filter(|_| p == 0).unwrap_or(ends[p]);
+            let readable = |p: usize| if p == 0 { self.open_transaction.unwrap_or(ends[p]) } else { ends[p] };
             self.positions = std::array::from_fn(|p| (self.positions[p] + self.reads[p]).min(readable(p)));
             self.ends.push(ends);
             if self.second.is_multiple_of(self.commit_every_s) {
@@ -104,7 +104,7 @@ impl World {
             reading.groups.insert("billing".to_owned(), group);
         }
         for (p, end) in (0..).zip(*self.ends.last().unwrap()).filter(|(p, _)| self.dead != Some(BrokerId(1 + p / 2))) {
-            let last_stable = Offset(self.open_transaction.filter(|_| p == 0).unwrap_or(end));
+            let last_stable = Offset(if p == 0 { self.open_transaction.unwrap_or(end) } else { end });
             reading
                 .logs
                 .insert(partition(p), LogRange { start: Offset(self.log_start), last_stable, end: Offset(end) });
