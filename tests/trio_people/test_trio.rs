@@ -112,8 +112,14 @@ impl TestTrio {
         output.json().unwrap()["records"].as_array().cloned().unwrap_or_default()
     }
 
+    /// Waits for a record. If it does not come, panics with the node's audit log.
     pub(crate) async fn await_record(&self, id: u8, awaited: &str, matches: impl Fn(&Value) -> bool) -> Value {
-        until(awaited, PATIENCE, async || self.records(id).await.into_iter().find(|entry| matches(entry))).await
+        let find = async || self.records(id).await.into_iter().find(|entry| matches(entry));
+        let Ok(record) = tokio::time::timeout(PATIENCE, until(awaited, SETTLED_WITHIN, find)).await else {
+            let log = self.run_command(id, &["audit", "list", "--last", "200"]).await.stdout;
+            panic!("waited {PATIENCE:?} for {awaited}:\n{log}");
+        };
+        record
     }
 
     pub(crate) async fn intents(&self, id: u8) -> usize {
