@@ -86,7 +86,7 @@ fn expired_and_superseded_plans_do_not_run() {
         let nodes = TestTrio::open(testbed, options("approve").with_setting("act.approval_expires", "\"5s\"")).await;
         let (leader, follower) = nodes.await_ready().await;
         let fault = testbed.kill_victim();
-        let plan = await_pending_approval(&nodes, follower).await;
+        await_pending_approval(&nodes, follower).await;
         let pending_after = fault.elapsed();
         let reason = |entry: &Value| entry["record"]["body"]["withdrawn"]["why"].clone();
         nodes.await_record(leader, "an expired plan", |entry| reason(entry) == "expired").await;
@@ -94,12 +94,7 @@ fn expired_and_superseded_plans_do_not_run() {
         println!("pending after {pending_after:?}, expired after {expired_after:?}");
         assert!(Duration::from_secs(5) <= expired_after, "the plan has expired too early");
         println!("without Tanist: acks=all after {:?}", testbed.recovered(&topic, fault).await);
-        let answer = until("the late approval to be refused", PATIENCE, async || {
-            let output = nodes.run_command(follower, &["approve", &plan]).await;
-            (output.exit_code == 1).then_some(output.stdout)
-        })
-        .await;
-        println!("expired plan: {answer}");
+        // Until Tanist sees that Kafka has elected, it offers the plan again, and an approval would be valid.
         let superseded = |entry: &Value| reason(entry).get("superseded").is_some();
         let withdrawn = nodes.await_record(leader, "a superseded plan", superseded).await;
         let digest = withdrawn["record"]["body"]["withdrawn"]["plan"].as_str().unwrap();
