@@ -15,6 +15,7 @@ use super::alerts::LOST_RECORDS;
 use super::change_status::open_change;
 use super::formatting::{TopicNames, capitalized, count_text, duration_text, join_and, time_text};
 use super::impact::{impact_advice, impact_headline, impacts_reason};
+use super::restart::open_restart;
 use super::risks::{have, partitions, refuse, total};
 use super::sentences;
 
@@ -69,9 +70,9 @@ pub fn overview(view: &StatusView, partition_count: Option<u32>, failures: &[Fai
     let is_new = |impact: &&Impact| impact.down.is_empty() || !impact.down.iter().all(has_incident);
     let advice = view.impacts.iter().filter(is_new).map(impact_advice);
     let advice = advice.filter(|advice| !advice.is_empty());
+    let work = waiting.map(open_change).chain(open_restart(view.restart.as_ref()));
     let mut to_do: Vec<String> = Vec::new();
-    for line in cannot_act(view).chain(advice).chain(steps).chain(waiting.map(open_change)).chain(view.problems.clone())
-    {
+    for line in cannot_act(view).chain(advice).chain(steps).chain(work).chain(view.problems.clone()) {
         if !to_do.contains(&line) {
             to_do.push(line);
         }
@@ -224,6 +225,7 @@ mod tests {
 
     use super::*;
     use tanist_model::operator::impact::{Availability, BrokerTrouble};
+    use tanist_model::restart::Restart;
 
     fn lines(overview: &Overview) -> String {
         [&overview.headline, &overview.more].into_iter().chain(&overview.to_do).cloned().collect::<Vec<_>>().join("|")
@@ -251,6 +253,13 @@ mod tests {
         let expected = "3 partitions of orders refuse writes with acks=all.|Because b1 and b2 are down.|";
         assert!(text.starts_with(expected) && text.contains("Tanist cannot act:"), "{text}");
         assert!(text.ends_with("|Start b1 and restart b2."), "{text}");
+    }
+
+    #[test]
+    fn open_restart_is_shown() {
+        let view = StatusView { restart: Some(Restart::sample("b1 b2")), ..StatusView::empty() };
+        let text = lines(&overview(&view, Some(6), &[]));
+        assert!(text.contains("|ada runs a restart.") && text.contains("|Not restarted yet: b1 and b2|"), "{text}");
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(super) fn restart(view: &RestartView, style: Style) -> String {
     lines.iter().map(|line| wrap(line, style)).collect()
 }
 
-/// Returns the lines of `tanist status` about a restart that has not ended.
+/// Returns the lines of `tanist status` and the web page about a restart that has not ended.
 pub(super) fn open_restart(restart: Option<&Restart>) -> Vec<String> {
     restart.filter(|restart| !restart.has_ended()).map(|restart| restart_lines(restart, RESUME)).unwrap_or_default()
 }
