@@ -25,6 +25,7 @@ use tanist_model::operator::impact::{Availability, BrokerTrouble};
 use tanist_model::operator::view::BrokerView;
 use tanist_model::plan::Origin;
 use tanist_model::record::{ChangesDenied, Inaction, NoPlan, OutcomeStatus};
+use tanist_model::restart::RestartStatus;
 use tanist_model::snapshot::{ActiveConstraints, MissingData, Snapshot};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{OngoingReassignment, Partition, PartitionSet, Topology};
@@ -32,7 +33,7 @@ use tanist_text::render::alerts::{
     AffectedPartitions, AlertText, FailedBroker, LOST_RECORDS, Outage, Recovery, Response, StuckFollowers,
     audit_log_rebuilt, certificate_expires, changes_denied, cluster, controllers_down, harmful_change, login_failed,
     lost_records, lost_replicas, new_connections_fail, no_active_controller, no_copy_to_spare, no_majority, outage,
-    over, paused_for_long, pauses, recovered, silent_node, slow_brokers, slow_copies, stopped_change,
+    over, paused_for_long, pauses, recovered, silent_node, slow_brokers, slow_copies, stopped_change, stopped_restart,
 };
 use tanist_text::render::groups::GroupAlerts;
 
@@ -101,6 +102,9 @@ const CONTROLLER_ELECTION_TIME: Duration = Duration::from_secs(5);
 const PERSISTENT_AFTER: Duration = Duration::from_secs(10);
 
 const SILENT_NODE_MAX: Duration = Duration::from_mins(10);
+
+/// A person who watches a rolling restart resumes or cancels it sooner.
+const RESTART_STOPPED_MAX: Duration = Duration::from_mins(5);
 
 const PAUSED_MAX: Duration = Duration::from_hours(4);
 
@@ -239,6 +243,9 @@ fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<Problem> {
     problems.extend(connections);
     problems.extend(harmful_changes(situation));
     problems.extend(stopped_changes(situation));
+    if let Some(RestartStatus::Stopped(why)) = state.restart.as_ref().map(|restart| &restart.status) {
+        problems.push(Problem::ticket("restart", stopped_restart(why), RESTART_STOPPED_MAX));
+    }
     problems.extend(throttle_problem(situation));
     problems
         .extend(situation.group_alerts.iter().map(|(key, text)| Problem::ticket(*key, text.clone(), Duration::ZERO)));

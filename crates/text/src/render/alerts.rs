@@ -14,6 +14,7 @@ use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::ProbeError;
 use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
+use tanist_model::restart::RestartStop;
 use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
 use tanist_model::topology::{PartitionSet, Topology};
 
@@ -21,8 +22,11 @@ use super::Style;
 use super::change_effect::worse_text;
 use super::change_status::why_stopped;
 use super::changes::request_command;
-use super::formatting::{TopicNames, bytes_text, count_text, duration_text, full_sentence, join_and, utc_text, wrap};
+use super::formatting::{
+    TopicNames, bytes_text, capitalized, count_text, duration_text, full_sentence, join_and, utc_text, wrap,
+};
 use super::probe_errors::{probe_error_name, remedy};
+use super::restart::stop_text;
 use super::sentences;
 
 /// The key of the alert about lost records.
@@ -150,6 +154,11 @@ pub fn stopped_change(change: ChangeId, status: &ChangeStatus, request: &ChangeR
     let details =
         vec![format!("{next}: {}", request_command(request)), format!("Details: tanist change show {change}")];
     AlertText::new(format!("{change} has stopped: {}", why_stopped(status)), details)
+}
+
+pub fn stopped_restart(why: &RestartStop) -> AlertText {
+    let next = "To see which brokers are left, and how to go on or give up: tanist restart status".to_owned();
+    AlertText::new("the rolling restart has stopped".to_owned(), vec![capitalized(&stop_text(why)), next])
 }
 
 /// Describes copies that a throttle delays too much.

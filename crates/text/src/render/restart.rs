@@ -94,7 +94,7 @@ pub fn restart_next(next: &RestartNext) -> Option<String> {
     Some(format!("The restart waits{wait}"))
 }
 
-fn stop_text(why: &RestartStop) -> String {
+pub(super) fn stop_text(why: &RestartStop) -> String {
     match why {
         RestartStop::CommandFailed { process, exit_status } => {
             let status = exit_status.map(|status| format!(" with exit status {status}")).unwrap_or_default();

@@ -97,6 +97,21 @@ fn command_that_restarts_nothing_stops_the_restart() {
 }
 
 #[test]
+fn stopped_restart_raises_a_ticket_until_it_is_cancelled() {
+    let mut world = auto();
+    let has_alert_after = |world: &mut World, minutes| {
+        world.live(Duration::from_mins(minutes));
+        world.controller.state().alerts.contains_key("restart")
+    };
+    world.send_restart(begin()).unwrap();
+    world.advance(RestartStep::Stop(RestartStop::CallEnded));
+    assert!(!has_alert_after(&mut world, 4));
+    assert!(has_alert_after(&mut world, 2));
+    world.send_restart(RestartCommand::Cancel).unwrap();
+    assert!(!has_alert_after(&mut world, 2));
+}
+
+#[test]
 fn restart_by_a_call_that_died_counts_after_the_resume() {
     let mut world = command_runs(B1);
     world.shut_victim_down();
