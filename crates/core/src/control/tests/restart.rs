@@ -9,8 +9,8 @@ use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{BrokerId, Person, RequestId};
 use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::restart::{
-    KafkaProcess, Restart, RestartCommand, RestartOptions, RestartPhase, RestartRefusal, RestartStatus, RestartStep,
-    RestartStop,
+    GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartOptions, RestartPhase, RestartRefusal,
+    RestartStatus, RestartStep, RestartStop,
 };
 use tanist_model::topology::BrokerState;
 
@@ -136,9 +136,18 @@ fn other_broker_that_goes_down_stops_the_restart() {
 
 #[test]
 fn new_restart_waits_for_the_command_of_a_cancelled_one() {
-    let mut world = command_runs(B1);
+    let mut world = auto();
+    // The timeout of these options is longer than this test.
+    let options = Restart::sample("").options;
+    world.send_restart(RestartCommand::Begin { call: RequestId(1), processes: None, options }).unwrap();
+    world.advance(RestartStep::RunCommands([B1].into()));
     world.send_restart(RestartCommand::Cancel).unwrap();
+    world.live(GOES_DOWN_WITHIN + Duration::from_secs(5));
     assert_eq!(world.send_restart(begin()), refused(RestartRefusal::CommandMayRun(B1)));
+    world.advance(RestartStep::CommandSucceeded(B1));
+    assert_eq!(world.send_restart(begin()), refused(RestartRefusal::CommandMayRun(B1)));
+    world.live(GOES_DOWN_WITHIN + Duration::from_secs(5));
+    assert_eq!(world.send_restart(begin()), Ok(()));
 }
 
 #[test]
