@@ -361,7 +361,7 @@ pub(super) fn request_id() -> RequestId {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeMap;
     use std::sync::{Arc, Mutex};
 
     use tokio::io::AsyncReadExt as _;
@@ -371,10 +371,9 @@ mod tests {
     use crate::api::socket::tests::serve_in;
     use tanist_model::change::advice::{Advice, AdviceView, Goal, Problem, Remedy};
     use tanist_model::change::{
-        BalanceGoal, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
-        ChangeWait,
+        BalanceGoal, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeSummary, ChangeView, ChangeWait,
     };
-    use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
+    use tanist_model::ids::{BrokerId, PartitionId, TopicId};
     use tanist_model::operator::OperatorRequest;
     use tanist_model::operator::replication::{PartitionCounts, PartitionFilter, PartitionProblem, PartitionsView};
     use tanist_model::operator::restart_check::{Interruption, RestartCheckView};
@@ -450,21 +449,8 @@ mod tests {
             preview: ChangePreview::default(),
             warnings: Vec::new(),
         };
-        let summary = ChangeSummary {
-            id: None,
-            request,
-            by: Person("ada".to_owned()),
-            requested_wall_ms: 0,
-            status: ChangeStatus::Running,
-            approvals: BTreeSet::new(),
-            approvals_needed: 0,
-            seconds_left: None,
-            copying: None,
-            waits: Some(ChangeWait::ObserveOnly),
-            throttle_bytes_per_s: None,
-            by_assistant: false,
-            replaced_by: None,
-        };
+        let waits = Some(ChangeWait::ObserveOnly);
+        let summary = ChangeSummary { id: None, approvals_needed: 0, waits, ..ChangeSummary::sample(request) };
         let (topics, plan) = (BTreeMap::new(), Arc::new(plan));
         let view = ChangeView { summary, plan, replaces: None, topics, effect: None, review: None };
         OperatorResponse::Change(Box::new(view))

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::change::{ChangeId, ChangeRequest, ChangeStatus, ChangeSummary};
 use crate::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
 use crate::ids::{
     BrokerId, ClusterId, ControllerEpoch, ControllerId, Digest, IncidentId, LeaderEpoch, NodeId, Offset, PartitionId,
@@ -366,6 +367,27 @@ impl StatusView {
             missing: BTreeSet::new(),
             unavailable_probes: BTreeSet::new(),
             problems: Vec::new(),
+        }
+    }
+}
+
+impl ChangeSummary {
+    /// Returns chg-31 of ada, which runs.
+    pub fn sample(request: ChangeRequest) -> Self {
+        Self {
+            id: Some(ChangeId(IncidentId(31))),
+            request,
+            by: Person("ada".to_owned()),
+            requested_wall_ms: 0,
+            status: ChangeStatus::Running,
+            approvals: BTreeSet::new(),
+            approvals_needed: 1,
+            seconds_left: None,
+            copying: None,
+            waits: None,
+            throttle_bytes_per_s: None,
+            by_assistant: false,
+            replaced_by: None,
         }
     }
 }

@@ -9,9 +9,9 @@ use super::site::{Screen, Site, SiteOptions};
 use crate::api::access::Visitor;
 use tanist_core::monitor::{AnswerSettings, SharedMonitor};
 use tanist_model::change::{
-    ChangeCommand, ChangeId, ChangePlan, ChangePreview, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
+    ChangeCommand, ChangePlan, ChangePreview, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView,
 };
-use tanist_model::ids::{BrokerId, IncidentId, LeaderEpoch, PartitionId, Person, Rack, TopicId};
+use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId, Person, Rack, TopicId};
 use tanist_model::observation::{Fact, Observation, TopologyReading};
 use tanist_model::operator::view::{BrokerView, StatusView};
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, UserRole};
@@ -194,21 +194,8 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
         preview: ChangePreview::default(),
         warnings: Vec::new(),
     };
-    let summary = ChangeSummary {
-        id: Some(ChangeId(IncidentId(31))),
-        request: request.clone(),
-        by: Person("olga".to_owned()),
-        requested_wall_ms: 0,
-        status: ChangeStatus::AwaitingApproval { expires_at: LogTime(0) },
-        approvals: BTreeSet::new(),
-        approvals_needed: 1,
-        seconds_left: None,
-        copying: None,
-        waits: None,
-        throttle_bytes_per_s: None,
-        by_assistant: false,
-        replaced_by: None,
-    };
+    let status = ChangeStatus::AwaitingApproval { expires_at: LogTime(0) };
+    let summary = ChangeSummary { by: Person("olga".to_owned()), status, ..ChangeSummary::sample(request.clone()) };
     let recorded = Arc::new(plan(Risk::Costly));
     let view =
         ChangeView { summary, plan: recorded, replaces: None, topics: BTreeMap::new(), effect: None, review: None };

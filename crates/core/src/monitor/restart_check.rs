@@ -218,7 +218,7 @@ mod tests {
     use crate::decide::fixture::{offsets_reading, partition};
     use crate::monitor::tests::monitor_at;
     use tanist_model::change::{ChangeId, ChangeRequest};
-    use tanist_model::ids::{IncidentId, Offset, Person};
+    use tanist_model::ids::{IncidentId, Offset};
     use tanist_model::observation::{Fact, LogEnd, Observation, QuorumReading};
     use tanist_model::operator::view::BrokerView;
 
@@ -322,19 +322,9 @@ mod tests {
         let ask = |copying, waits| {
             let mut status = StatusView::empty();
             status.changes = vec![ChangeSummary {
-                id: Some(ChangeId(IncidentId(9))),
-                request: ChangeRequest::Drain { broker: BrokerId(3) },
-                by: Person("ada".to_owned()),
-                requested_wall_ms: 0,
-                status: ChangeStatus::Running,
-                approvals: BTreeSet::new(),
-                approvals_needed: 1,
-                seconds_left: None,
                 copying,
                 waits,
-                throttle_bytes_per_s: None,
-                by_assistant: false,
-                replaced_by: None,
+                ..ChangeSummary::sample(ChangeRequest::Drain { broker: BrokerId(3) })
             }];
             objections(&monitor, &status, Interruption::Accepted)
         };

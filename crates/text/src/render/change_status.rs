@@ -225,14 +225,14 @@ pub fn change_record(record: &ChangeRecord) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use expect_test::expect;
 
     use super::*;
     use tanist_model::change::{BalanceGoal, ChangePlan, ChangePreview, ChangeRequest};
-    use tanist_model::ids::{IncidentId, Person};
+    use tanist_model::ids::Person;
     use tanist_model::plan::Risk;
 
     fn view(status: ChangeStatus, waits: Option<ChangeWait>) -> ChangeView {
@@ -246,19 +246,11 @@ mod tests {
             warnings: Vec::new(),
         };
         let summary = ChangeSummary {
-            id: Some(ChangeId(IncidentId(31))),
-            request,
-            by: Person("ada".to_owned()),
-            requested_wall_ms: 0,
             status,
-            approvals: BTreeSet::new(),
-            approvals_needed: 1,
             seconds_left: Some(60),
             copying: Some((9, 12)),
             waits,
-            throttle_bytes_per_s: None,
-            by_assistant: false,
-            replaced_by: None,
+            ..ChangeSummary::sample(request)
         };
         ChangeView {
             summary,
