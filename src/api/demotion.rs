@@ -101,10 +101,10 @@ pub(super) async fn await_maintenance(
             writeln!(out, "{text}")?;
         }
     }
-    // Scripts must notice that the leaders have not moved.
-    let waits = |change: &ChangeSummary| {
-        matches!(&change.request, ChangeRequest::Demote { brokers: demoted, .. } if demoted.iter().any(|id| brokers.contains(id)))
-            && matches!(change.status, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })
+    // Scripts must notice that the leaders have not moved. The status has only changes that have not ended.
+    let waits = |change: &ChangeSummary| match &change.request {
+        ChangeRequest::Demote { brokers: demoted, .. } => !demoted.is_disjoint(brokers),
+        _ => false,
     };
     Ok(if status.changes.iter().any(waits) { ExitStatus::Held } else { ExitStatus::Yes })
 }

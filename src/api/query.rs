@@ -373,6 +373,7 @@ mod tests {
     use tanist_model::change::{
         BalanceGoal, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeSummary, ChangeView, ChangeWait,
     };
+    use tanist_model::demotion::DemotionEnd;
     use tanist_model::ids::{BrokerId, PartitionId, TopicId};
     use tanist_model::operator::OperatorRequest;
     use tanist_model::operator::replication::{PartitionCounts, PartitionFilter, PartitionProblem, PartitionsView};
@@ -470,6 +471,24 @@ mod tests {
         assert!(text.starts_with(expected) && text.contains("act.mode=approve"), "{text}");
         assert_eq!(status, ExitStatus::No);
         assert_eq!(ask(ChangeCommand::Preview { request }).await, (ExitStatus::Yes, text));
+    }
+
+    #[tokio::test]
+    async fn maintenance_tells_scripts_if_its_demotion_waits() {
+        let node = node(|request| match request.body {
+            RequestBody::Status => {
+                let demote = ChangeRequest::Demote { brokers: [BrokerId(2)].into(), end: DemotionEnd::AfterWork };
+                let change = ChangeSummary { waits: Some(ChangeWait::TanistPaused), ..ChangeSummary::sample(demote) };
+                OperatorResponse::Status(Box::new(StatusView { changes: vec![change], ..StatusView::empty() }))
+            }
+            _ => OperatorResponse::Maintenance(BTreeMap::new()),
+        })
+        .await;
+        for (broker, expected) in [(2, ExitStatus::Held), (3, ExitStatus::Yes)] {
+            let (brokers, lasts) = ([BrokerId(broker)].into(), Duration::from_hours(2));
+            let begin = RequestBody::BeginMaintenance { brokers, lasts, reason: "disks".parse().unwrap() };
+            assert_eq!(run(Query::Single(begin), endpoint(&node)).await.0, expected, "b{broker}");
+        }
     }
 
     #[tokio::test]
