@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
+use std::time::Instant;
 
 use tanist::adapters::clock;
 use tanist_lab::client::SteadyLoad;
@@ -17,11 +18,12 @@ struct Machines<'a> {
     folder: tempfile::TempDir,
     /// The IDs of the restarted processes, in order.
     restarted: Vec<i32>,
+    first_controller_at: Option<Instant>,
 }
 
 impl<'a> Machines<'a> {
     fn new(testbed: &'a Testbed) -> Self {
-        Self { testbed, folder: tempfile::tempdir().unwrap(), restarted: Vec::new() }
+        Self { testbed, folder: tempfile::tempdir().unwrap(), restarted: Vec::new(), first_controller_at: None }
     }
 
     /// Starts `tanist restart` at a node.
@@ -47,7 +49,10 @@ impl<'a> Machines<'a> {
         let cluster = Arc::clone(&self.testbed.cluster);
         let fault = match cluster.brokers().contains(&BrokerId(id)) {
             true => Fault::at(FaultKind::Terminate, BrokerId(id)),
-            false => Fault::at(FaultKind::Terminate, ControllerId(id)),
+            false => {
+                self.first_controller_at.get_or_insert_with(clock::now);
+                Fault::at(FaultKind::Terminate, ControllerId(id))
+            }
         };
         tokio::task::spawn_blocking(move || {
             cluster.inject(&fault).unwrap();
@@ -70,6 +75,12 @@ impl<'a> Machines<'a> {
             }
         }
     }
+}
+
+/// Returns a cluster with the setting that `docs/install.md` recommends. Without it, a follower waits for a second if it
+/// asks a new leader too early.
+fn recommended() -> ClusterOptions {
+    ClusterOptions { settings: vec!["replica.fetch.backoff.ms=100".to_owned()], ..ClusterOptions::default() }
 }
 
 /// Stops the load, and checks that each write has succeeded and can be read.
@@ -108,7 +119,7 @@ pub(crate) async fn demoted_broker_leads_nothing_until_it_is_promoted(testbed: &
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 async fn six_brokers_are_restarted_without_a_failed_write() {
     let _turn = crate::alone::alone();
-    let six = cluster(ClusterOptions { brokers: 6, ..ClusterOptions::default() }).await;
+    let six = cluster(ClusterOptions { brokers: 6, ..recommended() }).await;
     let testbed = Testbed::start(&six, mode_auto()).await;
     for (topic, arguments) in [("one-by-one", "--all"), ("by-racks", "b1 b2 b3 b4 b5 b6 --at-once 2")] {
         // One replica in each rack, in all combinations. b1 and b4 are in the same rack, and so on.
@@ -122,10 +133,14 @@ async fn six_brokers_are_restarted_without_a_failed_write() {
             TopicPlan { name: topic.to_owned(), replicas: (0..24).map(replicas).collect(), settings: Vec::new() };
         let load = testbed.load(&six.create_topic(&plan).await.unwrap());
         until("the load to start", async || (100 < load.acknowledged_count()).then_some(())).await;
+        // The producer pauses until each partition of the new topic has accepted a record. The restart is not the reason.
+        load.reset_stats();
         let active = testbed.status(1).await.unwrap().controller.unwrap();
         let (mut machines, began) = (Machines::new(&testbed), clock::now());
         assert!(machines.serve(machines.call(1, arguments)).await.success());
-        println!("{topic}: restarted {:?} in {:?}", machines.restarted, began.elapsed());
+        // Controllers come last, so both runs compare the same six brokers.
+        let brokers_took = machines.first_controller_at.unwrap_or_else(clock::now).duration_since(began);
+        println!("{topic}: six brokers in {brokers_took:?}, all of {:?} in {:?}", machines.restarted, began.elapsed());
         if arguments == "--all" {
             assert_eq!((machines.restarted.len(), machines.restarted.last()), (9, Some(&active.0)));
         }
@@ -141,13 +156,11 @@ async fn six_brokers_are_restarted_without_a_failed_write() {
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 async fn restart_goes_on_after_its_call_and_a_node_have_died() {
     let _turn = crate::alone::alone();
-    // By default, a follower waits for a second if it asks a new leader too early.
-    let settings = vec!["replica.fetch.backoff.ms=100".to_owned()];
-    let combined =
-        cluster(ClusterOptions { kraft_mode: KraftMode::Combined, settings, ..ClusterOptions::default() }).await;
+    let combined = cluster(ClusterOptions { kraft_mode: KraftMode::Combined, ..recommended() }).await;
     let testbed = Testbed::start(&combined, mode_auto()).await;
     demoted_broker_leads_nothing_until_it_is_promoted(&testbed).await;
     let loaded = testbed.load_topic("resumed").await;
+    loaded.load.reset_stats();
     let mut machines = Machines::new(&testbed);
     let mut first = machines.call(1, "--all");
     until("the first command", async || machines.requested().pop()).await;
