@@ -163,7 +163,8 @@ impl RestartCall {
         let resume = self.arguments.resume_command();
         let (running, ended) = (BTreeMap::new(), BTreeMap::new());
         let mut runner = Runner { node, call, arguments: self.arguments, running, ended };
-        let mut progress = Progress::new(style.format);
+        let mut progress =
+            Progress { format: style.format, phases: BTreeMap::new(), wait: None, last_line_at: Timestamp::now() };
         let ended = tokio::select! {
             ended = runner.run(&mut progress, out) => ended,
             _ = tokio::signal::ctrl_c() => Err(CommandError { status: ExitStatus::No, message: "interrupted".to_owned() }.into()),
@@ -328,10 +329,6 @@ struct Progress {
 }
 
 impl Progress {
-    fn new(format: OutputFormat) -> Self {
-        Self { format, phases: BTreeMap::new(), wait: None, last_line_at: Timestamp::now() }
-    }
-
     fn show(&mut self, view: &RestartView, out: &mut impl Write) -> std::io::Result<()> {
         for (process, phase) in &view.restart.processes {
             if self.phases.insert(*process, *phase).unwrap_or(RestartPhase::Waiting) != *phase {

@@ -73,7 +73,7 @@ impl<'b> RequestContext<'_, 'b> {
             }
             RequestBody::EndMaintenance { brokers } => self.end_maintenance(brokers),
             RequestBody::Change(command) => self.carry_out_change(command),
-            RequestBody::Restart(command) => self.carry_out_restart(command),
+            RequestBody::Restart(command) => self.record_restart(command).err().map(OperatorResponse::Refused),
             // These change nothing, and other parts of Tanist answer them.
             other => {
                 let answered_by = other.rule().answered_by;

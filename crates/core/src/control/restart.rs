@@ -28,12 +28,8 @@ use super::state::State;
 const CONTROLLER_DOWN_AFTER: Duration = Duration::from_millis(1500);
 
 impl RequestContext<'_, '_> {
-    /// Records what a call of `tanist restart` requests. Returns the answer if that is a refusal.
-    pub(super) fn carry_out_restart(&mut self, command: &RestartCommand) -> Option<OperatorResponse> {
-        self.record_restart(command).err().map(OperatorResponse::Refused)
-    }
-
-    fn record_restart(&mut self, command: &RestartCommand) -> Result<(), RequestRefusal> {
+    /// Records what a call of `tanist restart` requests.
+    pub(super) fn record_restart(&mut self, command: &RestartCommand) -> Result<(), RequestRefusal> {
         let event = event_for(self.step, command)?;
         let chosen: BTreeSet<BrokerId> = match &event {
             RestartEvent::Step(RestartStep::Choose(next)) => next.iter().filter_map(|next| next.broker()).collect(),
