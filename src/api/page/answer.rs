@@ -110,7 +110,7 @@ fn plan(site: &Site, view: &ChangeView, attempt: &Attempt) -> Vec<Markup> {
     };
     let (more, actions) = (with_controls(&more, &site.visitor), html! { (actions) (back(attempt, "Back")) });
     vec![
-        parts::verdict_with(Sign::Waiting, &render::request_text(&summary.request), &more, &html! {}),
+        parts::verdict(Sign::Waiting, &render::request_text(&summary.request), &more),
         html! { section.part id="plan" { (changes::facts(view, &site.visitor)) div.actions { (actions) } } },
     ]
 }

@@ -123,10 +123,7 @@ fn change(view: &ChangeView, site: &Site) -> Markup {
     html! {
         article.change id=(id) {
             div.part {
-                header { div {
-                    h2 { (render::request_text(&view.summary.request)) } " "
-                    p { (id) ", from " (render::requester(&view.summary)) }
-                } }
+                (parts::heading(&render::request_text(&view.summary.request), &format!("{id}, from {}", render::requester(&view.summary))))
                 (facts(view, &site.visitor))
             }
             aside.part {

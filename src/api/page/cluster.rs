@@ -210,10 +210,7 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
                     span { b { (broker.partitions_led) } @if broker.partitions_led == 1 { " leader" } @else { " leaders" } }
                     span { b { (broker.replicas) } " replicas" }
                 }
-                svg.bar.thick aria-hidden="true" {
-                    rect.all width="100%" height="100%" {}
-                    rect.used width={ (led) "%" } height="100%" {}
-                }
+                (bar(led, "bar thick"))
                 @if let Some(replicas) = replicas { (load(replicas, data)) }
             }
             div.more { (broker_facts(broker, replicas)) }
@@ -221,23 +218,23 @@ fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
     }
 }
 
+fn bar(percent: u64, class: &str) -> Markup {
+    html! { svg class=(class) aria-hidden="true" {
+        rect.all width="100%" height="100%" {} rect.used width={ (percent) "%" } height="100%" {}
+    } }
+}
+
 /// Shows the traffic, compared with that of the busiest broker, and the fullest disk.
 fn load(broker: &BrokerReplicasView, data: &ClusterData) -> Markup {
     let brokers = data.brokers.iter().flat_map(|view| &view.brokers);
     let most = brokers.filter_map(|broker| broker.bytes_in_per_s).max().unwrap_or_default();
-    let bar = |percent: u64| {
-        html! { svg.bar aria-hidden="true" {
-            rect.all width="100%" height="100%" {}
-            rect.used width={ (percent) "%" } height="100%" {}
-        } }
-    };
     html! {
         @if broker.bytes_in_per_s.is_some() || broker.disk_percent.is_some() { span.pair {
             @if let Some(bytes) = broker.bytes_in_per_s.filter(|_| !broker.unreachable) {
-                span.load { (render::bytes(bytes)) "/s in " (bar(bytes.saturating_mul(100).checked_div(most).unwrap_or(0))) }
+                span.load { (render::bytes(bytes)) "/s in " (bar(bytes.saturating_mul(100).checked_div(most).unwrap_or(0), "bar")) }
             }
             @if let Some(percent) = broker.disk_percent {
-                " " span.load { (percent) "\u{a0}% of disk " (bar(percent.into())) }
+                " " span.load { (percent) "\u{a0}% of disk " (bar(percent.into(), "bar")) }
             }
         } }
     }

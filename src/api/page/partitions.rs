@@ -35,18 +35,14 @@ pub(super) const PROBLEMS: [(PartitionProblem, &str, &str); 5] = [
 
 /// Returns the query for the worst partitions of the cluster.
 pub(super) fn all() -> PartitionQuery {
-    filtered(PartitionFilter::default())
-}
-
-fn filtered(filter: PartitionFilter) -> PartitionQuery {
-    PartitionQuery { topic: None, problem: None, filter, page: PartitionPage::Worst { limit: ROWS } }
+    only(|_| {})
 }
 
 /// Returns the query with one condition, which `set` fills in.
 pub(super) fn only(set: impl FnOnce(&mut PartitionFilter)) -> PartitionQuery {
     let mut filter = PartitionFilter::default();
     set(&mut filter);
-    filtered(filter)
+    PartitionQuery { topic: None, problem: None, filter, page: PartitionPage::Worst { limit: ROWS } }
 }
 
 /// Returns the address of the page for a query. [`query_at`] reads it.
@@ -136,7 +132,7 @@ pub(super) async fn page(site: &Site, status: &StatusView, query: &PartitionQuer
         _ => Sign::Good,
     };
     let headline = headline(query, view.counts.matching(query.problem));
-    let parts = vec![parts::verdict_with(sign, &headline, &found, &html! {}), list(query, &view, status)];
+    let parts = vec![parts::verdict(sign, &headline, &found), list(query, &view, status)];
     Ok(Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Topics, parts })
 }
 

@@ -1,6 +1,6 @@
 //! Elements that several pages use.
 
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
 
 use crate::api::access::Visitor;
 use tanist_model::change::ChangeCommand;
@@ -33,8 +33,8 @@ pub(super) fn sign(sign: Sign) -> Markup {
 }
 
 /// The first element of each page: one sentence that is true now, and perhaps one more.
-pub(super) fn verdict(sign: Sign, headline: &str, more: &str) -> Markup {
-    verdict_with(sign, headline, &html! { (more) }, &html! {})
+pub(super) fn verdict(sign: Sign, headline: &str, more: &(impl Render + ?Sized)) -> Markup {
+    verdict_with(sign, headline, &more.render(), &html! {})
 }
 
 /// A verdict with buttons.
@@ -62,8 +62,8 @@ pub(super) fn full_sentence(text: &str) -> String {
 }
 
 /// The heading of a section, with a sentence beside it.
-pub(super) fn heading(title: &str, note: &str) -> Markup {
-    html! { header { div { h2 { (title) } " " p { (note) } } } }
+pub(super) fn heading(title: &str, note: &(impl Render + ?Sized)) -> Markup {
+    html! { header { div { h2 { (title) } " " p { (note.render()) } } } }
 }
 
 /// A form that sends a request. The fields can fill in parts of it.

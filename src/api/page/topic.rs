@@ -115,9 +115,7 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
     };
     html! {
         section.part id="change" {
-            header { div { h2 { "Change " (name) } " "
-                p { "Tanist first shows what a change does and costs. Nothing is sent before that." }
-            } }
+            (parts::heading(&format!("Change {name}"), "Tanist first shows what a change does and costs. Nothing is sent before that."))
             (row("Replicas", "How many brokers have a copy of each record.", &factor, &html! {
                 input name="/change/preview/request/replicas/count" aria-label="Replicas" value=(replicas) inputmode="numeric" size="4";
             }))
