@@ -6,6 +6,7 @@ use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse, Response};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
+use super::controls::with_code;
 use super::parts;
 use super::site::{Page, Site};
 use crate::api::access::Visitor;
@@ -85,7 +86,7 @@ pub(in crate::api) fn problem(status: StatusCode, why: &str) -> Response {
     let content = html! {
         header.top { a.brand href="/" { svg.mark aria-hidden="true" { use href="#mark" {} } b { "Tanist" } } }
         main.page id="main" {
-            (parts::verdict(parts::Sign::Unknown, first, more))
+            (parts::verdict(parts::Sign::Unknown, first, &with_code(more)))
             @if status == StatusCode::SERVICE_UNAVAILABLE { p { a.button.main href="" { "Try again" } } }
             p { a href="/" { "Open the cluster page" } }
         }

@@ -2,9 +2,11 @@
 
 use maud::{Markup, html};
 
+use super::controls::{with_code, with_controls};
 use super::frame::Tab;
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
+use crate::api::access::Visitor;
 use tanist_model::operator::group::{GroupQuery, GroupView, GroupsView, Progress};
 use tanist_model::operator::{OperatorResponse, RequestBody, TopicName};
 use tanist_text::render::{self, Style, groups as text};
@@ -14,32 +16,26 @@ use tanist_text::render::{self, Style, groups as text};
 /// It has the same parts whatever the answer is, so that an open page says so if its group is deleted.
 pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
     let query = GroupQuery { name: name.map(str::to_owned), ..GroupQuery::default() };
-    let (sign, headline, more, sections) = match ask(site, query).await {
+    let (sign, headline, more, [first, second]) = match ask(site, query).await {
         Ok(view) => match view.groups.first().filter(|_| name.is_some()) {
             Some(group) => {
-                let now = view.read_wall_ms;
-                let (more, sections) =
-                    (text::explanation(group, now).join(" "), [members(group, now), partitions(group, now)]);
-                (sign(group.diagnosis.is_some(), group.partition_count), text::verdict(group, now), more, sections)
+                let (now, sign) = (view.read_wall_ms, sign(group.diagnosis.is_some(), group.partition_count));
+                let more = explanation(group, now, &site.visitor);
+                (sign, text::verdict(group, now), more, [members(group, now), partitions(group, now)])
             }
             None => {
-                let more = text::blind_spots(&view).join(" ");
-                (
-                    sign(0 < view.in_trouble, view.count),
-                    text::headline(&view),
-                    more,
-                    [html! { (search()) (list(&view)) }, html! {}],
-                )
+                let more = parts::linked(&text::blind_spots(&view).join(" "));
+                let all = html! { (search()) (list(&view, &site.visitor)) };
+                (sign(0 < view.in_trouble, view.count), text::headline(&view), more, [all, html! {}])
             }
         },
         Err(why) => {
-            let (first, more) = why.split_once(". ").unwrap_or((why.trim_end_matches('.'), ""));
-            (Sign::Unknown, format!("{first}."), more.to_owned(), [search(), html! {}])
+            let (headline, more) = parts::first_sentence(&why);
+            (Sign::Unknown, headline, with_code(&more), [search(), html! {}])
         }
     };
-    let [first, second] = sections;
     let parts = vec![
-        parts::verdict_with(sign, &headline, &parts::linked(&more), &html! {}),
+        parts::verdict(sign, &headline, &more),
         html! { section.part id="groups" { (first) } },
         html! { section.part id="partitions" { (second) } },
     ];
@@ -52,9 +48,9 @@ pub(super) async fn of_topic(site: &Site, topic: &TopicName) -> Markup {
     html! { section.part id="groups" { @match answer {
         Ok(view) => {
             (parts::heading("Consumer groups", &format!("{} {}", text::headline(&view), text::blind_spots(&view).join(" "))))
-            (list(&view))
+            (list(&view, &site.visitor))
         },
-        Err(why) => (parts::heading("Consumer groups", &why)),
+        Err(why) => (parts::heading("Consumer groups", &with_code(&parts::full_sentence(&why)))),
     } } }
 }
 
@@ -74,6 +70,15 @@ fn sign(is_in_trouble: bool, known: usize) -> Sign {
     }
 }
 
+fn explanation(group: &GroupView, now_wall_ms: u64, visitor: &Visitor) -> Markup {
+    with_controls(&text::explanation(group, now_wall_ms).join(" "), visitor)
+}
+
+/// Returns the address of a group's page.
+pub(super) fn address(name: &str) -> String {
+    format!("/groups?name={}", form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>())
+}
+
 fn search() -> Markup {
     html! { header {
         div { h2 { "Consumer groups" } " " p { "The worst first." } }
@@ -83,17 +88,16 @@ fn search() -> Markup {
     } }
 }
 
-fn list(view: &GroupsView) -> Markup {
+fn list(view: &GroupsView, visitor: &Visitor) -> Markup {
     let now = view.read_wall_ms;
     let rows = view.groups.iter().map(|group| {
-        let name: String = form_urlencoded::byte_serialize(group.name.as_bytes()).collect();
-        let link = html! { a href={ "/groups?name=" (name) } { (render::escape(&group.name)) } };
+        let link = html! { a href=(address(&group.name)) { (render::escape(&group.name)) } };
         let topics = html! { @for topic in &group.topics { a href={ "/topics/" (topic) } { (topic) } " " } };
         (link, vec![html! { (text::members_text(group)) }, topics], group.progress)
     });
     html! {
         @for group in view.groups.iter().filter(|group| group.diagnosis.is_some()).take(text::EXPLAINED_MAX) {
-            p { b { (text::verdict(group, now)) } " " (text::explanation(group, now).join(" ")) }
+            p { b { (text::verdict(group, now)) } " " (explanation(group, now, visitor)) }
         }
         (table("Group", &["Members", "Topics"], rows.collect(), now))
         @if let Some(note) = text::left_out(view.count, view.groups.len(), "group") { p.soft { (note) } }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
-use super::controls::with_controls;
+use super::controls::{with_code, with_controls};
 use super::frame::Tab;
 use super::partitions::{count_link, only};
 use super::parts::{self, Sign, broker_link, dot};
@@ -278,7 +278,7 @@ fn details(story: &IncidentStory) -> Markup {
                     dl.facts {
                         dt { "Steps" } dd { @for step in &plan.steps { p { (step) } } }
                         dt { "Risk" } dd { (plan.risk) }
-                        dt { "Guard" } dd { (plan.guard) }
+                        dt { "Guard" } dd { (with_code(&plan.guard)) }
                         @if !plan.review.is_empty() { dt { "Review" } dd { @for line in &plan.review { p { (line) } } } }
                     }
                 }

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use super::controls::with_controls;
 use super::frame::Tab;
 use super::parts::{self, Sign};
 use super::people;
@@ -169,7 +170,7 @@ async fn history(status: &StatusView, site: &Site) -> Markup {
                     td.nowrap { (render::time_text(change.requested_wall_ms, status.now_wall_ms)) }
                     td { (render::requester(change)) }
                     td { (render::request_text(&change.request)) }
-                    td.wide { (render::change_status(change)) }
+                    td.wide { (with_controls(&render::change_status(change), &site.visitor)) }
                 } } }
             }
         } }
