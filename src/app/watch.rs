@@ -1,8 +1,11 @@
 //! `tanist watch`: a single node in a temporary folder, for a first look at a cluster.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{IsTerminal as _, Write as _};
 use std::net::SocketAddr;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -72,7 +75,7 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
     init::prepare_new(&settings, &cluster, *Uuid::new_v4().as_bytes())?;
 
     let token = create_token().context("the system has no random numbers")?;
-    announce(&settings, &token, output)?;
+    announce(&settings, &token, &folder.0, output)?;
     // `tanist doctor` does not read the variables of kafka-ui.
     let has_login = settings.brokers_security.protocol != SecurityProtocol::Plaintext;
     let file = arguments.command_config.or_else(|| has_login.then(|| "client.properties".into()));
@@ -150,7 +153,7 @@ fn property_value(value: &str) -> String {
 }
 
 /// Prints the address of the page, and opens it.
-fn announce(settings: &Settings, token: &str, output: OutputFormat) -> std::io::Result<()> {
+fn announce(settings: &Settings, token: &str, folder: &Path, output: OutputFormat) -> std::io::Result<()> {
     let listen = settings.http.listen;
     let is_here = listen.ip().is_unspecified() || listen.ip() == std::net::Ipv4Addr::LOCALHOST;
     let host = if is_here { format!("localhost:{}", listen.port()) } else { listen.to_string() };
@@ -171,7 +174,11 @@ fn announce(settings: &Settings, token: &str, output: OutputFormat) -> std::io::
     let mut stdout = std::io::stdout();
     stdout.write_all(text.as_bytes())?;
     if stdout.is_terminal() {
-        open_browser(&address);
+        // Other users see the arguments of the browser with `ps`, so it gets a file that leads to the address.
+        let redirect = folder.join("open.html");
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(&redirect)?;
+        writeln!(file, "<!DOCTYPE html><meta http-equiv=\"refresh\" content=\"0;url={address}\">")?;
+        open_browser(&redirect.to_string_lossy());
     }
     stdout.flush()
 }
