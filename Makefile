@@ -98,7 +98,9 @@ dist: ## writes the archive, the Debian package, the container image, the Helm c
 	packaging/dist.sh $(TARGET)/lto/tanist $(TARGET)/dist
 
 dist-test: dist ## installs and starts all packages, and restarts a trio node by node (needs root)
-	packaging/test.py $(TARGET)/dist
+	@LLM=off tests/setup/setup.sh demo
+	cargo build --locked --workspace
+	packaging/test.py $(TARGET)/dist $(TARGET)/debug/tanist-lab
 
 clean: ## removes what was built; the cache in ~/.cache/tanist stays
 	cargo clean

@@ -1,26 +1,27 @@
 #!/usr/bin/env python3
-"""Installs and starts each package, and restarts a running trio node by node: test.py FOLDER
+"""Installs and starts each package, and restarts a running trio node by node: test.py FOLDER LAB
 
-FOLDER contains the packages of `make dist`. The script needs root, and installs its tools from Debian, PyPI and as Go modules.
+FOLDER contains the packages of `make dist`. LAB is the program tanist-lab, which starts a broker for `tanist watch`.
+The script needs root, and installs missing tools from Debian, PyPI and as Go modules.
 """
 
+import http.client
 import json
 import os
+import re
 import shutil
-import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
-import urllib.request
+from contextlib import contextmanager
 from pathlib import Path
 
-DIST = Path(sys.argv[1]).resolve()
+DIST, LAB = (Path(argument).resolve() for argument in sys.argv[1:])
 TOOLS = Path.home() / ".cache/tanist/packaging"
 HELM = "helm.sh/helm/v4/cmd/helm@v4.3.2"
-PATIENCE = 60
+PATIENCE = 120
 
 
 def run(*command: object, **options) -> str:
@@ -54,19 +55,32 @@ def free_port() -> int:
         return probe.getsockname()[1]
 
 
-def fetch(url: str) -> str:
+@contextmanager
+def running(*command: object, **options):
+    process = subprocess.Popen([str(word) for word in command], **options)
     try:
-        with urllib.request.urlopen(url, timeout=5) as answer:
-            return answer.read().decode()
-    except (urllib.error.URLError, OSError):
-        return ""
+        yield process
+    finally:
+        process.terminate()
+        process.wait()
+
+
+def fetch(server: str, path: str, **headers: str) -> tuple[int, str]:
+    """Returns the status, and the headers with the body. Follows no redirect. Without an answer, the status is 0."""
+    try:
+        connection = http.client.HTTPConnection(server, timeout=5)
+        connection.request("GET", path, headers=headers)
+        answer = connection.getresponse()
+        return answer.status, f"{answer.headers}{answer.read().decode()}"
+    except OSError:
+        return 0, ""
 
 
 def create_certificates(tanist: list, folder: str) -> None:
     run(*tanist, "node", "certificates", "--for", "localhost,localhost,localhost", "--folder", folder)
 
 
-def settings(node: int, ports: dict[int, int], http: int, folder: str, certificates: str) -> str:
+def settings(node: int, ports: dict[int, int], http_port: int, folder: str, certificates: str) -> str:
     """The settings of a node whose Kafka cluster does not answer. Tanist's own records need none."""
     peers = ", ".join(f'{{ id = {id}, address = "127.0.0.1:{port}" }}' for id, port in ports.items())
     return f"""node.id = {node}
@@ -79,26 +93,21 @@ node.tls.ca = "{certificates}/ca.crt"
 peers = [{peers}]
 kafka.bootstrap.servers = "127.0.0.1:1"
 api.socket = "{folder}/socket"
-http.listen = "127.0.0.1:{http}"
+http.listen = "127.0.0.1:{http_port}"
 """
 
 
 def starts(name: str, root: Path, user: str) -> None:
     """Prepares and runs a node inside a folder that looks like the root of a system."""
-    http = free_port()
+    port = free_port()
     inside = ["chroot", f"--userspec={user}", str(root), "/usr/bin/tanist"]
     certificates = "/var/lib/tanist/certificates"
     create_certificates(inside, certificates)
-    text = settings(1, {id: free_port() for id in (1, 2, 3)}, http, "/var/lib/tanist", certificates)
+    text = settings(1, {id: free_port() for id in (1, 2, 3)}, port, "/var/lib/tanist", certificates)
     (root / "tanist.toml").write_text(text)
     run(*inside, "node", "init", "--config", "/tanist.toml")
-    node = subprocess.Popen([*inside, "run", "--config", "/tanist.toml"], stderr=subprocess.DEVNULL)
-    try:
-        wait_for(f"the start of the {name}", lambda: fetch(f"http://127.0.0.1:{http}/livez"))
-        assert "Tanist cannot act" in fetch(f"http://127.0.0.1:{http}/"), "the page is missing"
-    finally:
-        node.send_signal(signal.SIGTERM)
-        node.wait()
+    with running(*inside, "run", "--config", "/tanist.toml", stderr=subprocess.DEVNULL):
+        wait_for(f"the first page of the {name}", lambda: "Tanist cannot act" in fetch(f"127.0.0.1:{port}", "/")[1])
     say(f"the {name} works")
 
 
@@ -131,34 +140,63 @@ def check_image(work: Path) -> None:
     tag = index["manifests"][0]["annotations"]["org.opencontainers.image.ref.name"]
     run("umoci", "unpack", "--image", f"{layout}:{tag}", bundle)
     starts("container image", bundle / "rootfs", "65532:65532")
-    # Without Kafka, it gets as far as the connection. For that, it must be able to write to /tmp.
-    process = json.loads((bundle / "config.json").read_text())["process"]
-    variables = dict(variable.split("=", 1) for variable in process["env"])
-    command = [shutil.which("chroot"), "--userspec=65532:65532", bundle / "rootfs", *process["args"]]
-    command += ["--bootstrap-server", f"127.0.0.1:{free_port()}", "--port", "0"]
-    watch = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
-    assert watch.returncode == 3, watch.stderr
+    description = work / "kafka/lab.json"
+    with running(LAB, "up", "--brokers", 1, "--combined", "--dir", description.parent, stdout=subprocess.DEVNULL):
+        wait_for("the start of Kafka", description.exists)
+        check_watch(bundle, json.loads(description.read_text())["brokers"][0]["listeners"]["tanist1"])
+
+
+def check_watch(bundle: Path, broker: str) -> None:
+    """Starts the image without a command, as a compose file that was written for kafka-ui does."""
+    process, port = json.loads((bundle / "config.json").read_text())["process"], free_port()
+    variables = dict(variable.split("=", 1) for variable in process["env"]) | {
+        "KAFKA_CLUSTERS_0_NAME": "shop",
+        "KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS": broker,
+        "KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL": "PLAINTEXT",
+        "SERVER_PORT": str(port),
+    }
+    # Behind a published port, visitors come from an address of the network.
+    host = next((address for address in run("hostname", "-I").split() if "." in address), "127.0.0.2")
+    server, log, root = f"{host}:{port}", bundle / "log", bundle / "rootfs"
+    command = [shutil.which("chroot"), "--userspec=65532:65532", root, *process["args"]]
+    with running(*command, env=variables, stdout=log.open("w")) as watch:
+        wait_for("the start of `tanist watch`", lambda: fetch(server, "/livez")[0] == 200)
+        token = re.search(rf"http://localhost:{port}/sign-in\?token=(\S+)", log.read_text())[1]
+        for path, refused in {"/": 303, "/api/v1/status": 401, "/metrics": 401}.items():
+            for visited in (server, f"localhost:{port}"):
+                assert fetch(visited, path)[0] == refused, f"{visited}{path} answers without the token"
+            assert fetch(server, path, Authorization="Bearer tanist_x")[0] == refused, f"{path} takes a wrong token"
+            wait_for(f"an answer at {path}", lambda: fetch(server, path, Authorization=f"Bearer {token}")[0] == 200)
+        cookie = re.search(r"tanist-session=[^;]+", fetch(server, f"/sign-in?token={token}")[1])[0]
+        shown = ("| shop</title>", 'href="/brokers/b1"')
+        wait_for("a page with the broker", lambda: all(part in fetch(server, "/", Cookie=cookie)[1] for part in shown))
+    assert watch.returncode == 0 and not list((root / "tmp").iterdir()), "`tanist watch` has not tidied up"
+    say(f"the image reads the variables of kafka-ui, and answers at {host} only with its token")
 
 
 def check_chart(work: Path) -> None:
     chart = only("tanist-chart-*.tgz")
-    helm, python = TOOLS / "bin/helm", TOOLS / "python/bin/python3"
+    helm, python = Path(shutil.which("helm") or TOOLS / "bin/helm"), TOOLS / "python/bin/python3"
     if not helm.exists():
         say("building Helm, which takes some minutes")
         run("go", "install", HELM, env={**os.environ, "GOBIN": str(TOOLS / "bin")})
     if not python.exists():
         run(sys.executable, "-m", "venv", TOOLS / "python")
         run(python, "-m", "pip", "install", "--quiet", "kubernetes-validate")
-    options = ["--set", "kafka.bootstrapServers=kafka-1:9092"]
+    options = ["--kube-version", "1.31.0", "--set", "kafka.bootstrapServers=kafka-1:9092"]
     run(helm, "lint", "--strict", chart, *options)
     everything = [f"--set={part}.enabled=true" for part in ("serviceMonitor", "prometheusRule", "dashboard")]
-    for more in ([], ["--set=secrets={kafka}"], everything):
+    zones = ["--set=requireZones=true"]
+    for more in ([], ["--set=secrets={kafka}"], zones, everything):
         manifests = work / "manifests.yaml"
         manifests.write_text(run(helm, "template", "release", chart, *options, *more))
+        # These rules keep a pod from starting on machines that lack a label.
+        needs_labels = re.search("DoNotSchedule|requiredDuringScheduling|nodeSelector", manifests.read_text())
+        assert bool(needs_labels) == (more is zones), f"only requireZones must need labels, but {more} gives {needs_labels}"
         # The objects of the Prometheus Operator have no schema there.
         if more is not everything:
             run(TOOLS / "python/bin/kubernetes-validate", "--strict", manifests)
-    say("the Helm chart is valid")
+    say("the Helm chart is valid, and needs zone labels only with requireZones")
 
 
 class Trio:
