@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use super::leader_logs::LeaderLog;
 use super::{DurationCounts, Monitor};
-use cause::{Coordinator, KafkaHealth};
+use cause::{Coordinator, KafkaHealth, Pings};
 use position::{Position, Tolerance};
 pub use report::GroupReport;
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
@@ -38,6 +38,9 @@ const SEARCHES_MAX: usize = 500;
 
 /// While leaders or coordinators move, one reading can lack a partition or a group. So only this many in a row count.
 const MISSES_MIN: u8 = 2;
+
+/// Fewer unread offsets may be aborted records and markers of transactions.
+const RECORDS_MIN: u64 = 10;
 
 /// For how long a rebalance is remembered.
 const REBALANCES_KEPT_FOR: Duration = Duration::from_mins(5);
@@ -111,8 +114,7 @@ pub struct GroupMonitor {
     searches: BTreeMap<PartitionId, Offset>,
     /// The partitions whose search has not found the time. It is not repeated.
     searched: BTreeSet<PartitionId>,
-    /// The counts at the previous reading.
-    response_times: BTreeMap<BrokerId, DurationCounts>,
+    pings: Pings,
 }
 
 #[derive(Debug)]
@@ -182,8 +184,8 @@ impl GroupMonitor {
     /// Notes the members and commits of the groups, and judges each group.
     pub fn report(&mut self, reading: GroupsReading, context: &GroupContext, cost: ReadingCost) -> GroupReport {
         let (now, topology) = (self.now, &context.topology);
-        let kafka = KafkaHealth::new(context, &self.response_times, &reading.silent_brokers);
-        self.response_times.clone_from(&context.response_times);
+        self.pings.note(&context.response_times, now);
+        let kafka = KafkaHealth::new(context, &self.pings, &reading.silent_brokers);
         self.groups.values_mut().for_each(|group| group.misses = group.misses.saturating_add(1));
         for (name, found) in reading.groups {
             let group = self.groups.entry(name).or_insert_with(|| Group::new(&found));

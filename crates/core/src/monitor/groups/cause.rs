@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::position::Position;
-use super::{Group, GroupContext, MISSES_MIN, wall_ms};
+use super::{Group, GroupContext, MISSES_MIN, RECORDS_MIN, wall_ms};
 use crate::decide::partition_health::FreshFailures;
 use crate::monitor::DurationCounts;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
@@ -16,8 +16,8 @@ use tanist_model::time::Timestamp;
 /// A broker that needs this long for a ping slows its consumers down.
 const SLOW_ANSWER: Duration = Duration::from_millis(250);
 
-/// Fewer unread offsets may be aborted records and markers of transactions.
-const RECORDS_MIN: u64 = 10;
+/// The rates of a group still show a slow broker for this long after it has recovered.
+const SLOWNESS_KEPT_FOR: Duration = Duration::from_mins(3);
 
 /// Hardly any program commits less often than this.
 const COMMIT_INTERVAL_MAX: Duration = Duration::from_mins(10);
@@ -31,12 +31,22 @@ const HOT_FACTOR: u64 = 3;
 const TOO_EARLY: LagCause = LagCause::Unknown(MissingEvidence::TooEarly);
 const KAFKA_UNCLEAR: LagCause = LagCause::Unknown(MissingEvidence::KafkaUnclear);
 
+/// How quickly the brokers answer pings.
+#[derive(Debug, Default)]
+pub(super) struct Pings {
+    /// The counts at the last reading.
+    counts: BTreeMap<BrokerId, DurationCounts>,
+    /// The mean response time between the last two readings. Brokers without an answer are missing.
+    means: BTreeMap<BrokerId, Duration>,
+    /// When each broker was last slow, unless that is long ago.
+    slow_at: BTreeMap<BrokerId, Timestamp>,
+}
+
 /// How well Kafka serves consumers now.
 pub(super) struct KafkaHealth<'a> {
     pub(super) context: &'a GroupContext,
     silent_brokers: &'a BTreeSet<BrokerId>,
-    /// The mean response time to pings since the previous reading. Brokers without an answer are missing.
-    answers_in: BTreeMap<BrokerId, Duration>,
+    pings: &'a Pings,
     /// `__consumer_offsets` and its number of partitions, if Tanist may describe it.
     offsets_topic: Option<(TopicId, usize)>,
 }
@@ -51,25 +61,27 @@ pub(super) enum Coordinator {
     Unavailable(Option<BrokerId>),
 }
 
-impl<'a> KafkaHealth<'a> {
-    pub(super) fn new(
-        context: &'a GroupContext,
-        earlier_pings: &BTreeMap<BrokerId, DurationCounts>,
-        silent_brokers: &'a BTreeSet<BrokerId>,
-    ) -> Self {
+impl Pings {
+    pub(super) fn note(&mut self, counts: &BTreeMap<BrokerId, DurationCounts>, now: Timestamp) {
+        let previous = std::mem::replace(&mut self.counts, counts.clone());
         let mean = |(broker, all): (&BrokerId, &DurationCounts)| {
-            let earlier = earlier_pings.get(broker).cloned().unwrap_or_default();
+            let earlier = previous.get(broker).cloned().unwrap_or_default();
             let count = u32::try_from(all.count.saturating_sub(earlier.count)).ok()?;
             Some((*broker, all.sum.saturating_sub(earlier.sum).checked_div(count)?))
         };
+        self.means = counts.iter().filter_map(mean).collect();
+        let slow = self.means.iter().filter(|(_, time)| SLOW_ANSWER <= **time);
+        self.slow_at.extend(slow.map(|(broker, _)| (*broker, now)));
+        self.slow_at.retain(|_, at| now.since(*at) < SLOWNESS_KEPT_FOR);
+    }
+}
+
+impl<'a> KafkaHealth<'a> {
+    pub(super) fn new(context: &'a GroupContext, pings: &'a Pings, silent_brokers: &'a BTreeSet<BrokerId>) -> Self {
         let topology = &context.topology;
         let offsets_topic = topology.topics.iter().find(|(_, topic)| topic.name == "__consumer_offsets");
-        Self {
-            context,
-            silent_brokers,
-            answers_in: context.response_times.iter().filter_map(mean).collect(),
-            offsets_topic: offsets_topic.map(|(id, _)| (*id, topology.partitions_of(*id).count())),
-        }
+        let offsets_topic = offsets_topic.map(|(id, _)| (*id, topology.partitions_of(*id).count()));
+        Self { context, silent_brokers, pings, offsets_topic }
     }
 
     /// `last_known` is the broker that has last listed the group.
@@ -118,18 +130,21 @@ impl Group {
         now: Timestamp,
     ) -> Option<Diagnosis> {
         let (id, worst) = self.worst_partition(now)?;
-        let answer_time = |broker: BrokerId| Some((*kafka.answers_in.get(&broker)?, broker));
+        let answer_time = |broker: BrokerId| Some((*kafka.pings.means.get(&broker)?, broker));
         let slowest = kafka.leader(id).and_then(answer_time).zip(answer_time(self.coordinator));
         let slowest = slowest.map(|(leader, coordinator)| leader.max(coordinator));
+        let was_slow = |broker: BrokerId| kafka.pings.slow_at.contains_key(&broker);
+        let was_fast = !was_slow(self.coordinator) && !kafka.leader(id).is_some_and(was_slow);
+        let still_commits = worst.moved_at.is_some_and(|at| now.since(at) < self.tolerance.time());
         let cause = match (coordinator, slowest) {
             (Coordinator::Unavailable(broker), _) if MISSES_MIN <= self.misses => LagCause::NoCoordinator(broker),
             // If the group still commits, only Tanist may fail to reach the leader.
-            _ if MISSES_MIN <= worst.misses && worst.moved_at == Some(now) => KAFKA_UNCLEAR,
+            _ if MISSES_MIN <= worst.misses && still_commits && kafka.leader(id).is_some() => KAFKA_UNCLEAR,
             _ if MISSES_MIN <= worst.misses => LagCause::NoLeader(kafka.leader(id)),
             _ if !self.is_behind() => return None,
             (Coordinator::RefusesCommits, _) => LagCause::CommitsRefused,
             _ if self.has_no_consumers(worst) => LagCause::NoMembers { since_wall_ms: self.emptied_at.map(wall_ms) },
-            (Coordinator::Works, Some((time, _))) if time < SLOW_ANSWER && self.misses == 0 && worst.misses == 0 => {
+            (Coordinator::Works, Some(_)) if was_fast && self.misses == 0 && worst.misses == 0 => {
                 self.cause_in_clients(id, worst, now)
             }
             (Coordinator::Works, Some((time, broker))) if SLOW_ANSWER <= time && self.lags_only_on(broker, kafka) => {
@@ -181,7 +196,7 @@ impl Group {
     /// Returns whether the group keeps up with the partitions of fast brokers, and is behind only with those of this one.
     fn lags_only_on(&self, broker: BrokerId, kafka: &KafkaHealth<'_>) -> bool {
         let is_fast = |id| {
-            kafka.leader(id).and_then(|leader| kafka.answers_in.get(&leader)).is_some_and(|time| *time < SLOW_ANSWER)
+            kafka.leader(id).and_then(|leader| kafka.pings.means.get(&leader)).is_some_and(|time| *time < SLOW_ANSWER)
         };
         let mut behind = self.subscribed().filter(|(_, position)| position.progress.is_behind);
         behind.all(|(id, _)| kafka.leader(id) == Some(broker)) && self.subscribed().any(|(id, _)| is_fast(id))
@@ -207,7 +222,7 @@ impl Group {
                 LagCause::OffsetsReset { at_wall_ms: wall_ms(at) }
             }
             (_, Some((Pace::Faster, _))) => LagCause::CatchingUp,
-            _ if !commits && waits_for_transaction(worst) => LagCause::OpenTransaction,
+            _ if !commits && worst.waits_for_transaction() => LagCause::OpenTransaction,
             _ if rebalanced_recently && REBALANCES_MIN <= self.rebalances.len() => LagCause::Rebalances,
             _ if rebalanced_recently => TOO_EARLY,
             _ if self.is_stuck(worst, now) => self.cause_of_standstill(worst, now),
@@ -255,12 +270,4 @@ impl Group {
             paces.iter().any(|rates| 0 < rates.read_per_min) && paces.iter().all(|rates| rates.pace() != Pace::Slower);
         if others_keep_up { LagCause::SlowMember } else { LagCause::SlowConsumers }
     }
-}
-
-/// Returns whether the group has read everything before an open transaction, and nothing after it.
-fn waits_for_transaction(position: &Position) -> bool {
-    position.range.is_some_and(|range| {
-        range.last_stable < range.end
-            && range.last_stable.0.checked_sub(position.committed.0).is_some_and(|left| left < RECORDS_MIN)
-    })
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LogRange, MISSES_MIN, wall_ms};
+use super::{LogRange, MISSES_MIN, RECORDS_MIN, wall_ms};
 use crate::monitor::leader_logs::LeaderLog;
 use tanist_model::ids::Offset;
 use tanist_model::operator::group::{Pace, Progress, Rates};
@@ -93,6 +93,19 @@ impl Position {
         self.moved_at.unwrap_or(self.first_seen_at)
     }
 
+    /// Returns whether the group has read everything before an open transaction, and nothing after it.
+    pub(super) fn waits_for_transaction(&self) -> bool {
+        self.range.is_some_and(|range| {
+            range.last_stable < range.end
+                && range.last_stable.0.checked_sub(self.committed.0).is_some_and(|left| left < RECORDS_MIN)
+        })
+    }
+
+    /// Forgets the wait and the rates until now, because the group could not read or commit.
+    fn excuse_delay(&mut self, now: Timestamp) {
+        (self.waiting_since, self.samples, self.progress.rates) = (now, None, None);
+    }
+
     /// Notes a commit. `log` is `None` if the leader did not answer.
     pub(super) fn note(
         &mut self,
@@ -110,7 +123,11 @@ impl Position {
             self.progress.is_lower_bound = true;
             return;
         };
+        let was_blocked = self.progress.is_behind && self.waits_for_transaction();
         (self.range, self.misses) = (Some(range), 0);
+        if was_blocked && !self.waits_for_transaction() {
+            self.excuse_delay(now);
+        }
         let oldest = range.oldest_unread(committed);
         let has_read_all = range.end <= oldest;
         if has_read_all {
@@ -164,7 +181,7 @@ impl Position {
     /// Decides whether the partition is behind. While Kafka does not serve the group, its commits and rates do not count.
     pub(super) fn judge(&mut self, tolerance: Tolerance, cannot_commit: bool, now: Timestamp) {
         if cannot_commit || MISSES_MIN <= self.misses {
-            (self.waiting_since, self.samples, self.progress.rates) = (now, None, None);
+            self.excuse_delay(now);
         }
         let progress = &mut self.progress;
         let is_behind = self.is_subscribed && tolerance.time() <= progress.lag.time;

@@ -7,7 +7,7 @@ use expect_test::expect;
 use super::cause::offsets_partition;
 use super::*;
 use crate::decide::fixture::{partition, topic, topology_reading};
-use tanist_model::operator::group::{GroupQuery, GroupView, LagCause, MissingEvidence};
+use tanist_model::operator::group::{GroupQuery, GroupView, LagCause};
 use tanist_model::topology::Topic;
 use tanist_text::render::{Style, answer, groups as text};
 
@@ -154,7 +154,7 @@ type Case = (&'static str, fn(&mut World));
 
 #[test]
 fn planted_causes_are_named_and_no_others() {
-    let cases: [Case; 15] = [
+    let cases: [Case; 16] = [
         ("consumers stop", World::stop_consumers),
         ("member hangs", |world| world.reads[2..].fill(0)),
         ("record fails", |world| world.reads[3] = 0),
@@ -170,6 +170,7 @@ fn planted_causes_are_named_and_no_others() {
         ("commits fail", World::break_offsets_topic),
         ("broker is slow", |world| (world.ping_ms[1], world.reads) = (800, [150, 150, 20, 20])),
         ("all brokers seem slow", |world| (world.ping_ms, world.reads) = ([800; 2], [20; 4])),
+        ("only Tanist is cut off", |world| (world.dead, world.commit_every_s) = (Some(BrokerId(2)), 50)),
     ];
     let mut told = String::new();
     for (name, plant) in cases {
@@ -199,6 +200,7 @@ fn planted_causes_are_named_and_no_others() {
         commits fail: billing is 4 min behind since 14:06:00 UTC. Kafka refuses its commits, because __consumer_offsets lacks in-sync replicas. See `tanist status`.
         broker is slow: billing is 3 min behind since 14:06:20 UTC. b2 answers in 800 ms; only the partitions of this broker are behind. Check the broker's CPU, disks and network.
         all brokers seem slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 800 ms; the cause is not known, because Tanist cannot rule out Kafka or the network.
+        only Tanist is cut off: Tanist cannot tell how far billing is behind. The cause is not known, because Tanist cannot rule out Kafka or the network.
     "#]].assert_eq(&told);
 }
 
@@ -225,19 +227,28 @@ fn healthy_groups_are_never_accused() {
 }
 
 #[test]
-fn group_is_not_accused_after_an_outage_of_kafka() {
-    let mut world = World::new();
-    world.watch(5);
-    (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4]);
-    world.watch(5);
-    world.dead = None;
-    world.pass(10);
-    let mut reports = vec![world.read()];
-    world.reads = [150; 4];
-    reports.extend(world.watch(3));
-    let mut causes: Vec<_> = reports.iter().map(|report| billing(report).diagnosis.as_ref().unwrap().cause).collect();
-    causes.dedup();
-    assert_eq!(causes, [LagCause::Unknown(MissingEvidence::TooEarly), LagCause::CatchingUp]);
+fn group_is_not_accused_after_a_fault_of_others() {
+    let cases: [Case; 3] = [
+        ("coordinator dies", |world| (world.dead, world.reads) = (Some(BrokerId(1)), [0; 4])),
+        ("broker is slow", |world| (world.ping_ms[1], world.reads) = (800, [150, 150, 20, 20])),
+        ("transaction hangs", |world| (world.open_transaction, world.reads[0]) = (Some(world.positions[0]), 0)),
+    ];
+    for (name, plant) in cases {
+        let mut world = World::new();
+        world.watch(5);
+        plant(&mut world);
+        world.watch(5);
+        (world.dead, world.ping_ms, world.open_transaction) = (None, [3; 2], None);
+        // The consumers need a moment to notice it.
+        world.pass(10);
+        let mut reports = vec![world.read()];
+        world.reads = [150; 4];
+        reports.extend(world.watch(4));
+        let causes = reports.iter().map(|report| billing(report).diagnosis.as_ref().unwrap().cause);
+        let mut named: Vec<LagCause> = causes.filter(|cause| !matches!(cause, LagCause::Unknown(_))).collect();
+        named.dedup();
+        assert_eq!(named, [LagCause::CatchingUp], "{name}");
+    }
 }
 
 #[test]
