@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::adapters::kafka::wire::{
     Allowed, Api, ClusterView, Configured, Connection, Operation, Order, PartitionOutcome, ReplicaSide, ResponseError,
-    Rights, TopicFilter, TopicPartition, Topology, WireError,
+    Rights, TopicFilter, TopicPartition, Topology, WireError, is_denial,
 };
 use crate::api::cli::OutputFormat;
 use crate::api::client::ApiAddress;
@@ -15,7 +15,7 @@ use crate::api::query::{ApiEndpoint, OutputStyle, ask_status};
 use crate::config::Settings;
 use tanist_core::decide::policy::Mode;
 use tanist_core::kafka::ReplicationFactorChange;
-use tanist_model::acl::{AclResource, FirstAcl};
+use tanist_model::acl::{AclResource, ResourceType};
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::checkup::{Ability, Access, Checkup, CheckupSettings, DEFAULT_SESSION_TIMEOUT, ModeSource};
 use tanist_model::operator::OperatorResponse;
@@ -28,8 +28,8 @@ const DOCTOR_TIMEOUT: Duration = Duration::from_secs(5);
 /// For all questions together.
 const NODE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Any valid name of a topic that does not exist. ACLs for a prefix hardly ever match it.
-const UNUSED_TOPIC: &str = "--no-such-topic--";
+/// Any valid name of a topic or group that does not exist. ACLs for a prefix hardly ever match it.
+const UNUSED_NAME: &str = "--no-such-name--";
 
 /// Prints the commands that grant the rights that these settings need, if they take no rights from anybody else.
 pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus> {
@@ -55,18 +55,24 @@ pub(super) async fn print_acls(settings: &Settings) -> anyhow::Result<ExitStatus
 /// Returns the resources to which an administrator can add ACLs without locking out anybody.
 async fn resources_safe_to_extend(connection: &Connection) -> Result<BTreeSet<AclResource>, WireError> {
     // If everybody may do everything, this user also has rights that Tanist does not need.
-    let first_acl = |allowed: Allowed| {
-        if allowed.unneeded().is_empty() { FirstAcl::Harmless } else { FirstAcl::MayLockOut }
-    };
-    let cluster = first_acl(connection.allowed(DOCTOR_TIMEOUT).await?.body);
-    let topics = first_acl(connection.allowed_on_topic(UNUSED_TOPIC, DOCTOR_TIMEOUT).await?.body);
+    let cluster = connection.allowed(DOCTOR_TIMEOUT).await?.body;
+    let topic = connection.allowed_on_topic(UNUSED_NAME, DOCTOR_TIMEOUT).await?.body;
+    // Every broker checks the right first, even if it is not the group's coordinator.
+    let group = connection.commits(&[UNUSED_NAME.to_owned()], DOCTOR_TIMEOUT).await?.body;
+    let types = [
+        (ResourceType::Cluster, cluster.unneeded().is_empty()),
+        (ResourceType::Topic, topic.unneeded().is_empty()),
+        (ResourceType::Group, group.iter().any(|(_, commits)| matches!(commits, Err(code) if is_denial(*code)))),
+    ];
+    let restricted: Vec<ResourceType> =
+        types.into_iter().filter_map(|(kind, is_restricted)| is_restricted.then_some(kind)).collect();
     let with_acls = match connection.resources_with_acls(DOCTOR_TIMEOUT).await {
         Ok(answer) => answer.body,
         // The user may not describe the cluster, so an ACL for the cluster comes first.
         Err(WireError::Denied { .. }) => BTreeSet::new(),
         Err(error) => return Err(error),
     };
-    Ok(AclResource::safe_to_extend(cluster, topics, with_acls))
+    Ok(AclResource::safe_to_extend(&restricted, with_acls))
 }
 
 /// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing.
@@ -288,7 +294,7 @@ fn change_access(ability: Ability, connection: &Connection, allowed: Result<&All
 /// The partition in this request does not exist, so Kafka changes nothing.
 async fn check_isr_removal(kafka: KafkaAccess) -> Access {
     let kafka = kafka.with_rights(Rights::ReadWrite);
-    let order = Order { partition: TopicPartition::new(UNUSED_TOPIC, 0), replicas: Some(vec![0]) };
+    let order = Order { partition: TopicPartition::new(UNUSED_NAME, 0), replicas: Some(vec![0]) };
     let orders = [order.clone(), order];
     let mut access = Access::Unanswered("the settings name no address".to_owned());
     for endpoint in &kafka.brokers {
@@ -346,7 +352,7 @@ mod tests {
     #[test]
     fn isr_removal_needs_an_answer_to_both_changes() {
         let access = |errors: &[ResponseError]| {
-            let partition = TopicPartition::new(UNUSED_TOPIC, 0);
+            let partition = TopicPartition::new(UNUSED_NAME, 0);
             let outcome = |error: &ResponseError| PartitionOutcome {
                 partition: partition.clone(),
                 error: Some(*error),

@@ -340,7 +340,7 @@ async fn create_foreign_acl(cluster: &Cluster, (kind, name): (i8, &'static str),
 /// On this cluster, everybody may use a resource until it has its first ACL.
 async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
     // Kafka's numbers.
-    let (topic, cluster_kind) = (2, 4);
+    let (topic, group, cluster_kind) = (2, 3, 4);
     let (literal, prefixed) = (3, 4);
     let (alter, describe) = (7, 8);
     let folder = tempfile::tempdir().unwrap();
@@ -378,6 +378,8 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
     println!("{}", await_resources(&["--cluster"]).await);
     create_foreign_acl(cluster, (topic, "*"), (literal, describe)).await;
     await_resources(&["--cluster", "--topic '*'"]).await;
+    create_foreign_acl(cluster, (group, "*"), (literal, describe)).await;
+    await_resources(&["--cluster", "--topic '*'", "--group '*'"]).await;
 }
 
 /// A user with the rights that `tanist doctor --acls` prints, and without access to the controllers, must be enough.
@@ -445,7 +447,8 @@ fn printed_acls(text: &str) -> Vec<AclCreation> {
     };
     let commands = text.lines().filter(|line| line.contains("--add --allow-principal User:tanist "));
     let acls = commands.flat_map(|line| {
-        let (kind, name) = if line.contains("--cluster") { (4, "kafka-cluster") } else { (2, "*") };
+        let named_kind = if line.contains("--group") { 3 } else { 2 };
+        let (kind, name) = if line.contains("--cluster") { (4, "kafka-cluster") } else { (named_kind, "*") };
         let operations = line.split("--operation ").skip(1).filter_map(|rest| rest.split_whitespace().next());
         operations.map(move |operation| {
             AclCreation::default()

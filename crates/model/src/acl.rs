@@ -2,67 +2,54 @@
 
 use std::collections::BTreeSet;
 
-/// A resource that an ACL can name.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AclResource {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
+#[strum(serialize_all = "snake_case")]
+pub enum ResourceType {
     Cluster,
-    /// One topic, or all of them if the name is `*`.
-    Topic(String),
-    TopicsWithPrefix(String),
+    Topic,
+    Group,
 }
 
-/// Whether other users may lose their access to a resource with its first ACL.
-///
-/// With `allow.everyone.if.no.acl.found=true`, everybody may do everything with a resource until it has an ACL. Kafka does
-/// not tell the value of this setting. But if a user lacks any right, the resource has ACLs or the setting is off.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FirstAcl {
-    Harmless,
-    MayLockOut,
+/// A resource that an ACL can name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AclResource {
+    pub kind: ResourceType,
+    /// Whether it stands for all resources whose names begin with `name`.
+    pub is_prefix: bool,
+    pub name: String,
 }
 
 impl AclResource {
-    pub fn all_topics() -> Self {
-        Self::Topic("*".to_owned())
-    }
-
-    pub fn is_topic(&self) -> bool {
-        *self != Self::Cluster
+    /// Returns the cluster, all topics or all groups.
+    pub fn all(kind: ResourceType) -> Self {
+        Self { kind, is_prefix: false, name: "*".to_owned() }
     }
 
     /// Returns the resources to which anybody can add ACLs without locking out others. `with_acls` already have some.
-    pub fn safe_to_extend(cluster: FirstAcl, topics: FirstAcl, with_acls: BTreeSet<Self>) -> BTreeSet<Self> {
-        let mut safe = with_acls;
-        if cluster == FirstAcl::Harmless {
-            safe.insert(Self::Cluster);
-        }
-        if topics == FirstAcl::Harmless {
-            safe.insert(Self::all_topics());
-        }
-        // One ACL for all topics is enough.
-        if safe.contains(&Self::all_topics()) {
-            safe.retain(|resource| !resource.is_topic() || *resource == Self::all_topics());
-        }
-        safe
+    ///
+    /// With `allow.everyone.if.no.acl.found=true`, everybody may do everything with a resource until it has an ACL. Kafka
+    /// does not tell the value of this setting. But if a user lacks any right, the resource has ACLs or the setting is off.
+    /// `restricted` are the types for which Tanist's user lacks a right, whatever the name of the resource is.
+    pub fn safe_to_extend(restricted: &[ResourceType], mut with_acls: BTreeSet<Self>) -> BTreeSet<Self> {
+        with_acls.extend(restricted.iter().copied().map(Self::all));
+        // One ACL for all topics or all groups is enough.
+        let is_needed = |one: &&Self| **one == Self::all(one.kind) || !with_acls.contains(&Self::all(one.kind));
+        with_acls.iter().filter(is_needed).cloned().collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::ResourceType::{Cluster, Group, Topic};
     use super::*;
 
     #[test]
     fn first_acl_is_added_only_if_it_locks_out_nobody() {
-        let audit = || AclResource::TopicsWithPrefix("audit-".to_owned());
-        let safe = |cluster, topics, with_acls: &[AclResource]| {
-            AclResource::safe_to_extend(cluster, topics, with_acls.iter().cloned().collect())
-        };
-        let everything = BTreeSet::from([AclResource::Cluster, AclResource::all_topics()]);
-        let (harmless, risky) = (FirstAcl::Harmless, FirstAcl::MayLockOut);
-        assert_eq!(safe(harmless, harmless, &[]), everything);
-        assert_eq!(safe(risky, risky, &[]), BTreeSet::new());
-        assert_eq!(safe(risky, risky, &[audit()]), BTreeSet::from([audit()]));
-        assert_eq!(safe(harmless, risky, &[audit()]), BTreeSet::from([AclResource::Cluster, audit()]));
-        assert_eq!(safe(risky, risky, &[AclResource::Cluster, AclResource::all_topics(), audit()]), everything);
+        let audit = || AclResource { kind: Topic, is_prefix: true, name: "audit-".to_owned() };
+        let (safe, all) = (AclResource::safe_to_extend, AclResource::all);
+        assert_eq!(safe(&[Cluster, Topic], [].into()), BTreeSet::from([all(Cluster), all(Topic)]));
+        assert_eq!(safe(&[], [].into()), BTreeSet::new());
+        assert_eq!(safe(&[Group], [audit()].into()), BTreeSet::from([all(Group), audit()]));
+        assert_eq!(safe(&[], [all(Topic), audit()].into()), BTreeSet::from([all(Topic)]));
     }
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::formatting::shell_word;
-use tanist_model::acl::AclResource;
+use tanist_model::acl::{AclResource, ResourceType};
 use tanist_model::operator::view::Mode;
 
-/// Operations that a user needs on the cluster or on topics.
+/// Operations that a user needs on a resource.
 struct Grant<'a> {
     resource: &'a AclResource,
     operations: Vec<&'static str>,
@@ -19,17 +19,18 @@ const ANONYMOUS: &str = "User:ANONYMOUS";
 /// ACLs are only added to the resources in `safe`, because the first ACL of any other one could lock out all other users.
 pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource>) -> String {
     let changes_kafka = mode != Mode::Observe;
-    let grants = |is_topic, operations: &[&'static str]| {
-        let resources = safe.iter().filter(move |resource| resource.is_topic() == is_topic);
+    let grants = |kind: ResourceType, operations: &[&'static str]| {
+        let resources = safe.iter().filter(move |resource| resource.kind == kind);
         resources.map(|resource| Grant { resource, operations: operations.to_vec() }).collect::<Vec<_>>()
     };
-    let on_cluster = |operations: &[_]| grants(false, operations);
-    let on_topics = |operations: &[_]| grants(true, operations);
+    let on_cluster = |operations: &[_]| grants(ResourceType::Cluster, operations);
+    let on_topics = |operations: &[_]| grants(ResourceType::Topic, operations);
     let mut needed = on_topics(&["Describe"]);
     needed.extend(on_cluster(if changes_kafka { &["Describe", "Alter"] } else { &["Describe"] }));
     let mut groups = vec![
         ("", needed),
         ("# Recommended: Tanist then also knows min.insync.replicas.\n", on_topics(&["DescribeConfigs"])),
+        ("# Recommended: Tanist then also shows consumer lag.\n", grants(ResourceType::Group, &["Describe"])),
     ];
     if changes_kafka {
         let mut grants = on_cluster(&["Create", "AlterConfigs"]);
@@ -49,7 +50,7 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
         return text;
     }
     text.push_str("# Run these as an administrator of the cluster.\n");
-    if !changes_kafka && safe.contains(&AclResource::Cluster) {
+    if !changes_kafka && safe.contains(&AclResource::all(ResourceType::Cluster)) {
         text.push_str(&format!(
             "# Also give {user} Alter on the cluster before you change act.mode from \"observe\".\n"
         ));
@@ -74,22 +75,22 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
 
 /// Explains why there are no commands for some resources, and what to do instead.
 fn risks(user: &str, safe: &BTreeSet<AclResource>) -> String {
-    let risk = |resource: &str, others: &str| {
-        format!(
-            "# Do not add an ACL for {resource}. There is none yet, and {user} may already do everything.\n\
-             # The first one can lock out {others} (allow.everyone.if.no.acl.found).\n"
-        )
-    };
     let mut text = String::new();
-    if !safe.contains(&AclResource::Cluster) {
-        text.push_str(&risk("the cluster", "all other users, and even the brokers"));
-    }
-    if !safe.contains(&AclResource::all_topics()) {
-        text.push_str(&risk("all topics ('*')", "the clients of every topic"));
+    for (kind, resource, others) in [
+        (ResourceType::Cluster, "the cluster", "all other users, and even the brokers"),
+        (ResourceType::Topic, "all topics ('*')", "the clients of every topic"),
+        (ResourceType::Group, "all groups ('*')", "the consumers of every group"),
+    ] {
+        if !safe.contains(&AclResource::all(kind)) {
+            text.push_str(&format!(
+                "# Do not add an ACL for {resource}. There is none yet, and {user} may already do everything.\n\
+                 # The first one can lock out {others} (allow.everyone.if.no.acl.found).\n"
+            ));
+        }
     }
     if !text.is_empty() {
         text.push_str(
-            "# Run this command again when somebody has added ACLs for the cluster or for more topics.\n\
+            "# Run this command again when somebody has added ACLs for the cluster, or for more topics or groups.\n\
              # To restrict access, first create ACLs for the brokers and for all clients.\n\n",
         );
     }
@@ -97,12 +98,11 @@ fn risks(user: &str, safe: &BTreeSet<AclResource>) -> String {
 }
 
 fn acl_command(bootstrap: &str, user: &str, grant: &Grant<'_>) -> String {
-    let resource = match grant.resource {
-        AclResource::Cluster => "--cluster".to_owned(),
-        AclResource::Topic(name) => format!("--topic {}", shell_word(name)),
-        AclResource::TopicsWithPrefix(prefix) => {
-            format!("--topic {} --resource-pattern-type prefixed", shell_word(prefix))
-        }
+    let AclResource { kind, is_prefix, name } = grant.resource;
+    let resource = match kind {
+        ResourceType::Cluster => "--cluster".to_owned(),
+        _ if *is_prefix => format!("--{kind} {} --resource-pattern-type prefixed", shell_word(name)),
+        _ => format!("--{kind} {}", shell_word(name)),
     };
     let operations: String = grant.operations.iter().map(|name| format!(" --operation {name}")).collect();
     format!(
@@ -113,10 +113,11 @@ fn acl_command(bootstrap: &str, user: &str, grant: &Grant<'_>) -> String {
 }
 
 fn strimzi_acl(grant: &Grant<'_>) -> String {
-    let resource = match grant.resource {
-        AclResource::Cluster => "type: cluster".to_owned(),
-        AclResource::Topic(name) => format!("type: topic, name: {name:?}, patternType: literal"),
-        AclResource::TopicsWithPrefix(prefix) => format!("type: topic, name: {prefix:?}, patternType: prefix"),
+    let AclResource { kind, is_prefix, name } = grant.resource;
+    let resource = match kind {
+        ResourceType::Cluster => "type: cluster".to_owned(),
+        _ if *is_prefix => format!("type: {kind}, name: {name:?}, patternType: prefix"),
+        _ => format!("type: {kind}, name: {name:?}, patternType: literal"),
     };
     format!("      - resource: {{ {resource} }}\n        operations: [{}]\n", grant.operations.join(", "))
 }
@@ -141,7 +142,8 @@ mod tests {
 
     /// Returns the text for a cluster on which new ACLs take no access from other users.
     fn closed_cluster(mode: Mode) -> String {
-        let safe = BTreeSet::from([AclResource::Cluster, AclResource::all_topics()]);
+        let safe =
+            BTreeSet::from([ResourceType::Cluster, ResourceType::Topic, ResourceType::Group].map(AclResource::all));
         acls("kafka-1:9092", "User:tanist", mode, &safe)
     }
 
@@ -155,16 +157,20 @@ mod tests {
             # The first one can lock out all other users, and even the brokers (allow.everyone.if.no.acl.found).
             # Do not add an ACL for all topics ('*'). There is none yet, and User:tanist may already do everything.
             # The first one can lock out the clients of every topic (allow.everyone.if.no.acl.found).
-            # Run this command again when somebody has added ACLs for the cluster or for more topics.
+            # Do not add an ACL for all groups ('*'). There is none yet, and User:tanist may already do everything.
+            # The first one can lock out the consumers of every group (allow.everyone.if.no.acl.found).
+            # Run this command again when somebody has added ACLs for the cluster, or for more topics or groups.
             # To restrict access, first create ACLs for the brokers and for all clients.
 
         "#]]
         .assert_eq(&open(&[]));
-        let audit = AclResource::TopicsWithPrefix("audit-".to_owned());
+        let topic = |name: &str, is_prefix| AclResource { kind: ResourceType::Topic, is_prefix, name: name.to_owned() };
         expect![[r##"
             # Do not add an ACL for all topics ('*'). There is none yet, and User:tanist may already do everything.
             # The first one can lock out the clients of every topic (allow.everyone.if.no.acl.found).
-            # Run this command again when somebody has added ACLs for the cluster or for more topics.
+            # Do not add an ACL for all groups ('*'). There is none yet, and User:tanist may already do everything.
+            # The first one can lock out the consumers of every group (allow.everyone.if.no.acl.found).
+            # Run this command again when somebody has added ACLs for the cluster, or for more topics or groups.
             # To restrict access, first create ACLs for the brokers and for all clients.
 
             # Run these as an administrator of the cluster.
@@ -216,7 +222,7 @@ mod tests {
                     operations: [Alter, AlterConfigs]
                   - resource: { type: topic, name: "audit-", patternType: prefix }
                     operations: [Alter, AlterConfigs]
-        "##]].assert_eq(&open(&[AclResource::Cluster, AclResource::Topic("it's".to_owned()), audit]));
+        "##]].assert_eq(&open(&[AclResource::all(ResourceType::Cluster), topic("it's", false), topic("audit-", true)]));
     }
 
     #[test]
@@ -231,6 +237,9 @@ mod tests {
             # Recommended: Tanist then also knows min.insync.replicas.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic '*' --operation DescribeConfigs
+            # Recommended: Tanist then also shows consumer lag.
+            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
+              --add --allow-principal User:tanist --group '*' --operation Describe
 
             # The same for Strimzi. Add the type of login to spec.authentication.
             apiVersion: kafka.strimzi.io/v1
@@ -250,6 +259,9 @@ mod tests {
             # Recommended: Tanist then also knows min.insync.replicas.
                   - resource: { type: topic, name: "*", patternType: literal }
                     operations: [DescribeConfigs]
+            # Recommended: Tanist then also shows consumer lag.
+                  - resource: { type: group, name: "*", patternType: literal }
+                    operations: [Describe]
         "##]]
         .assert_eq(&closed_cluster(Mode::Observe));
         let all = closed_cluster(Mode::Auto);
@@ -279,6 +291,9 @@ mod tests {
             # Recommended: Tanist then also knows min.insync.replicas.
                   - resource: { type: topic, name: "*", patternType: literal }
                     operations: [DescribeConfigs]
+            # Recommended: Tanist then also shows consumer lag.
+                  - resource: { type: group, name: "*", patternType: literal }
+                    operations: [Describe]
             # Optional: only `tanist change` needs these.
                   - resource: { type: cluster }
                     operations: [Create, AlterConfigs]

@@ -87,7 +87,9 @@ pub fn blind_spots(view: &GroupsView) -> Vec<String> {
     let mut lines = Vec::new();
     if 0 < view.denied {
         let groups = count_text(view.denied, "group");
-        lines.push(format!("Kafka hides {groups} from Tanist: give its user the right Describe on all groups."));
+        lines.push(format!(
+            "Kafka hides {groups} from Tanist. `tanist doctor --acls` shows how to grant the right Describe on them."
+        ));
     } else if view.count == 0 {
         lines.push("Kafka hides groups from users that lack the right Describe on them.".to_owned());
     }

@@ -8,18 +8,19 @@ use kafka_protocol::messages::DescribeAclsRequest;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, ResponseError, WireError};
-use tanist_model::acl::AclResource;
+use tanist_model::acl::{AclResource, ResourceType};
 
 /// Matches every resource type, pattern type, operation and permission.
 const ANY: i8 = 1;
 /// Resource types in Kafka's protocol.
 const TOPIC: i8 = 2;
+const GROUP: i8 = 3;
 const CLUSTER: i8 = 4;
 /// The pattern type of names that match all resources beginning with them.
 const PREFIXED: i8 = 4;
 
 impl Connection {
-    /// Returns the cluster and the topics that have ACLs, of any user. Needs the permission `Describe` on the cluster.
+    /// Returns the cluster, topics and groups that have ACLs of any user. Needs the permission `Describe` on the cluster.
     pub async fn resources_with_acls(&self, within: Duration) -> Result<Answer<BTreeSet<AclResource>>, WireError> {
         let request = DescribeAclsRequest::default()
             .with_resource_type_filter(ANY)
@@ -45,11 +46,12 @@ pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<BTree
             r.tags()
         })?;
         r.tags()?;
-        Ok(match (kind, pattern) {
-            (CLUSTER, _) => Some(AclResource::Cluster),
-            (TOPIC, PREFIXED) => Some(AclResource::TopicsWithPrefix(name)),
-            (TOPIC, _) => Some(AclResource::Topic(name)),
-            // Tanist needs no other resources, such as groups.
+        let is_prefix = pattern == PREFIXED;
+        Ok(match kind {
+            CLUSTER => Some(AclResource::all(ResourceType::Cluster)),
+            TOPIC => Some(AclResource { kind: ResourceType::Topic, is_prefix, name }),
+            GROUP => Some(AclResource { kind: ResourceType::Group, is_prefix, name }),
+            // Tanist needs no other resources, such as transactional IDs.
             _ => None,
         })
     })?;

@@ -333,7 +333,7 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
         The only consumer group does not keep up.
           billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not
             committed since 14:05:10 UTC. Read the consumer's log. Details: tanist groups billing
-        Kafka hides 2 groups from Tanist: give its user the right Describe on all groups.
+        Kafka hides 2 groups from Tanist. `tanist doctor --acls` shows how to grant the right Describe on them.
 
         GROUP    MEMBERS  TOPICS  LAG    RECORDS  BEHIND SINCE  PACE
         billing  2        t1      3 min  48200    14:06:10 UTC  slower than producers
