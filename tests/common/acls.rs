@@ -10,6 +10,18 @@ use kafka_protocol::protocol::{Decodable as _, Encodable, StrBytes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+/// Returns an ACL that allows an operation on the resource with exactly this name. The numbers are Kafka's.
+pub(crate) fn allow(user: &'static str, resource_type: i8, name: &'static str, operation: i8) -> AclCreation {
+    AclCreation::default()
+        .with_resource_type(resource_type)
+        .with_resource_name(StrBytes::from_static_str(name))
+        .with_resource_pattern_type(3)
+        .with_principal(StrBytes::from_static_str(user))
+        .with_host(StrBytes::from_static_str("*"))
+        .with_operation(operation)
+        .with_permission_type(3)
+}
+
 /// Sends the request to a broker or to the active controller, whose listener must use plain text.
 pub(crate) async fn create_acls(node: SocketAddr, acls: Vec<AclCreation>) {
     const VERSION: i16 = 3;

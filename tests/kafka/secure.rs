@@ -6,8 +6,6 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::protocol::StrBytes;
 use serde_json::Value;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{
@@ -326,14 +324,7 @@ fn doctor_shows_the_mode_in_force(trio: &Trio) {
 
 /// Creates an ACL for another user than Tanist's.
 async fn create_foreign_acl(cluster: &Cluster, (kind, name): (i8, &'static str), (pattern, operation): (i8, i8)) {
-    let acl = AclCreation::default()
-        .with_resource_type(kind)
-        .with_resource_name(StrBytes::from_static_str(name))
-        .with_resource_pattern_type(pattern)
-        .with_principal(StrBytes::from_static_str("User:somebody-else"))
-        .with_host(StrBytes::from_static_str("*"))
-        .with_operation(operation)
-        .with_permission_type(3);
+    let acl = acls::allow("User:somebody-else", kind, name, operation).with_resource_pattern_type(pattern);
     acls::create_acls(cluster.bootstrap(Listener::Clients)[0], vec![acl]).await;
 }
 
@@ -436,7 +427,7 @@ async fn printed_acls_are_enough_for_a_failover() {
 
 /// Reads the commands that `tanist doctor --acls` prints.
 #[cfg(feature = "soak")]
-fn printed_acls(text: &str) -> Vec<AclCreation> {
+fn printed_acls(text: &str) -> Vec<kafka_protocol::messages::create_acls_request::AclCreation> {
     let number = |operation: &str| match operation {
         "Create" => 5,
         "Alter" => 7,
@@ -450,16 +441,7 @@ fn printed_acls(text: &str) -> Vec<AclCreation> {
         let named_kind = if line.contains("--group") { 3 } else { 2 };
         let (kind, name) = if line.contains("--cluster") { (4, "kafka-cluster") } else { (named_kind, "*") };
         let operations = line.split("--operation ").skip(1).filter_map(|rest| rest.split_whitespace().next());
-        operations.map(move |operation| {
-            AclCreation::default()
-                .with_resource_type(kind)
-                .with_resource_name(StrBytes::from_static_str(name))
-                .with_resource_pattern_type(3)
-                .with_principal(StrBytes::from_static_str("User:tanist"))
-                .with_host(StrBytes::from_static_str("*"))
-                .with_operation(number(operation))
-                .with_permission_type(3)
-        })
+        operations.map(move |operation| acls::allow("User:tanist", kind, name, number(operation)))
     });
     acls.collect()
 }

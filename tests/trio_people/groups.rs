@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{ApiKey, GroupId, OffsetCommitRequest};
 use kafka_protocol::protocol::StrBytes;
@@ -23,7 +22,7 @@ use tanist_lab::{Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftM
 use tanist_model::operator::group::{GroupsView, LagCause};
 use tokio::net::TcpStream;
 
-use crate::acls::{create_acls, exchange};
+use crate::acls::{allow, create_acls, exchange};
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, until, with_testbed};
 
@@ -336,10 +335,8 @@ fn ten_thousand_groups_need_few_requests_and_hidden_ones_are_counted() {
         assert!(first.cost.requests < 120);
 
         // The user may no longer describe groups whose names begin with `group-9`.
-        let text = StrBytes::from_static_str;
-        let acl = AclCreation::default().with_resource_type(3).with_resource_name(text("group-9"));
-        let acl = acl.with_resource_pattern_type(4).with_principal(text("User:ANONYMOUS")).with_host(text("*"));
-        create_acls(cluster.controller_addresses()[0], vec![acl.with_operation(8).with_permission_type(2)]).await;
+        let denial = allow("User:ANONYMOUS", 3, "group-9", 8).with_resource_pattern_type(4).with_permission_type(2);
+        create_acls(cluster.controller_addresses()[0], vec![denial]).await;
         let second = next(first.read_wall_ms).await;
         let pause = Duration::from_millis(second.read_wall_ms - first.read_wall_ms);
         println!("{pause:?} later: {:?}", second.cost);

@@ -2,13 +2,11 @@
 
 use std::net::SocketAddr;
 
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::protocol::StrBytes;
 use tanist::adapters::kafka::wire::{Connection, Endpoint, Operation, Options, Rights};
 use tanist_lab::trio::Trio;
 use tanist_lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, NodeId};
 
-use crate::acls::create_acls;
+use crate::acls::{allow, create_acls};
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, until, with_testbed};
 
@@ -25,16 +23,9 @@ const ALL: [Operation; 2] = [Operation::Alter, Operation::Describe];
 
 /// Creates ACLs on the cluster for all users, like `kafka-acls.sh --cluster`.
 async fn change_cluster_acls(cluster: &Cluster, permission: i8, operations: &[i8]) {
-    let acls = operations.iter().map(|operation| {
-        AclCreation::default()
-            .with_resource_type(4)
-            .with_resource_name(StrBytes::from_static_str("kafka-cluster"))
-            .with_resource_pattern_type(3)
-            .with_principal(StrBytes::from_static_str("User:ANONYMOUS"))
-            .with_host(StrBytes::from_static_str("*"))
-            .with_operation(*operation)
-            .with_permission_type(permission)
-    });
+    let acls = operations
+        .iter()
+        .map(|operation| allow("User:ANONYMOUS", 4, "kafka-cluster", *operation).with_permission_type(permission));
     // Ask the controller itself. A broker without CLUSTER_ACTION cannot forward the request.
     create_acls(cluster.controller_addresses()[0], acls.collect()).await;
 }

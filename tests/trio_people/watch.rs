@@ -5,8 +5,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
-use kafka_protocol::messages::create_acls_request::AclCreation;
-use kafka_protocol::protocol::StrBytes;
 use reqwest::header::{AUTHORIZATION, COOKIE, HeaderName, SET_COOKIE};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value as Json;
@@ -14,7 +12,7 @@ use tanist::adapters::clock;
 use tanist::adapters::http_client::install_ring;
 use tanist_lab::{Authorization, BrokerId, Cluster, ClusterOptions, KraftMode, Listener, NodeId, TopicPlan};
 
-use crate::acls::create_acls;
+use crate::acls::{allow, create_acls};
 use crate::testbed::{PATIENCE, VICTIM, until, with_testbed};
 
 /// A process of Tanist that ends with the test.
@@ -122,17 +120,6 @@ const CLUSTER: i8 = 4;
 const DESCRIBE: i8 = 8;
 const CLUSTER_ACTION: i8 = 9;
 
-fn allow(resource: i8, name: &'static str, operation: i8) -> AclCreation {
-    AclCreation::default()
-        .with_resource_type(resource)
-        .with_resource_name(StrBytes::from_static_str(name))
-        .with_resource_pattern_type(3)
-        .with_principal(StrBytes::from_static_str("User:ANONYMOUS"))
-        .with_host(StrBytes::from_static_str("*"))
-        .with_operation(operation)
-        .with_permission_type(3)
-}
-
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 fn watch_needs_only_describe_and_says_what_it_cannot_see() {
@@ -148,9 +135,9 @@ fn watch_needs_only_describe_and_says_what_it_cannot_see() {
         cluster.create_topic(&TopicPlan::led_by("orders", BrokerId(1), 2, &cluster.brokers())).await.unwrap();
         // The first ACL for a resource takes all other rights away. The broker itself is anonymous, too.
         let acls = vec![
-            allow(TOPIC, "*", DESCRIBE),
-            allow(CLUSTER, "kafka-cluster", DESCRIBE),
-            allow(CLUSTER, "kafka-cluster", CLUSTER_ACTION),
+            allow("User:ANONYMOUS", TOPIC, "*", DESCRIBE),
+            allow("User:ANONYMOUS", CLUSTER, "kafka-cluster", DESCRIBE),
+            allow("User:ANONYMOUS", CLUSTER, "kafka-cluster", CLUSTER_ACTION),
         ];
         create_acls(cluster.controller_addresses()[0], acls).await;
         let temporary = tempfile::tempdir().unwrap();
