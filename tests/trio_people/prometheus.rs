@@ -12,13 +12,15 @@ use crate::skip::skip;
 use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, VICTIM, until, with_testbed};
 
-/// What the panels and variables of kafka_exporter's own dashboard need, and then its other metrics of groups.
-const KAFKA_EXPORTER_QUERIES: [&str; 10] = [
+/// What the five panels of kafka_exporter's own dashboard (Grafana 7589) need, and then its other metrics of groups.
+/// The dashboard shows only the job and the instance that have `kafka_consumergroup_current_offset`.
+const KAFKA_EXPORTER_QUERIES: [&str; 11] = [
     "sum by (topic) (rate(kafka_topic_partition_current_offset{topic!=''}[1m])) > 0",
     "sum by (consumergroup, topic) (kafka_consumergroup_lag{topic!='', consumergroup='a \"quoted\" name'}) > 0",
+    "sum by (topic) (delta(kafka_topic_partition_current_offset{topic!=''}[5m])) > 0",
     "delta(kafka_consumergroup_current_offset{topic!='', consumergroup!='', partition='0'}[5m])",
     "kafka_topic_partitions{topic!=''}",
-    "count(count by (job, instance) (kafka_consumergroup_current_offset)) == 1",
+    "count(count by (job, instance) ({__name__=~'kafka_.+'})) == 1",
     "kafka_consumergroup_lag_sum{topic!='', consumergroup!=''} > 0",
     "kafka_consumergroup_current_offset_sum{topic!='', consumergroup!=''}",
     "kafka_consumergroup_members{consumergroup!=''}",
