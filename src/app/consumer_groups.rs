@@ -17,9 +17,12 @@ use crate::config::Settings;
 use crate::config::sections::TopicMetricNames;
 use tanist_core::kafka::Client;
 use tanist_core::monitor::SharedMonitor;
-use tanist_core::monitor::groups::{GroupContext, GroupMonitor, GroupReport, READING_INTERVAL};
+use tanist_core::monitor::groups::{GroupContext, GroupMonitor, GroupReport};
 use tanist_model::trio::NodeRole;
 use tanist_text::render::groups::GroupAlerts;
+
+/// Consumers commit every 5 s by default, so more readings would show little news.
+const PAUSE_MIN: Duration = Duration::from_secs(10);
 
 /// The pause after a reading is at least this many times as long as a broker has worked on it. So the groups occupy one
 /// thread of a broker for at most a twentieth of the time.
@@ -93,7 +96,7 @@ impl GroupWatch {
                 continue;
             };
             let report = self.read(&mut reader, &mut groups, &context).await;
-            let pause = report.all.cost.busiest_broker.saturating_mul(PAUSE_FACTOR).clamp(READING_INTERVAL, PAUSE_MAX);
+            let pause = report.all.cost.busiest_broker.saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
             let alerts = report.alerts(&self.ignored);
             self.reports.send_replace(Some(Arc::new(report)));
             // The controller is gone only while the node stops.

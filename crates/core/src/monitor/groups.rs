@@ -23,12 +23,9 @@ use position::{Position, Tolerance};
 pub use report::GroupReport;
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::observation::TopicSettings;
-use tanist_model::operator::group::{GroupState, Member, ReadingCost};
+use tanist_model::operator::group::{GroupState, GroupsView, Member, ReadingCost};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
-
-/// The shortest time between two readings. Consumers commit every 5 s by default.
-pub const READING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// After a longer gap between two readings, or a jump of the clock, the earlier ones say nothing about now.
 const GAP_MAX: Duration = Duration::from_mins(10);
@@ -117,7 +114,7 @@ pub struct GroupMonitor {
     pings: Pings,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Group {
     coordinator: BrokerId,
     state: GroupState,
@@ -188,7 +185,7 @@ impl GroupMonitor {
         let kafka = KafkaHealth::new(context, &self.pings, &reading.silent_brokers);
         self.groups.values_mut().for_each(|group| group.misses = group.misses.saturating_add(1));
         for (name, found) in reading.groups {
-            let group = self.groups.entry(name).or_insert_with(|| Group::new(&found));
+            let group = self.groups.entry(name).or_default();
             group.note_commits(&found.commits, &reading.logs, &self.logs, now);
             group.note_members(found, now);
         }
@@ -211,30 +208,14 @@ impl GroupMonitor {
         });
         self.logs.retain(|id, _| topology.partitions.contains_key(id));
         self.searched.retain(|id| topology.partitions.contains_key(id));
-        let mut report = GroupReport::new(views);
-        report.log_starts = reading.logs.iter().map(|(id, range)| (*id, range.start)).collect();
-        let all = &mut report.all;
-        (all.denied, all.read_wall_ms, all.cost) = (reading.denied, reading.wall_ms, cost);
-        all.silent_brokers = reading.silent_brokers;
-        report
+        let log_starts = reading.logs.iter().map(|(id, range)| (*id, range.start)).collect();
+        let (denied, silent_brokers, read_wall_ms) = (reading.denied, reading.silent_brokers, reading.wall_ms);
+        let all = GroupsView { denied, silent_brokers, read_wall_ms, cost, ..GroupsView::default() };
+        GroupReport { all: report::with_groups(all, views), log_starts }
     }
 }
 
 impl Group {
-    fn new(found: &GroupReading) -> Self {
-        Self {
-            coordinator: found.coordinator,
-            state: found.state,
-            members: None,
-            positions: BTreeMap::new(),
-            tolerance: Tolerance::default(),
-            misses: 0,
-            kept_up_at: Timestamp::default(),
-            emptied_at: None,
-            rebalances: Vec::new(),
-        }
-    }
-
     fn note_commits(
         &mut self,
         commits: &BTreeMap<PartitionId, Offset>,

@@ -67,10 +67,11 @@ pub struct GroupView {
     pub partitions: Vec<GroupPartition>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum GroupState {
     /// It has no members. Consumers that assign partitions themselves can still commit offsets.
+    #[default]
     Empty,
     Rebalancing,
     Stable,

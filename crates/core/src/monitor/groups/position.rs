@@ -21,7 +21,7 @@ pub(super) struct Tolerance {
     pub(super) usual_wait: Option<Duration>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Position {
     pub(super) committed: Offset,
     /// The last range that could be read.
@@ -70,22 +70,7 @@ impl Tolerance {
 
 impl Position {
     pub(super) fn new(committed: Offset, now: Timestamp) -> Self {
-        Self {
-            committed,
-            range: None,
-            misses: 0,
-            owner: None,
-            is_subscribed: true,
-            progress: Progress::default(),
-            moved_at: None,
-            waiting_since: now,
-            reset_at: None,
-            kept_up_with_per_min: None,
-            first_seen_at: now,
-            written_at: None,
-            waits: [None; 2],
-            samples: None,
-        }
+        Self { committed, is_subscribed: true, waiting_since: now, first_seen_at: now, ..Self::default() }
     }
 
     /// Returns a time since which the commit has not changed.

@@ -35,10 +35,6 @@ pub struct GroupReport {
 }
 
 impl GroupReport {
-    pub(super) fn new(groups: Vec<GroupView>) -> Self {
-        Self { all: sorted(groups, GroupsView::default()), log_starts: BTreeMap::new() }
-    }
-
     /// Answers [`RequestBody::Groups`](tanist_model::operator::RequestBody::Groups).
     pub fn answer(&self, query: &GroupQuery) -> OperatorResponse {
         let all = &self.all;
@@ -52,7 +48,7 @@ impl GroupReport {
             return OperatorResponse::NotFound(NotFound::Group { name: name.clone(), similar });
         }
         let (query, silent_brokers) = (query.clone(), all.silent_brokers.clone());
-        let mut view = sorted(groups, GroupsView { query, groups: Vec::new(), silent_brokers, ..*all });
+        let mut view = with_groups(GroupsView { query, groups: Vec::new(), silent_brokers, ..*all }, groups);
         view.groups.truncate(ROWS_MAX);
         OperatorResponse::Groups(Box::new(view))
     }
@@ -63,8 +59,8 @@ impl GroupReport {
         let is_ignored = |name: &str| {
             ignored.iter().any(|one| one.strip_suffix('*').map_or(one == name, |prefix| name.starts_with(prefix)))
         };
-        let watched = self.all.groups.iter().filter(|group| group.progress.is_behind && !is_ignored(&group.name));
-        let mut watched: Vec<&GroupView> = watched.collect();
+        let mut watched: Vec<&GroupView> =
+            self.all.groups.iter().filter(|group| group.progress.is_behind && !is_ignored(&group.name)).collect();
         // Each change of the text is a record in the audit log, so the order must not depend on the lag.
         watched.sort_by(|one, other| one.name.cmp(&other.name));
         let stopped = watched.iter().copied().filter(|group| group.has_stopped && !is_abandoned(group));
@@ -80,7 +76,7 @@ impl GroupReport {
 }
 
 /// Puts the groups into the view, the worst first, and counts them.
-fn sorted(mut groups: Vec<GroupView>, view: GroupsView) -> GroupsView {
+pub(super) fn with_groups(view: GroupsView, mut groups: Vec<GroupView>) -> GroupsView {
     groups.sort_by(|one, other| {
         let key =
             |group: &GroupView| (group.diagnosis.is_none(), is_abandoned(group), Reverse(group.progress.lag.time));

@@ -150,6 +150,14 @@ fn sentences(report: &GroupReport) -> String {
     format!("{} {}", text::verdict(group, now), text::explanation(group, now).join(" ")).trim_end().to_owned()
 }
 
+/// Returns the causes that Tanist has named one after the other.
+fn named_causes(reports: &[GroupReport]) -> Vec<LagCause> {
+    let causes = reports.iter().filter_map(|report| Some(billing(report).diagnosis.as_ref()?.cause));
+    let mut named: Vec<LagCause> = causes.filter(|cause| !matches!(cause, LagCause::Unknown(_))).collect();
+    named.dedup();
+    named
+}
+
 type Case = (&'static str, fn(&mut World));
 
 #[test]
@@ -178,9 +186,7 @@ fn planted_causes_are_named_and_no_others() {
         world.watch(5);
         plant(&mut world);
         let reports = world.watch(4);
-        let causes = reports.iter().filter_map(|report| Some(billing(report).diagnosis.as_ref()?.cause));
-        let mut named: Vec<LagCause> = causes.filter(|cause| !matches!(cause, LagCause::Unknown(_))).collect();
-        named.dedup();
+        let named = named_causes(&reports);
         assert!(named.len() <= 1, "{name}: {named:?}");
         writeln!(told, "{name}: {}", sentences(reports.last().unwrap())).unwrap();
     }
@@ -217,11 +223,8 @@ fn healthy_groups_are_never_accused() {
         let mut world = World::new();
         prepare(&mut world);
         let reports = world.watch(30);
-        for report in &reports {
-            let cause = billing(report).diagnosis.as_ref().map(|found| found.cause);
-            assert!(matches!(cause, None | Some(LagCause::Unknown(_))), "{name}: {}", sentences(report));
-            assert_eq!(report.alerts(&BTreeSet::new()), [].into(), "{name}");
-        }
+        assert!(named_causes(&reports).is_empty(), "{name}: {:?}", named_causes(&reports));
+        assert!(reports.iter().all(|report| report.alerts(&BTreeSet::new()).is_empty()), "{name}");
         assert_eq!(sentences(reports.last().unwrap()), "billing keeps up.", "{name}");
     }
 }
@@ -244,10 +247,7 @@ fn group_is_not_accused_after_a_fault_of_others() {
         let mut reports = vec![world.read()];
         world.reads = [150; 4];
         reports.extend(world.watch(4));
-        let causes = reports.iter().map(|report| billing(report).diagnosis.as_ref().unwrap().cause);
-        let mut named: Vec<LagCause> = causes.filter(|cause| !matches!(cause, LagCause::Unknown(_))).collect();
-        named.dedup();
-        assert_eq!(named, [LagCause::CatchingUp], "{name}");
+        assert_eq!(named_causes(&reports), [LagCause::CatchingUp], "{name}");
     }
 }
 
