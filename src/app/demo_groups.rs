@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::consumer_groups::GroupReports;
 use super::node_clock::NodeClock;
-use tanist_core::monitor::groups::{GroupMonitor, GroupReading, GroupsReading, LogRange};
+use tanist_core::monitor::groups::{DescribedGroup, GroupMonitor, GroupsReading, LogRange};
 use tanist_core::monitor::{SharedMonitor, TopicMetrics};
 use tanist_model::ids::{Offset, PartitionId};
 use tanist_model::operator::group::{GroupState, Member, ReadingCost};
@@ -54,7 +54,7 @@ fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> 
             let name = format!("{group}-{}", number + 1);
             members.push((Member { id: name.clone(), name, host: format!("app-{}", number + 1) }, own));
         }
-        let found = GroupReading { coordinator, state: GroupState::Stable, members: Some(members), commits };
+        let found = DescribedGroup { coordinator, state: GroupState::Stable, members: Some(members), commits };
         reading.groups.insert(group.to_owned(), found);
     }
     reading

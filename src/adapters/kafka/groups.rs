@@ -15,7 +15,7 @@ use super::wire::{
 };
 use crate::adapters::clock;
 use tanist_core::kafka::Client;
-use tanist_core::monitor::groups::{GroupReading, GroupsReading, LogRange, TimeAnswers, TimeQuestions};
+use tanist_core::monitor::groups::{DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions};
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::operator::group::{GroupState, ReadingCost};
 use tanist_model::time::Timestamp;
@@ -52,15 +52,14 @@ struct Link {
 }
 
 /// Converts between the names and the IDs of partitions.
-struct Names<'a> {
+struct PartitionNames<'a> {
     topology: &'a Topology,
     ids: BTreeMap<&'a str, TopicId>,
 }
 
-/// The groups of one coordinator.
 #[derive(Default)]
-struct Coordinated {
-    groups: BTreeMap<String, GroupReading>,
+struct GroupsOfBroker {
+    groups: BTreeMap<String, DescribedGroup>,
     denied: Vec<String>,
 }
 
@@ -75,7 +74,7 @@ impl GroupReader {
     /// Reads the groups, and then the logs of their partitions and of `more`. What fails is missing in the result.
     pub async fn read(&mut self, topology: &Topology, more: impl Iterator<Item = PartitionId>) -> GroupsReading {
         self.connect(topology).await;
-        let (names, now) = (Names::of(topology), clock::timestamp());
+        let (names, now) = (PartitionNames::of(topology), clock::timestamp());
         self.denied.retain(|_, at| now.since(*at) < DENIED_RETRY_AFTER);
         let (names, denied) = (&names, &self.denied);
         let answers =
@@ -83,7 +82,7 @@ impl GroupReader {
         let answers = join_all(answers).await;
         let mut reading = GroupsReading::default();
         for (broker, answer) in answers {
-            let Some(Coordinated { groups, denied }) = answer else {
+            let Some(GroupsOfBroker { groups, denied }) = answer else {
                 reading.silent_brokers.insert(broker);
                 continue;
             };
@@ -108,7 +107,7 @@ impl GroupReader {
     /// Asks the leaders which records were written at these times.
     pub async fn look_up_times(&mut self, topology: &Topology, questions: TimeQuestions) -> TimeAnswers {
         let points = questions.into_iter().map(|(id, wall_ms)| (id, LogPoint::Time { wall_ms }));
-        self.look_up(&Names::of(topology), points.collect()).await
+        self.look_up(&PartitionNames::of(topology), points.collect()).await
     }
 
     /// Returns the cost since [`Self::read`] last began.
@@ -135,7 +134,7 @@ impl GroupReader {
         self.links = join_all(links).await.into_iter().collect();
     }
 
-    async fn look_up(&mut self, names: &Names<'_>, points: Vec<(PartitionId, LogPoint)>) -> TimeAnswers {
+    async fn look_up(&mut self, names: &PartitionNames<'_>, points: Vec<(PartitionId, LogPoint)>) -> TimeAnswers {
         let mut by_leader: BTreeMap<BrokerId, Vec<(TopicPartition, LogPoint)>> = BTreeMap::new();
         for (id, point) in points {
             let leader = names.topology.partitions.get(&id).and_then(|partition| partition.leader);
@@ -177,12 +176,12 @@ impl Link {
     async fn groups(
         &mut self,
         broker: BrokerId,
-        names: &Names<'_>,
+        names: &PartitionNames<'_>,
         denied: &BTreeMap<String, Timestamp>,
-    ) -> Option<Coordinated> {
+    ) -> Option<GroupsOfBroker> {
         let mut listed = self.ask(async |open| open.groups(TIMEOUT).await).await?;
         listed.retain(|group| group.name.len() <= NAME_BYTES_MAX && !denied.contains_key(&group.name));
-        let mut found = Coordinated::default();
+        let mut found = GroupsOfBroker::default();
         for some in listed.chunks(GROUPS_PER_REQUEST) {
             let all: Vec<String> = some.iter().map(|group| group.name.clone()).collect();
             let commits = self.ask(async |open| open.commits(&all, TIMEOUT).await).await?;
@@ -207,7 +206,7 @@ impl Link {
                         .map(|(member, own)| (member, own.iter().filter_map(|at| names.id(at)).collect()))
                         .collect()
                 });
-                let group = GroupReading { coordinator: broker, state: *state, members, commits: commits.collect() };
+                let group = DescribedGroup { coordinator: broker, state: *state, members, commits: commits.collect() };
                 found.groups.insert(name.clone(), group);
             }
         }
@@ -231,7 +230,7 @@ impl Link {
     }
 }
 
-impl<'a> Names<'a> {
+impl<'a> PartitionNames<'a> {
     fn of(topology: &'a Topology) -> Self {
         Self { topology, ids: topology.topics.iter().map(|(id, topic)| (topic.name.as_str(), *id)).collect() }
     }

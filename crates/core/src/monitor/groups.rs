@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use super::leader_logs::LeaderLog;
 use super::{DurationCounts, Monitor};
-use cause::{Coordinator, KafkaHealth, Pings};
+use cause::{CoordinatorState, KafkaHealth, Pings};
 use position::{Position, Tolerance};
 pub use report::GroupReport;
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
@@ -47,7 +47,7 @@ const REBALANCES_KEPT_FOR: Duration = Duration::from_mins(5);
 pub struct GroupsReading {
     /// When the logs were read, in milliseconds since 1970 UTC.
     pub wall_ms: u64,
-    pub groups: BTreeMap<String, GroupReading>,
+    pub groups: BTreeMap<String, DescribedGroup>,
     /// The number of groups that Tanist may not describe.
     pub denied: usize,
     /// The brokers that have not listed their groups.
@@ -57,7 +57,7 @@ pub struct GroupsReading {
 }
 
 #[derive(Debug, Clone)]
-pub struct GroupReading {
+pub struct DescribedGroup {
     pub coordinator: BrokerId,
     pub state: GroupState,
     /// Each member with its partitions. `None` if Tanist does not know the group's protocol.
@@ -109,8 +109,8 @@ pub struct GroupMonitor {
     logs: BTreeMap<PartitionId, LeaderLog>,
     /// The offsets whose times are being searched.
     searches: BTreeMap<PartitionId, Offset>,
-    /// The partitions whose search has not found the time. It is not repeated.
-    searched: BTreeSet<PartitionId>,
+    /// The partitions whose search has had an answer, but has not found the time yet. No second search begins for them.
+    already_searched: BTreeSet<PartitionId>,
     pings: Pings,
 }
 
@@ -150,8 +150,8 @@ impl GroupMonitor {
             log.note(now, range.end);
             log.forget_before(oldest);
             if log.knows_time_of(oldest) {
-                self.searched.remove(&id);
-            } else if !self.searched.contains(&id) {
+                self.already_searched.remove(&id);
+            } else if !self.already_searched.contains(&id) {
                 unknown.push((Reverse(range.end.0.saturating_sub(oldest.0)), id, oldest));
             }
         }
@@ -162,10 +162,10 @@ impl GroupMonitor {
 
     /// Notes the answers to the last questions, and returns the next ones.
     pub fn note_past(&mut self, answers: &TimeAnswers) -> TimeQuestions {
-        let Self { now, logs, searches, searched, .. } = self;
+        let Self { now, logs, searches, already_searched, .. } = self;
         searches.retain(|id, offset| {
             let Some((log, next_record)) = logs.get_mut(id).zip(answers.get(id)) else { return false };
-            searched.insert(*id);
+            already_searched.insert(*id);
             log.note_past(*offset, *now, next_record.map(|(offset, wall_ms)| (offset, timestamp(wall_ms))))
         });
         self.questions()
@@ -191,14 +191,14 @@ impl GroupMonitor {
         }
         let mut views = Vec::new();
         self.groups.retain(|name, group| {
-            let coordinator = kafka.coordinator(name, group.coordinator);
+            let coordinator = kafka.coordinator_state(name, group.coordinator);
             let is_missing = MISSES_MIN <= group.misses;
-            if is_missing && !matches!(coordinator, Coordinator::Unavailable(_)) {
+            if is_missing && !matches!(coordinator, CoordinatorState::Unavailable(_)) {
                 // Somebody has deleted the group, or Tanist may no longer describe it.
                 return false;
             }
             for position in group.positions.values_mut() {
-                position.judge(group.tolerance, is_missing || coordinator == Coordinator::RefusesCommits, now);
+                position.judge(group.tolerance, is_missing || coordinator == CoordinatorState::RefusesCommits, now);
             }
             if !group.is_behind() {
                 group.kept_up_at = now;
@@ -207,7 +207,7 @@ impl GroupMonitor {
             true
         });
         self.logs.retain(|id, _| topology.partitions.contains_key(id));
-        self.searched.retain(|id| topology.partitions.contains_key(id));
+        self.already_searched.retain(|id| topology.partitions.contains_key(id));
         let log_starts = reading.logs.iter().map(|(id, range)| (*id, range.start)).collect();
         let (denied, silent_brokers, read_wall_ms) = (reading.denied, reading.silent_brokers, reading.wall_ms);
         let all = GroupsView { denied, silent_brokers, read_wall_ms, cost, ..GroupsView::default() };
@@ -231,7 +231,7 @@ impl Group {
         self.tolerance = Tolerance::of(self.positions.values());
     }
 
-    fn note_members(&mut self, found: GroupReading, now: Timestamp) {
+    fn note_members(&mut self, found: DescribedGroup, now: Timestamp) {
         let assigned = (0_usize..).zip(found.members.iter().flatten());
         let owners: BTreeMap<PartitionId, usize> =
             assigned.flat_map(|(owner, (_, partitions))| partitions.iter().map(move |id| (*id, owner))).collect();

@@ -53,7 +53,7 @@ pub(super) struct KafkaHealth<'a> {
 
 /// The state of the broker that stores the commits of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Coordinator {
+pub(super) enum CoordinatorState {
     Works,
     /// It has the only in-sync replica, and Tanist may not read `min.insync.replicas`.
     MayRefuseCommits,
@@ -85,7 +85,7 @@ impl<'a> KafkaHealth<'a> {
     }
 
     /// `last_known` is the broker that has last listed the group.
-    pub(super) fn coordinator(&self, group: &str, last_known: BrokerId) -> Coordinator {
+    pub(super) fn coordinator_state(&self, group: &str, last_known: BrokerId) -> CoordinatorState {
         let topology = &self.context.topology;
         let id = self.offsets_topic.and_then(|(topic, count)| {
             Some(PartitionId { topic, number: offsets_partition(group, i32::try_from(count).ok()?)? })
@@ -93,16 +93,16 @@ impl<'a> KafkaHealth<'a> {
         let found = id.and_then(|id| topology.partitions.get_key_value(&id));
         let broker = found.map_or(Some(last_known), |(_, partition)| partition.leader);
         if broker.is_none_or(|broker| self.silent_brokers.contains(&broker)) {
-            return Coordinator::Unavailable(broker);
+            return CoordinatorState::Unavailable(broker);
         }
-        let Some((id, partition)) = found else { return Coordinator::Works };
+        let Some((id, partition)) = found else { return CoordinatorState::Works };
         let topic = topology.topics.get(&id.topic);
         if !FreshFailures::default().outlook(topology, (id, partition, topic)).now.accepts_writes() {
-            Coordinator::RefusesCommits
+            CoordinatorState::RefusesCommits
         } else if partition.min_isr(topic).is_none() && partition.isr.len() == 1 && 1 < partition.replicas.len() {
-            Coordinator::MayRefuseCommits
+            CoordinatorState::MayRefuseCommits
         } else {
-            Coordinator::Works
+            CoordinatorState::Works
         }
     }
 
@@ -110,7 +110,7 @@ impl<'a> KafkaHealth<'a> {
         self.context.topology.partitions.get(id)?.leader
     }
 
-    pub(super) fn name(&self, id: &PartitionId) -> Option<NamedPartition> {
+    pub(super) fn partition_name(&self, id: &PartitionId) -> Option<NamedPartition> {
         Some(NamedPartition { topic: self.context.topology.topics.get(&id.topic)?.name.clone(), number: id.number })
     }
 }
@@ -125,7 +125,7 @@ impl Group {
     /// Returns `None` if the group keeps up.
     pub(super) fn diagnose(
         &self,
-        coordinator: Coordinator,
+        coordinator: CoordinatorState,
         kafka: &KafkaHealth<'_>,
         now: Timestamp,
     ) -> Option<Diagnosis> {
@@ -137,24 +137,26 @@ impl Group {
         let was_fast = !was_slow(self.coordinator) && !kafka.leader(id).is_some_and(was_slow);
         let still_commits = worst.moved_at.is_some_and(|at| now.since(at) < self.tolerance.time());
         let cause = match (coordinator, slowest) {
-            (Coordinator::Unavailable(broker), _) if MISSES_MIN <= self.misses => LagCause::NoCoordinator(broker),
+            (CoordinatorState::Unavailable(broker), _) if MISSES_MIN <= self.misses => LagCause::NoCoordinator(broker),
             // If the group still commits, only Tanist may fail to reach the leader.
             _ if MISSES_MIN <= worst.misses && still_commits && kafka.leader(id).is_some() => KAFKA_UNCLEAR,
             _ if MISSES_MIN <= worst.misses => LagCause::NoLeader(kafka.leader(id)),
             _ if !self.is_behind() => return None,
-            (Coordinator::RefusesCommits, _) => LagCause::CommitsRefused,
+            (CoordinatorState::RefusesCommits, _) => LagCause::CommitsRefused,
             _ if self.has_no_consumers(worst) => LagCause::NoMembers { since_wall_ms: self.emptied_at.map(wall_ms) },
-            (Coordinator::Works, Some(_)) if was_fast && self.misses == 0 && worst.misses == 0 => {
+            (CoordinatorState::Works, Some(_)) if was_fast && self.misses == 0 && worst.misses == 0 => {
                 self.cause_in_clients(id, worst, now)
             }
-            (Coordinator::Works, Some((time, broker))) if SLOW_ANSWER <= time && self.lags_only_on(broker, kafka) => {
+            (CoordinatorState::Works, Some((time, broker)))
+                if SLOW_ANSWER <= time && self.lags_only_on(broker, kafka) =>
+            {
                 LagCause::SlowBroker(broker)
             }
             _ => KAFKA_UNCLEAR,
         };
         Some(Diagnosis {
             cause,
-            partition: kafka.name(id)?,
+            partition: kafka.partition_name(id)?,
             member: worst.owner.and_then(|owner| self.members.as_ref()?.get(owner).cloned()),
             rates: worst.progress.rates,
             kafka_answers_in: slowest.map(|(time, _)| time),
@@ -210,8 +212,8 @@ impl Group {
     /// Looks for the cause among the consumers and producers, when Kafka is ruled out.
     fn cause_in_clients(&self, id: &PartitionId, worst: &Position, now: Timestamp) -> LagCause {
         let tolerance = self.tolerance.time();
-        let commits = now.since(worst.waiting_since) <= tolerance / 2;
-        let pace = if commits { worst.progress.rates.map(|rates| (rates.pace(), rates)) } else { None };
+        let commits_regularly = now.since(worst.waiting_since) <= tolerance / 2;
+        let pace = if commits_regularly { worst.progress.rates.map(|rates| (rates.pace(), rates)) } else { None };
         let rebalanced_recently = self.rebalances.last().is_some_and(|at| now.since(*at) < tolerance);
         let reset_at = self.positions.values().filter_map(|position| position.reset_at).max();
         let reads_something =
@@ -222,7 +224,7 @@ impl Group {
                 LagCause::OffsetsReset { at_wall_ms: wall_ms(at) }
             }
             (_, Some((Pace::Faster, _))) => LagCause::CatchingUp,
-            _ if !commits && worst.waits_for_transaction() => LagCause::OpenTransaction,
+            _ if !commits_regularly && worst.waits_for_transaction() => LagCause::OpenTransaction,
             _ if rebalanced_recently && REBALANCES_MIN <= self.rebalances.len() => LagCause::Rebalances,
             _ if rebalanced_recently => TOO_EARLY,
             _ if self.is_stuck(worst, now) => self.cause_of_standstill(worst, now),

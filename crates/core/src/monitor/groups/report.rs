@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Group;
-use super::cause::{Coordinator, KafkaHealth};
+use super::cause::{CoordinatorState, KafkaHealth};
 use super::position::Position;
 use crate::decide::disk_growth::Retention;
 use tanist_model::ids::{Offset, PartitionId};
@@ -115,7 +115,7 @@ impl Group {
     pub(super) fn view(
         &self,
         name: &str,
-        coordinator: Coordinator,
+        coordinator: CoordinatorState,
         kafka: &KafkaHealth<'_>,
         now: Timestamp,
     ) -> GroupView {
@@ -125,7 +125,7 @@ impl Group {
             .collect();
         let (mut partitions, mut topics) = (Vec::new(), BTreeSet::new());
         for (id, position) in &self.positions {
-            let Some(partition) = kafka.name(id) else { continue };
+            let Some(partition) = kafka.partition_name(id) else { continue };
             let Position { committed, is_subscribed, progress, .. } = *position;
             if is_subscribed && !topics.contains(&partition.topic) {
                 topics.insert(partition.topic.clone());

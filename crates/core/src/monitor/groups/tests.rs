@@ -97,7 +97,7 @@ impl World {
         };
         let members = Some(if self.state == GroupState::Empty { Vec::new() } else { vec![member(1), member(2)] });
         let commits = (0..).map(partition).zip(self.commits.map(Offset)).collect();
-        let group = GroupReading { coordinator: BrokerId(1), state: self.state, members, commits };
+        let group = DescribedGroup { coordinator: BrokerId(1), state: self.state, members, commits };
         let mut reading = GroupsReading { wall_ms: START_WALL_MS + 1000 * self.second, ..GroupsReading::default() };
         reading.silent_brokers.extend(self.dead);
         if !self.is_deleted && self.dead != Some(BrokerId(1)) {
