@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::Style;
 use super::formatting::{
-    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, named_partitions, wrap,
+    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, named_partitions, similar_text,
+    wrap,
 };
 use super::requests::request_text;
 use tanist_model::broker_setting::broker_setting;
@@ -521,10 +522,6 @@ fn excluded_text(excluded: &ExcludedBrokers) -> String {
 
 #[expect(clippy::too_many_lines, reason = "one sentence for each refusal")]
 fn reason(refusal: &ChangeRefusal) -> String {
-    let similar_text = |names: &[String]| match names {
-        [] => String::new(),
-        names => format!(" Similar names: {}.", join_commas(names.iter().map(|name| escape(name)))),
-    };
     match refusal {
         ChangeRefusal::UnknownTopic { topic, similar } => {
             format!("There is no topic {}.{}", topic.text(), similar_text(similar))

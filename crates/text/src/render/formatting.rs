@@ -146,6 +146,14 @@ pub fn join_commas<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
 }
 
+/// Returns a space and a sentence that suggests these names, or nothing if there are none.
+pub(super) fn similar_text(names: &[String]) -> String {
+    match names {
+        [] => String::new(),
+        names => format!(" Similar names: {}.", join_commas(names.iter().map(|name| escape(name)))),
+    }
+}
+
 /// Joins whole sentences with semicolons.
 pub(super) fn join_sentences(items: impl IntoIterator<Item = String>) -> String {
     items.into_iter().collect::<Vec<_>>().join("; ")

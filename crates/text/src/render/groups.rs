@@ -11,7 +11,7 @@ use super::Style;
 use super::alerts::AlertText;
 use super::formatting::{
     count_text, duration_text, escape, full_sentence, join_and, join_commas, precise_duration_text, quoted, shell_word,
-    table, table_text, time_text, wrap,
+    similar_text, table, table_text, time_text, wrap,
 };
 
 /// The alerts about consumer groups, by their keys.
@@ -284,13 +284,10 @@ fn chosen_name(name: &str) -> String {
 }
 
 pub(super) fn not_found(name: &str, similar: &[String]) -> String {
-    let similar = match similar {
-        [] => String::new(),
-        names => format!(" Similar names: {}.", join_commas(names.iter().map(|name| escape(name)))),
-    };
     format!(
-        "Tanist sees no consumer group {}. It may have been deleted, or Tanist may lack the right Describe on it.{similar}",
-        escape(name)
+        "Tanist sees no consumer group {}. It may have been deleted, or Tanist may lack the right Describe on it.{}",
+        escape(name),
+        similar_text(similar)
     )
 }
 
