@@ -27,7 +27,7 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
     let on_topics = |operations: &[_]| grants(ResourceType::Topic, operations);
     let mut needed = on_topics(&["Describe"]);
     needed.extend(on_cluster(if changes_kafka { &["Describe", "Alter"] } else { &["Describe"] }));
-    let mut groups = vec![
+    let mut sections = vec![
         ("", needed),
         ("# Recommended: Tanist then also knows min.insync.replicas.\n", on_topics(&["DescribeConfigs"])),
         ("# Recommended: Tanist then also shows consumer lag.\n", grants(ResourceType::Group, &["Describe"])),
@@ -35,14 +35,14 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
     if changes_kafka {
         let mut grants = on_cluster(&["Create", "AlterConfigs"]);
         grants.extend(on_topics(&["Alter", "AlterConfigs"]));
-        groups.push(("# Optional: only `tanist change` needs these.\n", grants));
+        sections.push(("# Optional: only `tanist change` needs these.\n", grants));
     }
-    groups.retain(|(_, grants)| !grants.is_empty());
+    sections.retain(|(_, grants)| !grants.is_empty());
     let list = |entry: &dyn Fn(&Grant<'_>) -> String| {
-        let group = |(comment, grants): &(&str, Vec<Grant<'_>>)| {
+        let section = |(comment, grants): &(&str, Vec<Grant<'_>>)| {
             (*comment).to_owned() + &grants.iter().map(entry).collect::<String>()
         };
-        groups.iter().map(group).collect::<String>()
+        sections.iter().map(section).collect::<String>()
     };
 
     let mut text = risks(user, safe);
