@@ -82,9 +82,17 @@ impl Checks {
         self.reassigned_by_others.insert(partition);
     }
 
-    /// Returns whether another tool has taken a replica from this partition, and Tanist has asked people what they want.
+    /// Returns whether Tanist cannot know how many replicas this partition should have, and has asked people. That happens
+    /// if another tool has taken one away, or if a change has stopped halfway.
     pub(crate) fn waits_for_people(&self, scene: Scene<'_>, partition: PartitionId) -> bool {
-        self.reassigned_by_others.contains(&partition) && scene.inbox.active().any(|alert| alert.key == "lost-replicas")
+        let changes = self.plans.values().filter(|(_, plan)| matches!(plan.origin, Origin::Change { .. }));
+        let mut actions = changes.flat_map(|(_, plan)| &plan.steps).map(|step| &step.action);
+        let has_stopped =
+            actions.any(|action| matches!(action, Action::Change(ChangeStep::CancelReassignments { .. })));
+        scene.inbox.active().filter(|alert| alert.key == "lost-replicas").any(|alert| {
+            let adds_none = alert.details.iter().any(|sentence| sentence.starts_with("Tanist adds none"));
+            self.reassigned_by_others.contains(&partition) || has_stopped && adds_none
+        })
     }
 
     /// Checks that somebody wanted to remove each replica that Kafka has removed.

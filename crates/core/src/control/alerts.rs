@@ -628,8 +628,8 @@ fn lost_replicas_problem(lost: &BTreeMap<PartitionId, usize>, topology: &Topolog
     let replicas = |id: &PartitionId| topology.partitions.get(id).map_or(0, |partition| partition.replicas.len());
     let last: PartitionSet = lost.keys().filter(|id| replicas(id) == 1).copied().collect();
     let all: PartitionSet = lost.keys().copied().collect();
-    let requests: Vec<ChangeRequest> = replica_requests(lost, topology).into_values().collect();
-    let text = lost_replicas(&all, &last, &requests, topology);
+    let requests = replica_requests(lost, topology);
+    let text = lost_replicas(&all, &last, requests.exact.values(), requests.beyond.values(), topology);
     let mut problem = Problem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
     if !last.is_empty() {
         problem.levels.push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));

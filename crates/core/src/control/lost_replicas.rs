@@ -1,7 +1,7 @@
 //! Keeps partitions from losing replicas, and requests those that they have lost, as a person would with
 //! `tanist change replicas`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::decide::partition_health::partitions_with_lost_replicas;
@@ -74,7 +74,7 @@ impl LostReplicas {
         }
         self.check_due_at = now.plus(CHECK_INTERVAL);
         let lost = partitions_with_lost_replicas(&snapshot.topology, state.replicas_before_incidents());
-        let requests = replica_requests(&lost, &snapshot.topology);
+        let requests = replica_requests(&lost, &snapshot.topology).exact;
         let is_calm = found.is_empty() && is_idle(round);
         self.since.retain(|topic, _| is_calm && requests.contains_key(topic));
         for topic in requests.keys() {
@@ -106,24 +106,28 @@ impl LostReplicas {
     }
 }
 
-/// Returns the request that gives each of these topics its lost replicas. Leaves out topics in which another partition has
-/// more or fewer replicas, because the request would change that one too.
-pub(super) fn replica_requests(
-    lost: &BTreeMap<PartitionId, usize>,
-    topology: &Topology,
-) -> BTreeMap<TopicId, ChangeRequest> {
-    let topics: BTreeMap<TopicId, usize> = lost.iter().map(|(id, count)| (id.topic, *count)).collect();
-    let request = |(id, count): (TopicId, usize)| {
-        let topic = topology.topics.get(&id)?;
-        let regular =
-            |(id, partition): (PartitionId, &Partition)| lost.get(&id).copied().unwrap_or(partition.replicas.len());
-        if topology.partitions_of(id).map(regular).any(|replicas| replicas != count) {
-            return None;
-        }
-        let (count, internal) = (u16::try_from(count).ok()?, topic.internal);
-        Some((id, ChangeRequest::Replicas { topic: topic.name.parse().ok()?, count, internal }))
-    };
-    topics.into_iter().filter_map(request).collect()
+/// For each topic with lost replicas, the request that gives all its partitions as many replicas as any of them should have.
+#[derive(Debug, Default)]
+pub(super) struct ReplicaRequests {
+    /// These add only what was lost.
+    pub(super) exact: BTreeMap<TopicId, ChangeRequest>,
+    /// These would give some partitions more replicas than they had, so only a person may make them.
+    pub(super) beyond: BTreeMap<TopicId, ChangeRequest>,
+}
+
+pub(super) fn replica_requests(lost: &BTreeMap<PartitionId, usize>, topology: &Topology) -> ReplicaRequests {
+    let regular =
+        |(id, partition): (PartitionId, &Partition)| lost.get(&id).copied().unwrap_or(partition.replicas.len());
+    let mut requests = ReplicaRequests::default();
+    for id in lost.keys().map(|id| id.topic).collect::<BTreeSet<_>>() {
+        let counts: BTreeSet<usize> = topology.partitions_of(id).map(regular).collect();
+        let request = topology.topics.get(&id).and_then(|topic| {
+            let count = u16::try_from(*counts.last()?).ok()?;
+            Some((id, ChangeRequest::Replicas { topic: topic.name.parse().ok()?, count, internal: topic.internal }))
+        });
+        if counts.len() == 1 { &mut requests.exact } else { &mut requests.beyond }.extend(request);
+    }
+    requests
 }
 
 #[cfg(test)]
@@ -138,7 +142,7 @@ mod tests {
             let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\nbroker b4\n{lines}{more}"));
             let lost = partitions_with_lost_replicas(&snapshot.topology, []);
             assert_eq!(lost.values().collect::<Vec<_>>(), [&3]);
-            replica_requests(&lost, &snapshot.topology).into_values().collect::<Vec<_>>()
+            replica_requests(&lost, &snapshot.topology).exact.into_values().collect::<Vec<_>>()
         };
         let [ChangeRequest::Replicas { count: 3, .. }] = requested("")[..] else { panic!("{:?}", requested("")) };
         assert_eq!(requested("p4 led b1 of 1,2,3,4 isr 1,2,3,4\n"), []);
@@ -147,6 +151,8 @@ mod tests {
     #[test]
     fn replica_that_only_one_partition_had_is_not_added_to_all() {
         let (snapshot, _) = parse(PLAIN);
-        assert!(replica_requests(&[(partition(0), 4)].into(), &snapshot.topology).is_empty());
+        let requests = replica_requests(&[(partition(0), 4)].into(), &snapshot.topology);
+        assert!(requests.exact.is_empty());
+        assert!(matches!(requests.beyond.values().next(), Some(ChangeRequest::Replicas { count: 4, .. })));
     }
 }

@@ -509,11 +509,12 @@ pub fn no_copy_to_spare(partitions: &PartitionSet, topology: &Topology) -> Alert
 }
 
 /// Describes partitions that have fewer replicas than the others of their topics. `last` are those with a single one.
-/// `requests` would add the others.
-pub fn lost_replicas(
+/// The requests in `exact` would add the lost ones, and those in `beyond` would add more.
+pub fn lost_replicas<'a>(
     partitions: &PartitionSet,
     last: &PartitionSet,
-    requests: &[ChangeRequest],
+    exact: impl Iterator<Item = &'a ChangeRequest>,
+    beyond: impl Iterator<Item = &'a ChangeRequest>,
     topology: &Topology,
 ) -> AlertText {
     let has = |set: &PartitionSet| if set.len() == 1 { "has" } else { "have" };
@@ -522,11 +523,17 @@ pub fn lost_replicas(
         false => format!("{} {} only one replica left", few_or_count(last, topology), has(last)),
     };
     let risk = "If the disk of its broker fails, all records of the partition are lost.".to_owned();
+    let mut details: Vec<String> = (!last.is_empty()).then_some(risk).into_iter().collect();
+    let mut advise = |remedy: &str, action: &str, requests: Vec<&ChangeRequest>| {
+        details.extend((!requests.is_empty()).then(|| remedy.to_owned()));
+        let named = requests.into_iter().take(NAMED_TOPICS_MAX);
+        details.extend(named.map(|request| format!("{action}: {}", request_command(request))));
+    };
     let remedy = "In mode auto, Tanist adds the missing replicas after two minutes if all brokers work.";
-    let commands = requests.iter().take(NAMED_TOPICS_MAX);
-    let commands = commands.map(|request| format!("Add them now: {}", request_command(request)));
-    let details = (!last.is_empty()).then_some(risk).into_iter().chain([remedy.to_owned()]).chain(commands);
-    AlertText::new(title, details.collect())
+    advise(remedy, "Add them now", exact.collect());
+    let remedy = "Tanist adds none to a topic whose partitions had different numbers of replicas.";
+    advise(remedy, "Give all of them the highest number", beyond.collect());
+    AlertText::new(title, details)
 }
 
 /// Describes partitions whose leader lacks acknowledged records.
