@@ -32,6 +32,9 @@ pub(super) struct RequestedChange {
     pub(super) approvals: BTreeSet<Person>,
     /// The partitions that get fewer replicas. Their replicas from before a failover must not return.
     pub(super) reduced: BTreeSet<PartitionId>,
+    /// The partitions that get other brokers. The same holds for them once the change is done, unless these are the brokers
+    /// from before the failover.
+    moved: Vec<ReplicaChange>,
 }
 
 impl Checks {
@@ -41,12 +44,21 @@ impl Checks {
                 let (request, approvals_needed) = (plan.request.clone(), *approvals_needed);
                 let reduced = plan.replica_changes().filter(|moved| moved.to.len() < moved.from.len());
                 let reduced = reduced.map(|moved| moved.partition).collect();
-                let change = RequestedChange { request, approvals_needed, approvals: BTreeSet::new(), reduced };
+                let moved = plan.replica_changes().filter(|moved| !has_same_brokers(&moved.from, &moved.to));
+                let moved = moved.cloned().collect();
+                let change = RequestedChange { request, approvals_needed, approvals: BTreeSet::new(), reduced, moved };
                 self.changes.insert(ChangeId(IncidentId(kept.head.index.0)), change);
             }
             (ChangeRecord::Approved { by, .. }, Some(id)) => {
                 if let Some(change) = self.changes.get_mut(&ChangeId(id)) {
                     change.approvals.insert(by.clone());
+                }
+            }
+            (ChangeRecord::StatusChanged { status: ChangeStatus::Done, .. }, Some(id)) => {
+                if let Some(change) = self.changes.get(&ChangeId(id)) {
+                    self.pending_undos.retain(|id, (_, before)| {
+                        change.moved.iter().all(|moved| moved.partition != *id || has_same_brokers(before, &moved.to))
+                    });
                 }
             }
             _ => {}

@@ -13,6 +13,7 @@ use tanist_model::plan::{Action, Plan};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, Record, StepStatus};
 use tanist_model::tanist_setting::ChangedSetting;
 use tanist_model::time::LogTime;
+use tanist_model::topology::has_same_brokers;
 
 use super::State;
 
@@ -77,6 +78,19 @@ impl State {
             && (matches!(change, ChangeRecord::Began { .. }) || !was_done && is_done(self))
         {
             self.update_demotions(id, record);
+            self.forget_replaced_orders(id);
+        }
+    }
+
+    /// Forgets the orders from before a failover of partitions that a finished change has moved to other brokers. If they
+    /// return to the same brokers one day, a failback must not take back what people have requested since.
+    fn forget_replaced_orders(&mut self, id: ChangeId) {
+        let Some(change) = self.changes.get(&id).filter(|change| change.status == ChangeStatus::Done) else { return };
+        for moved in change.plan.replica_changes().filter(|moved| !has_same_brokers(&moved.from, &moved.to)) {
+            let original = self.original_orders.get(&moved.partition);
+            if original.is_some_and(|original| !has_same_brokers(&original.replicas, &moved.to)) {
+                self.original_orders.remove(&moved.partition);
+            }
         }
     }
 
