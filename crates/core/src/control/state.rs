@@ -407,6 +407,9 @@ impl State {
     }
 
     fn apply_decision(&mut self, record: &Record, decision: &Decision) {
+        if matches!(decision.verdict, DecisionVerdict::Act { .. } | DecisionVerdict::AwaitApproval { .. }) {
+            self.withdrawn_plans.retain(|withdrawn| Some(withdrawn.digest) != decision.plan_digest);
+        }
         match (&decision.verdict, decision.plan.as_ref().zip(decision.plan_digest), record.incident) {
             (
                 DecisionVerdict::Act { cool_down_until, deprioritized_until, .. },
