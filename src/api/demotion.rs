@@ -18,7 +18,7 @@ use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus, ChangeSum
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::BrokerId;
 use tanist_model::maintenance::MAINTENANCE_MAX;
-use tanist_model::operator::view::StatusView;
+use tanist_model::operator::view::{Mode, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_model::time::truncate_to_ms;
 use tanist_text::render;
@@ -27,6 +27,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Two minutes. That is enough for thousands of partitions.
 const POLLS_MAX: u32 = 600;
+
+/// Three seconds. The metadata of a node can show the old leaders for a moment after a demotion has ended.
+const METADATA_POLLS_MAX: u32 = 15;
 
 #[derive(Debug, Args)]
 pub(super) struct DemoteArguments {
@@ -95,21 +98,33 @@ pub(super) async fn await_maintenance(
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
-    let Some(status) = await_leaders(node).await? else { return Ok(ExitStatus::Yes) };
+    let is_demotion = |change: &ChangeSummary| match &change.request {
+        ChangeRequest::Demote { brokers: demoted, .. } => !demoted.is_disjoint(brokers),
+        _ => false,
+    };
+    // The status has only changes that have not ended.
+    let waits = |status: &StatusView| status.changes.iter().any(is_demotion);
+    let still_lead = |status: &StatusView| {
+        let mut chosen = status.brokers.iter().filter(|broker| brokers.contains(&broker.id));
+        status.mode != Mode::Observe && chosen.any(|broker| 0 < broker.partitions_led)
+    };
+    let mut status = await_leaders(node).await?;
+    for _ in 0..METADATA_POLLS_MAX {
+        if waits(&status) || !still_lead(&status) {
+            break;
+        }
+        status = await_leaders(node).await?;
+    }
     if style.format == OutputFormat::Table {
         for text in brokers.iter().filter_map(|broker| render::demotion_text(&status, *broker)) {
             writeln!(out, "{text}")?;
         }
     }
-    // Scripts must notice that the leaders have not moved. The status has only changes that have not ended.
-    let waits = |change: &ChangeSummary| match &change.request {
-        ChangeRequest::Demote { brokers: demoted, .. } => !demoted.is_disjoint(brokers),
-        _ => false,
-    };
-    Ok(if status.changes.iter().any(waits) { ExitStatus::Held } else { ExitStatus::Yes })
+    // Scripts must notice that the leaders have not moved.
+    Ok(if waits(&status) || still_lead(&status) { ExitStatus::Held } else { ExitStatus::Yes })
 }
 
-async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Option<Box<StatusView>>> {
+async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Box<StatusView>> {
     let moves_leaders = |change: &ChangeSummary| {
         // The guard often holds a step back for a moment.
         let goes_on = matches!(change.waits, None | Some(ChangeWait::Held(_)));
@@ -124,7 +139,7 @@ async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Option<Box<Stat
             break;
         }
     }
-    Ok(last)
+    last.context("the node has not said whether the leaders have moved: see `tanist status`")
 }
 
 #[cfg(test)]

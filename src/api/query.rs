@@ -378,6 +378,7 @@ mod tests {
     use tanist_model::operator::OperatorRequest;
     use tanist_model::operator::replication::{PartitionCounts, PartitionFilter, PartitionProblem, PartitionsView};
     use tanist_model::operator::restart_check::{Interruption, RestartCheckView};
+    use tanist_model::operator::view::BrokerView;
     use tanist_model::plan::Risk;
     use tanist_text::chat::{Context, Names, understand};
 
@@ -474,17 +475,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn maintenance_tells_scripts_if_its_demotion_waits() {
+    async fn maintenance_tells_scripts_if_the_leaders_have_not_moved() {
         let node = node(|request| match request.body {
             RequestBody::Status => {
                 let demote = ChangeRequest::Demote { brokers: [BrokerId(2)].into(), end: DemotionEnd::AfterWork };
                 let change = ChangeSummary { waits: Some(ChangeWait::TanistPaused), ..ChangeSummary::sample(demote) };
-                OperatorResponse::Status(Box::new(StatusView { changes: vec![change], ..StatusView::empty() }))
+                let brokers = vec![BrokerView { partitions_led: 1, ..BrokerView::silent(BrokerId(4), Duration::ZERO) }];
+                OperatorResponse::Status(Box::new(StatusView { changes: vec![change], brokers, ..StatusView::empty() }))
             }
             _ => OperatorResponse::Maintenance(BTreeMap::new()),
         })
         .await;
-        for (broker, expected) in [(2, ExitStatus::Held), (3, ExitStatus::Yes)] {
+        for (broker, expected) in [(2, ExitStatus::Held), (3, ExitStatus::Yes), (4, ExitStatus::Held)] {
             let (brokers, lasts) = ([BrokerId(broker)].into(), Duration::from_hours(2));
             let begin = RequestBody::BeginMaintenance { brokers, lasts, reason: "disks".parse().unwrap() };
             assert_eq!(run(Query::Single(begin), endpoint(&node)).await.0, expected, "b{broker}");
