@@ -20,7 +20,8 @@ impl Monitor {
         let topology = readings.topology()?;
         let known_in = readings.daily_traffic.known_in();
         let mut outlooks = disk_outlooks(readings, traffic, |_, own| own);
-        if known_in.is_some() {
+        let has_forecast = known_in.is_none() && !readings.topic_settings.is_empty();
+        if !has_forecast {
             outlooks.sort_by_key(|disk| (Reverse(disk.volume.percent()), disk.broker));
         } else {
             outlooks.sort_by_key(|disk| {
@@ -32,7 +33,7 @@ impl Monitor {
             broker,
             total_bytes: volume.total,
             free_bytes: volume.free(),
-            forecast: known_in.is_none().then_some(DiskFilling { percent_then, full_after }),
+            forecast: has_forecast.then_some(DiskFilling { percent_then, full_after }),
         };
         let disks = outlooks.iter().map(view).collect();
         let mut sizes: BTreeMap<TopicId, (u64, u64)> = BTreeMap::new();
@@ -68,6 +69,7 @@ impl Monitor {
             partitions: u32::try_from(partitions).unwrap_or(u32::MAX),
             bytes,
             bytes_in_per_s,
+            has_known_settings: readings.topic_settings.contains_key(&id),
             retention: retention.time,
             settings,
         }

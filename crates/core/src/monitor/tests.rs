@@ -260,6 +260,29 @@ fn disk_forecast_waits_for_a_day_and_ignores_catching_up() {
 }
 
 #[test]
+fn disk_forecast_needs_the_retention() {
+    let mut monitor = monitor_at(START, &format!("{THREE_RACKS}p0 led b1 of 1 isr 1 min 1\n"));
+    let id = *monitor.readings.topology().unwrap().partitions.keys().next().unwrap();
+    for minute in 0..=1440 {
+        let (at, bytes) = (START.plus(MINUTE * minute), u64::from(minute) * 60_000_000);
+        let dirs = vec![log_dir("/data", Some((500_000_000_000, 500_000_000_000 - bytes)))];
+        note(&mut monitor, at, Fact::LogDirs(log_dirs_reading(1, at, dirs, [(id, bytes)].into())));
+    }
+    let view = Box::new(monitor.capacity(Traffic::PRESENT).unwrap());
+    expect![[r#"
+        It is not known whether a disk fills up, because Tanist has not read how long Kafka keeps the topics. That
+          needs the right DescribeConfigs. The fullest disk, that of b1, is 17 % full.
+
+        BROKER  DISK    FREE    WILL BE USED   FULL IN
+        b1      500 GB  413 GB  not known yet  not known yet
+
+        TOPIC  PARTITIONS  SIZE   ARRIVES  KEPT FOR   OTHER OWN SETTINGS
+        t1     1           86 GB  1 MB/s   not known  -
+    "#]]
+    .assert_eq(&answer(&OperatorResponse::Capacity(view), Style::plain(110)));
+}
+
+#[test]
 fn certificates_are_a_risk_near_the_end_of_their_lifetime() {
     const DAY_MS: u64 = 86_400_000;
     let certificates = [

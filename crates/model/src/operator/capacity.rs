@@ -43,7 +43,7 @@ pub struct DiskView {
     pub broker: BrokerId,
     pub total_bytes: u64,
     pub free_bytes: u64,
-    /// `None` if it is not known yet.
+    /// `None` during the first day, and if Tanist knows the settings of no topic.
     pub forecast: Option<DiskFilling>,
 }
 
@@ -71,7 +71,9 @@ pub struct TopicSize {
     pub bytes: u64,
     /// From producers, at present.
     pub bytes_in_per_s: u64,
-    /// How long Kafka keeps records. `None` means without limit.
+    /// Whether Tanist has read the settings of the topic. That needs the right `DescribeConfigs`.
+    pub has_known_settings: bool,
+    /// How long Kafka keeps records. `None` means without limit, if the settings are known.
     #[serde(with = "OptionalMillis", rename = "retention_ms")]
     pub retention: Option<Duration>,
     /// The settings that differ from the defaults of the brokers.

@@ -68,6 +68,14 @@ pub fn capacity_headline(view: &CapacityView) -> String {
     let Some(first) = view.disks.first() else {
         return "This node does not know how full the disks are: see `tanist status`.".to_owned();
     };
+    if !view.topics.is_empty() && !view.topics.iter().any(|topic| topic.has_known_settings) {
+        return format!(
+            "It is not known whether a disk fills up, because Tanist has not read how long Kafka keeps the topics. That needs \
+             the right DescribeConfigs. The fullest disk, that of {}, is {} % full.",
+            first.broker,
+            first.used_percent()
+        );
+    }
     if let Some(left) = view.known_in {
         return format!(
             "{traffic}, it is {NOT_KNOWN_YET} whether a disk fills up. The fullest one, that of {}, is {} % full. Ask again \
@@ -93,6 +101,7 @@ pub fn capacity_headline(view: &CapacityView) -> String {
 /// Says how long Kafka keeps the records of a topic.
 pub fn kept_for(topic: &TopicSize) -> String {
     match topic.retention {
+        None if !topic.has_known_settings => "not known".to_owned(),
         None => "no limit".to_owned(),
         // Kafka keeps the newest record of each key.
         Some(time) if time.is_zero() => "compacted".to_owned(),
