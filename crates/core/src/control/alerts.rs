@@ -35,7 +35,7 @@ use tanist_text::render::alerts::{
     lost_records, lost_replicas, new_connections_fail, no_active_controller, no_copy_to_spare, no_majority, outage,
     over, paused_for_long, pauses, recovered, silent_node, slow_brokers, slow_copies, stopped_change, stopped_restart,
 };
-use tanist_text::render::groups::GroupAlerts;
+use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts};
 
 use super::context::{Now, StepContext};
 use super::event::PeerReport;
@@ -124,6 +124,10 @@ const GAP_MAX: Duration = Duration::from_secs(5);
 
 /// How long a problem must be over before its alert ends. If it returns earlier, it is the same alert.
 const END_AFTER: Duration = Duration::from_mins(1);
+
+/// A new leader must watch consumer groups for up to this long to see that one has stopped. Until then, it keeps the alerts
+/// about groups that it has taken over.
+const GROUPS_JUDGED_WITHIN: Duration = Duration::from_mins(10);
 
 /// If a problem returns after this time, its alert is about a new failure. A failure that changes its kind can be missing for
 /// ten seconds.
@@ -845,6 +849,7 @@ struct JudgedTopology {
 /// Remembers how long each problem has lasted.
 #[derive(Debug, Default)]
 pub(super) struct AlertTracker {
+    first_check_at: Option<Timestamp>,
     check_due_at: Timestamp,
     judged: Option<JudgedTopology>,
     /// Since when writes wait for followers, according to the log ends.
@@ -929,7 +934,13 @@ impl AlertTracker {
         }
         // A problem that has just disappeared may return.
         let gone: Vec<&Notification> = known.values().filter(|alert| !active.contains_key(&alert.key)).collect();
+        let is_new_leader = now.at.since(*self.first_check_at.get_or_insert(now.at)) < GROUPS_JUDGED_WITHIN;
         for alert in gone {
+            let is_inherited = !self.alerts.contains_key(&alert.key);
+            if is_new_leader && is_inherited && [GROUPS_STOPPED, GROUPS_RETENTION].contains(&alert.key.as_str()) {
+                active.insert(alert.key.clone(), alert.clone());
+                continue;
+            }
             let (key, incident) = (alert.key.clone(), alert.incident);
             let over = Problem { key, incident, text: over(alert), since_wall_ms: None, levels: Vec::new() };
             active.extend(self.changed(now, alert, over, None).map(|alert| (alert.key.clone(), alert)));

@@ -14,6 +14,12 @@ use super::formatting::{
     similar_text, table, table_text, time_text, wrap,
 };
 
+/// The key of the alert about groups that no longer commit.
+pub const GROUPS_STOPPED: &str = "groups-stopped";
+
+/// The key of the alert about groups whose unread records Kafka deletes.
+pub const GROUPS_RETENTION: &str = "groups-retention";
+
 /// The alerts about consumer groups, by their keys.
 pub type GroupAlerts = BTreeMap<&'static str, AlertText>;
 

@@ -155,6 +155,21 @@ fn stopped_consumer_group_raises_a_ticket_until_it_reads_again() {
 }
 
 #[test]
+fn new_leader_keeps_the_ticket_about_a_group_until_it_can_judge() {
+    let mut world = auto();
+    let text = AlertText { title: "billing has stopped".to_owned(), details: Vec::new() };
+    world.event(Event::GroupAlerts([("groups-stopped", text)].into()));
+    world.commit_for_seconds(2);
+    world.event(Event::Role(NodeRole::Leaderless(Term(4))));
+    world.event(Event::GroupAlerts([].into()));
+    world.event(Event::Role(NodeRole::Leader(Term(5))));
+    world.live(Duration::from_mins(5));
+    assert_eq!(active(&world), ["Ticket groups-stopped: billing has stopped"]);
+    world.live(Duration::from_mins(7));
+    assert_eq!(active(&world), [""; 0]);
+}
+
+#[test]
 fn certificate_that_expires_soon_raises_a_ticket() {
     let mut world = auto();
     let text = "The certificate of kafka-1:9093 expires soon. Renew it now.";

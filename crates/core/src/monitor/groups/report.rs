@@ -15,7 +15,7 @@ use tanist_model::operator::group::{
 use tanist_model::operator::{NotFound, OperatorResponse};
 use tanist_model::similar::similar;
 use tanist_model::time::Timestamp;
-use tanist_text::render::groups::{GroupAlerts, groups_lose_records, groups_stopped};
+use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts, groups_lose_records, groups_stopped};
 
 /// An answer lists at most this many groups, members or partitions. It then does not delay the messages between the nodes.
 const ROWS_MAX: usize = 200;
@@ -68,8 +68,8 @@ impl GroupReport {
             group.retention.as_ref().is_some_and(|risk| risk.lost_records == 0 || !is_abandoned(group))
         });
         let alerts = [
-            ("groups-stopped", groups_stopped(&stopped.collect::<Vec<_>>(), self.all.read_wall_ms)),
-            ("groups-retention", groups_lose_records(&losing.collect::<Vec<_>>())),
+            (GROUPS_STOPPED, groups_stopped(&stopped.collect::<Vec<_>>(), self.all.read_wall_ms)),
+            (GROUPS_RETENTION, groups_lose_records(&losing.collect::<Vec<_>>())),
         ];
         alerts.into_iter().filter_map(|(key, text)| Some((key, text?))).collect()
     }
