@@ -44,7 +44,9 @@ impl GroupReport {
             && groups.is_empty()
         {
             let names = all.groups.iter().map(|group| group.name.as_str());
-            let similar = similar(name, names, 3).into_iter().map(str::to_owned).collect();
+            let containing: Vec<&str> = names.clone().filter(|other| other.contains(name.as_str())).take(20).collect();
+            let similar = if containing.is_empty() { similar(name, names, 3) } else { containing };
+            let similar = similar.into_iter().map(str::to_owned).collect();
             return OperatorResponse::NotFound(NotFound::Group { name: name.clone(), similar });
         }
         let (query, silent_brokers) = (query.clone(), all.silent_brokers.clone());
