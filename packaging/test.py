@@ -114,7 +114,11 @@ def starts(name: str, root: Path, user: str) -> None:
 def check_archive(work: Path) -> None:
     run("tar", "-xzf", only("*-linux.tar.gz"), "-C", work)
     folder = next(work.glob("tanist-*"))
-    run(folder / "tanist", "config", "check", folder / "tanist.toml")
+    certificates, example = work / "certificates", work / "example.toml"
+    create_certificates([folder / "tanist"], str(certificates))
+    text = (folder / "tanist.toml").read_text().replace("/etc/tanist/node.", "/etc/tanist/node-1.")
+    example.write_text(text.replace("/etc/tanist", str(certificates)))
+    run(folder / "tanist", "config", "check", example)
     assert ".TH" in (folder / "man/tanist.1").read_text()
     assert json.loads(only("*.cdx.json").read_text())["components"], "the list of contents is empty"
     say("the archive works")
