@@ -157,6 +157,11 @@ fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<&'stat
         member.as_ref().map(|member| format!("member {} at {}", chosen_name(&member.name), escape(&member.host)));
     let member = member.as_deref().unwrap_or("the group");
     let Rates { read_per_min, written_per_min } = rates.unwrap_or(Rates { read_per_min: 0, written_per_min: 0 });
+    let lowest_per_min = match diagnosis.cause {
+        LagCause::MoreTraffic { before_per_min } => read_per_min.min(before_per_min),
+        _ => read_per_min.min(written_per_min),
+    };
+    let rate_text = |per_min| rate_in_unit_of(lowest_per_min, per_min);
     let (read, written) = (rate_text(read_per_min), rate_text(written_per_min));
     let speeds = format!("reads {read} from {partition}, and the producers write {written}");
     let see_status = "See `tanist status`.";
@@ -232,8 +237,9 @@ fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<&'stat
     (text, Some(advice))
 }
 
-fn rate_text(per_min: u64) -> String {
-    if per_min < 600 { format!("{per_min} records/min") } else { format!("{} records/s", per_min / 60) }
+/// People compare the rates in a sentence, so all of them have the unit that suits the lowest one.
+fn rate_in_unit_of(lowest_per_min: u64, per_min: u64) -> String {
+    if lowest_per_min < 600 { format!("{per_min} records/min") } else { format!("{} records/s", per_min / 60) }
 }
 
 /// The time is an estimate, so a long one has no seconds.
