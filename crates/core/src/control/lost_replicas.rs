@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::decide::partition_health::partitions_with_lost_replicas;
-use crate::decide::policy::Mode;
 use tanist_model::change::{Change, ChangeCommand, ChangeRequest, ChangeStatus, ChangeStep};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person, RequestId, TopicId};
 use tanist_model::operator::{OperatorRequest, RequestBody};
@@ -16,6 +15,7 @@ use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, PartitionSet, Topology};
 
 use super::change_effects::is_idle;
+use super::change_requests::cannot_act;
 use super::changes::single_step;
 use super::decision::{DecisionContext, Proposal};
 use super::records::IncidentRef;
@@ -80,8 +80,7 @@ impl LostReplicas {
         for topic in requests.keys() {
             self.since.entry(*topic).or_insert(now);
         }
-        let may_act = round.step.options.policy.mode != Mode::Observe && !snapshot.constraints.paused;
-        if !may_act || !state.queue().is_empty() || !is_calm {
+        if cannot_act(round.step).is_some() || !state.queue().is_empty() || !is_calm {
             return None;
         }
         // If such a change has failed or was rejected, people know about it. If it was done a moment ago, another tool takes the

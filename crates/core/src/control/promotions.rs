@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::decide::detect::is_reachable;
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::is_stable;
-use crate::decide::policy::Mode;
 use tanist_model::change::{Change, ChangeRefusal, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{BrokerId, RequestId};
 
 use super::change_effects::start_own_change;
+use super::change_requests::cannot_act;
 use super::decision::DecisionContext;
 
 /// How long Tanist waits after a promotion has failed or was rejected, before it requests the next one.
@@ -19,10 +19,9 @@ const REPEAT_AFTER: Duration = Duration::from_mins(10);
 /// Starts the promotion of the brokers that are due. It needs no approval, because the end was a part of the demotion.
 pub(super) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
     end_promotions_in_maintenance(round);
-    let (state, snapshot) = (round.step.state, round.snapshot);
-    let may_act = round.step.options.policy.mode != Mode::Observe && !snapshot.constraints.paused;
+    let state = round.step.state;
     let brokers: BTreeSet<BrokerId> = state.demotions.keys().copied().filter(|id| is_due(round, *id)).collect();
-    if may_act
+    if cannot_act(round.step).is_none()
         && !brokers.is_empty()
         && state.queue().is_empty()
         && let Ok(plan) = round.step.plan_now(&ChangeRequest::Promote { brokers })
