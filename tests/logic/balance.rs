@@ -46,7 +46,7 @@ fn plans_are_close_to_the_best_possible_ones() {
         return skip::skip("the optimiser against an exact solver", "HiGHS is missing; run `make setup`");
     };
     let seeds = if cfg!(feature = "soak") { 1..=5 } else { 1..=1 };
-    let mut reached = Vec::new();
+    let mut fullest_percents = Vec::new();
     for (spec, seed) in seeds.flat_map(|seed| CLUSTERS.iter().map(move |spec| (spec, seed))) {
         let cluster = generate(spec, seed);
         let name = format!("{} brokers, {} partitions, seed {seed}", spec.brokers, spec.partitions);
@@ -69,13 +69,16 @@ fn plans_are_close_to_the_best_possible_ones() {
         println!("{name}: all brokers are below {fullest} %, {copied} MiB copied, at best {best} MiB");
         // The solver reaches 110 %. The optimiser can get stuck above that, but rarely, and by at most a tenth.
         assert!(fullest <= 121, "{name}");
-        reached.push(fullest);
+        fullest_percents.push(fullest);
         let replicas =
             cluster.partitions.iter().flat_map(|partition| partition.replicas.iter().map(|_| partition.bytes));
         let all = replicas.sum::<u64>() >> 20;
         assert!(copied <= best + all / 8, "{name}: of {all} MiB");
     }
-    assert!(reached.iter().filter(|percent| 112 < **percent).count() <= reached.len() / 10, "{reached:?}");
+    assert!(
+        fullest_percents.iter().filter(|percent| 112 < **percent).count() <= fullest_percents.len() / 10,
+        "{fullest_percents:?}"
+    );
 }
 
 fn fullest_percent(balance: &Balance, goals: &[Goal]) -> u64 {

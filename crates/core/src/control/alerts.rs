@@ -103,7 +103,7 @@ const PERSISTENT_AFTER: Duration = Duration::from_secs(10);
 
 const SILENT_NODE_MAX: Duration = Duration::from_mins(10);
 
-/// A person who watches a rolling restart resumes or cancels it sooner.
+/// How long a rolling restart may stay stopped before that is a ticket. A person who watches it reacts sooner.
 const RESTART_STOPPED_MAX: Duration = Duration::from_mins(5);
 
 const PAUSED_MAX: Duration = Duration::from_hours(4);
@@ -633,7 +633,7 @@ fn lost_replicas_problem(lost: &BTreeMap<PartitionId, usize>, topology: &Topolog
     let last: PartitionSet = lost.keys().filter(|id| replicas(id) == 1).copied().collect();
     let all: PartitionSet = lost.keys().copied().collect();
     let requests = replica_requests(lost, topology);
-    let text = lost_replicas(&all, &last, requests.exact.values(), requests.beyond.values(), topology);
+    let text = lost_replicas(&all, &last, requests.only_lost.values(), requests.more_than_lost.values(), topology);
     let mut problem = Problem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
     if !last.is_empty() {
         problem.levels.push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));

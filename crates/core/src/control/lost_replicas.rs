@@ -74,7 +74,7 @@ impl LostReplicas {
         }
         self.check_due_at = now.plus(CHECK_INTERVAL);
         let lost = partitions_with_lost_replicas(&snapshot.topology, state.replicas_before_incidents());
-        let requests = replica_requests(&lost, &snapshot.topology).exact;
+        let requests = replica_requests(&lost, &snapshot.topology).only_lost;
         let is_calm = found.is_empty() && is_idle(round);
         self.since.retain(|topic, _| is_calm && requests.contains_key(topic));
         for topic in requests.keys() {
@@ -109,9 +109,9 @@ impl LostReplicas {
 #[derive(Debug, Default)]
 pub(super) struct ReplicaRequests {
     /// These add only what was lost.
-    pub(super) exact: BTreeMap<TopicId, ChangeRequest>,
+    pub(super) only_lost: BTreeMap<TopicId, ChangeRequest>,
     /// These would give some partitions more replicas than they had, so only a person may make them.
-    pub(super) beyond: BTreeMap<TopicId, ChangeRequest>,
+    pub(super) more_than_lost: BTreeMap<TopicId, ChangeRequest>,
 }
 
 pub(super) fn replica_requests(lost: &BTreeMap<PartitionId, usize>, topology: &Topology) -> ReplicaRequests {
@@ -124,7 +124,7 @@ pub(super) fn replica_requests(lost: &BTreeMap<PartitionId, usize>, topology: &T
             let count = u16::try_from(*counts.last()?).ok()?;
             Some((id, ChangeRequest::Replicas { topic: topic.name.parse().ok()?, count, internal: topic.internal }))
         });
-        if counts.len() == 1 { &mut requests.exact } else { &mut requests.beyond }.extend(request);
+        if counts.len() == 1 { &mut requests.only_lost } else { &mut requests.more_than_lost }.extend(request);
     }
     requests
 }
@@ -141,7 +141,7 @@ mod tests {
             let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\nbroker b4\n{lines}{more}"));
             let lost = partitions_with_lost_replicas(&snapshot.topology, []);
             assert_eq!(lost.values().collect::<Vec<_>>(), [&3]);
-            replica_requests(&lost, &snapshot.topology).exact.into_values().collect::<Vec<_>>()
+            replica_requests(&lost, &snapshot.topology).only_lost.into_values().collect::<Vec<_>>()
         };
         let [ChangeRequest::Replicas { count: 3, .. }] = requested("")[..] else { panic!("{:?}", requested("")) };
         assert_eq!(requested("p4 led b1 of 1,2,3,4 isr 1,2,3,4\n"), []);
@@ -151,7 +151,7 @@ mod tests {
     fn replica_that_only_one_partition_had_is_not_added_to_all() {
         let (snapshot, _) = parse(PLAIN);
         let requests = replica_requests(&[(partition(0), 4)].into(), &snapshot.topology);
-        assert!(requests.exact.is_empty());
-        assert!(matches!(requests.beyond.values().next(), Some(ChangeRequest::Replicas { count: 4, .. })));
+        assert!(requests.only_lost.is_empty());
+        assert!(matches!(requests.more_than_lost.values().next(), Some(ChangeRequest::Replicas { count: 4, .. })));
     }
 }

@@ -37,7 +37,7 @@ const SEARCHES_MAX: usize = 500;
 const MISSES_MIN: u8 = 2;
 
 /// Fewer unread offsets may be aborted records and markers of transactions.
-const RECORDS_MIN: u64 = 10;
+const UNREAD_RECORDS_MIN: u64 = 10;
 
 /// For how long a rebalance is remembered.
 const REBALANCES_KEPT_FOR: Duration = Duration::from_mins(5);

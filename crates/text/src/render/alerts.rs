@@ -509,12 +509,12 @@ pub fn no_copy_to_spare(partitions: &PartitionSet, topology: &Topology) -> Alert
 }
 
 /// Describes partitions that have fewer replicas than the others of their topics. `last` are those with a single one.
-/// The requests in `exact` would add the lost ones, and those in `beyond` would add more.
+/// Both lists of requests would add the lost replicas. Those in `more_than_lost` would also add others.
 pub fn lost_replicas<'a>(
     partitions: &PartitionSet,
     last: &PartitionSet,
-    exact: impl Iterator<Item = &'a ChangeRequest>,
-    beyond: impl Iterator<Item = &'a ChangeRequest>,
+    only_lost: impl Iterator<Item = &'a ChangeRequest>,
+    more_than_lost: impl Iterator<Item = &'a ChangeRequest>,
     topology: &Topology,
 ) -> AlertText {
     let has = |set: &PartitionSet| if set.len() == 1 { "has" } else { "have" };
@@ -530,9 +530,9 @@ pub fn lost_replicas<'a>(
         details.extend(named.map(|request| format!("{action}: {}", request_command(request))));
     };
     let remedy = "In mode auto, Tanist adds the missing replicas after two minutes if all brokers work.";
-    advise(remedy, "Add them now", exact.collect());
+    advise(remedy, "Add them now", only_lost.collect());
     let remedy = "Tanist adds none to a topic whose partitions had different numbers of replicas.";
-    advise(remedy, "Give all of them the highest number", beyond.collect());
+    advise(remedy, "To give each partition as many replicas as any of them had", more_than_lost.collect());
     AlertText::new(title, details)
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::position::Position;
-use super::{Group, GroupContext, MISSES_MIN, RECORDS_MIN, wall_ms};
+use super::{Group, GroupContext, MISSES_MIN, UNREAD_RECORDS_MIN, wall_ms};
 use crate::decide::partition_health::FreshFailures;
 use crate::monitor::DurationCounts;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
@@ -166,7 +166,12 @@ impl Group {
     fn worst_partition(&self, now: Timestamp) -> Option<(&PartitionId, &Position)> {
         let (id, oldest) = self.subscribed().max_by_key(|(_, position)| {
             let progress = position.progress;
-            (progress.is_behind, MISSES_MIN <= position.misses, RECORDS_MIN <= progress.lag.records, progress.lag)
+            (
+                progress.is_behind,
+                MISSES_MIN <= position.misses,
+                UNREAD_RECORDS_MIN <= progress.lag.records,
+                progress.lag,
+            )
         })?;
         if !oldest.progress.is_behind || 0 < oldest.misses || self.is_stuck(oldest, now) {
             return Some((id, oldest));
@@ -181,7 +186,7 @@ impl Group {
     pub(super) fn has_stopped(&self, now: Timestamp) -> bool {
         self.subscribed().any(|(_, position)| {
             let lag = position.progress.lag;
-            self.is_stuck(position, now) && COMMIT_INTERVAL_MAX <= lag.time && RECORDS_MIN <= lag.records
+            self.is_stuck(position, now) && COMMIT_INTERVAL_MAX <= lag.time && UNREAD_RECORDS_MIN <= lag.records
         })
     }
 
@@ -219,7 +224,7 @@ impl Group {
         let reads_something =
             self.subscribed().any(|(_, position)| now.since(position.unchanged_since()) <= tolerance / 2);
         match (reset_at.filter(|at| self.kept_up_at < *at), pace) {
-            _ if worst.progress.lag.records < RECORDS_MIN => LagCause::Unknown(MissingEvidence::FewRecords),
+            _ if worst.progress.lag.records < UNREAD_RECORDS_MIN => LagCause::Unknown(MissingEvidence::FewRecords),
             (Some(at), _) if reads_something && !self.is_stuck(worst, now) => {
                 LagCause::OffsetsReset { at_wall_ms: wall_ms(at) }
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LogRange, MISSES_MIN, RECORDS_MIN, wall_ms};
+use super::{LogRange, MISSES_MIN, UNREAD_RECORDS_MIN, wall_ms};
 use crate::monitor::leader_logs::LeaderLog;
 use tanist_model::ids::Offset;
 use tanist_model::operator::group::{Pace, Progress, Rates};
@@ -82,7 +82,7 @@ impl Position {
     pub(super) fn waits_for_transaction(&self) -> bool {
         self.range.is_some_and(|range| {
             range.last_stable < range.end
-                && range.last_stable.0.checked_sub(self.committed.0).is_some_and(|left| left < RECORDS_MIN)
+                && range.last_stable.0.checked_sub(self.committed.0).is_some_and(|left| left < UNREAD_RECORDS_MIN)
         })
     }
 
