@@ -8,11 +8,10 @@ use std::time::Duration;
 
 pub use tanist_core::control::event::PeerMessage;
 use tanist_core::control::event::{NodeRole, ReadBackResult};
-pub use tanist_core::kafka::ApplyError;
+pub use tanist_core::kafka::Applied;
 use tanist_model::ids::{BrokerId, NodeId, RaftIndex, Term};
 use tanist_model::observation::{Observation, ProbeRequest};
 use tanist_model::plan::Step;
-use tanist_model::record::StepStatus;
 use tanist_model::review::{Review, ReviewBrief};
 
 /// Reads from Kafka and never changes anything.
@@ -32,12 +31,7 @@ pub trait Probe: Send + Sync {
 /// it sends the request. It leaves out partitions that have changed since, and reports them.
 pub trait Actuator: Send + Sync {
     /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after the term has ended.
-    fn apply(
-        &self,
-        step: &Step,
-        term: Term,
-        within: Duration,
-    ) -> impl Future<Output = Result<StepStatus, ApplyError>> + Send;
+    fn apply(&self, step: &Step, term: Term, within: Duration) -> impl Future<Output = Applied> + Send;
 
     /// Reads the topology from two brokers outside `excluded`, to verify a plan. Returns one topology per broker, so
     /// that a broker with old metadata is noticed. Fewer brokers may answer within the time limit. Such a result comes

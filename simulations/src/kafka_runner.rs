@@ -15,12 +15,14 @@ use futures::channel::oneshot;
 
 use super::executor::Executor;
 use super::injected_bug::InjectedBug;
-use super::kafka::protocol::{Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint};
+use super::kafka::protocol::{CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint};
 use super::network::{Answered, Call, SimulatedNetwork};
 use super::process_io::{CheckEvent, ProcessContext, ProcessInput};
 use tanist_core::control::event::{Event, NodeRole, OperationId, StepResult};
 use tanist_core::kafka::timing::PollIntervals;
-use tanist_core::kafka::{CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender};
+use tanist_core::kafka::{
+    CallError, Cause, Client, ElectionKind, Network, Purpose, Reassignment, Reply, Request, StepSender,
+};
 use tanist_model::ids::{BrokerId, Listener, Term};
 use tanist_model::plan::Step;
 use tanist_model::time::Timestamp;
@@ -159,7 +161,7 @@ impl KafkaRunner {
     pub(crate) fn on_kafka_event(&mut self, context: &mut ProcessContext<'_>, delivery: Delivery) {
         let call = delivery.call;
         let answered = match delivery.event {
-            ClientEvent::Opened => (Answer::ApiVersions, None),
+            ClientEvent::Opened => (Reply::Done.into(), None),
             ClientEvent::Answered { answer, throttle_time } => (*answer, throttle_time),
             lost @ (ClientEvent::Refused | ClientEvent::Closed) => {
                 let cause = if lost == ClientEvent::Refused { Cause::ConnectionRefused } else { Cause::Closed };
@@ -311,12 +313,17 @@ impl KafkaRunner {
             (InjectedBug::SkipsPreflight, Request::Metadata(topics)) if !topics.is_empty() => {
                 Some(Reply::Metadata(Arc::clone(&self.planned)))
             }
-            (InjectedBug::SkipsPreflight | InjectedBug::KeepsRemovals, Request::ListReassignments) => {
-                Some(Reply::Reassignments(BTreeMap::new()))
+            (InjectedBug::SkipsPreflight, Request::ListReassignments) => Some(Reply::Reassignments(BTreeMap::new())),
+            (InjectedBug::KeepsRemovals, Request::Reassign { reassignments, .. }) if is_cancel(reassignments) => {
+                Some(Reply::PartitionResults(BTreeMap::new()))
             }
             _ => None,
         }
     }
+}
+
+fn is_cancel(reassignments: &[Reassignment]) -> bool {
+    reassignments.iter().all(|reassignment| reassignment.replicas.is_none())
 }
 
 /// Returns the partitions of a step as they were when the plan was made.

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::future::BoxFuture;
+use kafka_protocol::ResponseError;
 
 use super::kafka::protocol::{Answer, ClusterRequest, Quorum};
 use tanist_core::kafka::{CallError, Cause, Network, Peer, Pong, Purpose, Reply, Request, TopicSettings};
+use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, ControllerId, Term};
 use tanist_model::observation::{
     BrokerSettings, Fact, LogDirState, LogDirsReading, OffsetsReading, ProbeError, QuorumReading,
@@ -93,8 +95,9 @@ impl SimulatedNetwork {
 
     async fn ping(&self, connection: &SimulatedConnection, within: Duration) -> Result<Pong, CallError> {
         let sent_at = self.now();
-        let (_, throttled_for) = self.send(connection, Some(ClusterRequest::ApiVersions), within).await?;
-        Ok(Pong { sent_at, round_trip: self.now().since(sent_at), throttled_for })
+        let (answer, throttled_for) = self.send(connection, Some(ClusterRequest::ApiVersions), within).await?;
+        let release = if let Answer::ApiVersions(release) = answer { release } else { KafkaRelease(0) };
+        Ok(Pong { sent_at, round_trip: self.now().since(sent_at), throttled_for, release })
     }
 }
 
@@ -156,6 +159,10 @@ impl Network for SimulatedNetwork {
             other => other.into(),
         };
         Ok(match self.send(connection, Some(request), within).await?.0 {
+            // A real client knows this from the greeting, and sends nothing.
+            Answer::Error(code @ ResponseError::UnsupportedVersion) => {
+                return Err(CallError::not_sent(Cause::Other(ProbeError::Unsupported), code.to_string()));
+            }
             Answer::Error(code) => return Err(CallError::sent(Cause::Kafka(code), code.to_string())),
             Answer::Reply(reply) => reply,
             Answer::Quorum(quorum) => Reply::Quorum(quorum_reading(&quorum, sent_at)),

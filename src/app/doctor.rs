@@ -19,6 +19,7 @@ use tanist_model::acl::{AclResource, ResourceType};
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::checkup::{Ability, Access, Checkup, CheckupSettings, DEFAULT_SESSION_TIMEOUT, ModeSource};
 use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::view::StatusView;
 use tanist_text::render;
 
 use super::kafka_access::{KafkaAccess, principal};
@@ -83,11 +84,11 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitStatus> {
     let kafka = KafkaAccess::from_settings(settings);
     let (connection, cluster) = connect(&kafka).await?;
-    let (mode, mode_source) = match mode_of_running_node(settings, &cluster.cluster_id).await {
-        Some(mode) => (mode, ModeSource::RunningNode),
-        None => (settings.policy.mode, mode_source),
+    let (mode, fast_failover, mode_source) = match status_of_running_node(settings, &cluster.cluster_id).await {
+        Some(status) => (status.mode, status.fast_failover, ModeSource::RunningNode),
+        None => (settings.policy.mode, settings.policy.act.fast_failover, mode_source),
     };
-    let known = CheckupSettings { mode, mode_source, timeout: settings.policy.detect.timeout };
+    let known = CheckupSettings { mode, mode_source, fast_failover, timeout: settings.policy.detect.timeout };
     let checkup = check(&kafka, &connection, cluster, known, Rights::ReadWrite).await;
     let answer = OperatorResponse::Checkup(Box::new(checkup.into()));
     OutputStyle::for_stdout(output).print(&answer, &mut std::io::stdout())
@@ -144,6 +145,7 @@ async fn check(
     Checkup {
         cluster: cluster.cluster_id,
         broker: connection.peer().to_string(),
+        release: connection.features().release(),
         brokers: cluster.nodes.len(),
         topics: visible,
         partitions_per_broker: topology.map(|answer| partitions_per_broker(&answer.body)).unwrap_or_default(),
@@ -175,13 +177,13 @@ fn partitions_per_broker(topology: &Topology) -> u64 {
     counts.into_values().max().unwrap_or_default()
 }
 
-/// Returns the mode that is in force, if a node for this cluster runs on this machine and answers.
-async fn mode_of_running_node(settings: &Settings, cluster: &str) -> Option<Mode> {
+/// Returns the status with the settings that are in force, if a node for this cluster runs on this machine and answers.
+async fn status_of_running_node(settings: &Settings, cluster: &str) -> Option<Box<StatusView>> {
     let node = ApiEndpoint { address: ApiAddress::Unix(settings.api.socket.clone()), tls: None, others: Vec::new() };
     let answer = tokio::time::timeout(DOCTOR_TIMEOUT, ask_status(node)).await.ok()?.ok()?;
     let OperatorResponse::Status(status) = answer else { return None };
     // Without an entry for the socket, the settings name the default one, which can belong to a node for another cluster.
-    status.cluster.is_some_and(|own| own.0 == cluster).then_some(status.mode)
+    status.cluster.as_ref().is_some_and(|own| own.0 == cluster).then_some(status)
 }
 
 /// Connects to the first broker that answers, at the address that Kafka itself tells clients.

@@ -98,7 +98,7 @@ impl RequestHandler {
             RequestBody::Status => self.status(&request).await.map_or_else(|answer| *answer, OperatorResponse::Status),
             RequestBody::RestartCheck(_) | RequestBody::RestartStatus => self.ask_controller(request).await,
             body if body.rule().answered_by == AnsweredBy::LeadersMonitor => self.ask_leaders_monitor(request).await,
-            RequestBody::Checkup => self.checkup().await,
+            RequestBody::Checkup => self.checkup(&request).await,
             RequestBody::TestAlerts { level } => {
                 OperatorResponse::AlertsTested(alerts::test(&self.alerts, *level).await)
             }
@@ -120,9 +120,13 @@ impl RequestHandler {
         }
     }
 
-    async fn checkup(&self) -> OperatorResponse {
+    async fn checkup(&self, request: &OperatorRequest) -> OperatorResponse {
+        let fast_failover = match self.status(request).await {
+            Ok(status) => status.fast_failover,
+            Err(answer) => return *answer,
+        };
         let (mode, mode_source) = (*self.mode.borrow(), ModeSource::RunningNode);
-        let known = CheckupSettings { mode, mode_source, timeout: self.detect_timeout };
+        let known = CheckupSettings { mode, mode_source, fast_failover, timeout: self.detect_timeout };
         match doctor::check_for_node(&self.kafka, known).await {
             Some(checkup) => OperatorResponse::Checkup(Box::new(checkup.into())),
             None => NO_METADATA,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use nix::time::{ClockId, clock_gettime};
 
 use super::*;
-use crate::ports::{ApplyError, PeerMessage};
+use crate::ports::{Applied, PeerMessage};
 use tanist_core::control::event::{OperationId, PauseFile, ReadBackResult};
 use tanist_core::control::{ControllerOptions, LlmReview};
 use tanist_core::decide::policy::Policy;
@@ -13,7 +13,7 @@ use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::chunk::to_entries;
 use tanist_model::ids::{BrokerId, Digest, Listener, RaftIndex, Term};
 use tanist_model::plan::Step;
-use tanist_model::record::{Body, RECORD_VERSION, StepStatus};
+use tanist_model::record::{Body, RECORD_VERSION};
 use tanist_model::review::{Review, ReviewBrief};
 use tanist_model::time::{LogTime, Timestamp};
 
@@ -29,7 +29,7 @@ impl Probe for Broken {
 }
 
 impl Actuator for Broken {
-    async fn apply(&self, _: &Step, _: Term, _: Duration) -> Result<StepStatus, ApplyError> {
+    async fn apply(&self, _: &Step, _: Term, _: Duration) -> Applied {
         panic!("a step")
     }
 

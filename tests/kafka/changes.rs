@@ -7,8 +7,8 @@ use bytes::Bytes;
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Configured, Connection, Endpoint, Options, Rights, TopicPartition, TopicView};
 use tanist::adapters::kafka::{KafkaActuator, KafkaOptions, KafkaProbe};
-use tanist::ports::ApplyError;
 use tanist_core::control::event::NodeRole;
+use tanist_core::kafka::ApplyError;
 use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, KraftMode, LabRequests, Listener, NodeId};
 use tanist_model::change::{ChangeStep, ReplicaChange, SettingChange, SettingOwner, TopicToCreate};
 use tanist_model::ids::{PartitionId, Term, TopicId};
@@ -57,7 +57,7 @@ impl Testbed {
         };
         let deadline = clock::now() + PATIENCE;
         loop {
-            match self.actuator.apply(&step, TERM, WITHIN).await {
+            match self.actuator.apply(&step, TERM, WITHIN).await.result {
                 Err(ApplyError::Unreachable(why)) if clock::now() < deadline => println!("again: {why}"),
                 result => return result,
             }

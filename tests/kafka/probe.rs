@@ -129,7 +129,7 @@ async fn create_topic(watch: &Watch) {
 async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
     let mut missing: BTreeSet<String> = BTreeSet::new();
     for broker in 1..=3 {
-        for kind in ["opened", "pinged", "offsets", "dirs"] {
+        for kind in ["opened", "pinged", "offsets", "dirs", "release"] {
             missing.insert(format!("{kind} {broker}"));
         }
     }
@@ -154,6 +154,10 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 Fact::LogDirs(reading) if reading.dirs.iter().all(|dir| !dir.offline && dir.volume_bytes.is_some()) => {
                     missing.remove(&format!("dirs {}", reading.broker.0))
                 }
+                Fact::Release { broker, release } => {
+                    assert!(release.is_tested(), "the tests run on {release}: add it to KafkaRelease::TESTED");
+                    missing.remove(&format!("release {}", broker.0))
+                }
                 Fact::Quorum(reading) if reading.log_ends.len() == 3 => missing.remove("quorum"),
                 Fact::Reassignments { partitions, .. } if partitions.is_empty() => missing.remove("reassignments"),
                 Fact::Topology(reading) if complete(&reading.topology) => {
@@ -165,6 +169,7 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 | Fact::TopicSettings { .. }
                 | Fact::BrokerSettings { .. }
                 | Fact::LocalHealth(_)
+                | Fact::LateAnswer(_)
                 | Fact::Unavailable { .. }
                 | Fact::LogDirs(_)
                 | Fact::Offsets(_)

@@ -12,6 +12,7 @@ mod alone;
 mod attacks;
 mod drain;
 mod faults;
+mod late_requests;
 mod limits;
 mod racks;
 mod replicas;
@@ -56,6 +57,9 @@ const FULL: Cases = cases! {
     "waiting" => limits::followers_that_do_not_copy_are_reported,
     "attacked" => attacks::strangers_cannot_stop_a_failover,
     "many" => replicas::three_crashes_in_a_row_keep_all_replicas,
+    "late" => late_requests::cut_off_broker_costs_no_replica,
+    "late-cuts" => late_requests::cuts_of_any_length_cost_no_replica,
+    "late-frozen" => late_requests::broker_that_freezes_with_the_request_costs_no_replica,
     "random" => replicas::random_faults_leave_nothing_behind,
     "two-dead" => limits::two_dead_brokers_of_three_need_a_person,
     "thin" => limits::topics_with_little_redundancy_lose_nothing,
@@ -158,7 +162,7 @@ async fn trio_handles_failures_without_losing_records() {
 /// Returns whether a case runs: those named in `TANIST_CASES`, otherwise the quick ones, or all with the feature `soak`.
 #[expect(clippy::disallowed_methods, reason = "only selects cases by hand")]
 fn wanted(name: &str) -> bool {
-    const QUICK: [&str; 5] = ["kill", "terminate", "demote", "many", "two-dead"];
+    const QUICK: [&str; 6] = ["kill", "terminate", "demote", "many", "late", "two-dead"];
     match std::env::var("TANIST_CASES") {
         Ok(names) => names.split(',').any(|selected| selected == name),
         Err(_) => cfg!(feature = "soak") || QUICK.contains(&name),

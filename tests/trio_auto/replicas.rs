@@ -47,16 +47,16 @@ impl Drop for BusyMachine {
     }
 }
 
-type Replicas = BTreeMap<(String, i32), Vec<i32>>;
+pub(crate) type Replicas = BTreeMap<(String, i32), Vec<i32>>;
 
 /// Returns the replicas of every partition in the cluster, also those of internal topics.
-fn replicas(topics: &[TopicView]) -> Replicas {
+pub(crate) fn replicas(topics: &[TopicView]) -> Replicas {
     let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
     partitions.map(|(topic, partition)| ((topic.name.clone(), partition.index), partition.replicas.clone())).collect()
 }
 
 /// Waits until all replicas are in their places and in sync, and no reassignment is left.
-async fn await_replicas(testbed: &Testbed, before: &Replicas) {
+pub(crate) async fn await_replicas(testbed: &Testbed, before: &Replicas) {
     let mut last_seen = String::new();
     until("all replicas to be in their places and in sync", async || {
         let topics = testbed.cluster.topics().await.ok()?;

@@ -85,8 +85,8 @@ pub enum ChangeRequest {
     /// Moves all replicas away from a broker.
     #[command(about = "Move all replicas away from a broker", display_order = 4)]
     Drain { broker: BrokerId },
-    /// Moves the replicas back that left a broker when it was drained.
-    #[command(about = "Move the replicas back to a drained broker", display_order = 5)]
+    /// Moves the replicas back that left a broker when it was drained, or that it has lost during an incident.
+    #[command(about = "Move the replicas back to a broker that was drained or has lost them", display_order = 5)]
     Return { broker: BrokerId },
     /// Moves the leadership away from brokers, and keeps it away. Copies no data.
     #[command(skip)]
@@ -436,6 +436,8 @@ pub enum ChangeWarning {
     DiskFills { broker: BrokerId, within_s: u64, fits_ms: Option<u64> },
     /// Tanist no longer replaces leaders that fail.
     EndsFailover,
+    /// Tanist may then send the request for a fast failover, which Kafka does not document.
+    AllowsFastFailover,
     /// A demoted broker continues to lead these partitions, because no other replica can.
     KeepsLeading { partitions: NamedPartitions },
     /// The undo restores only the rest.
@@ -467,6 +469,7 @@ impl ChangeWarning {
             | Self::KeepsLeading { .. }
             | Self::InternalTopic
             | Self::OldValueUnknown
+            | Self::AllowsFastFailover
             // People must be able to stop Tanist at once.
             | Self::EndsFailover
             | Self::ChangedSince(_) => false,

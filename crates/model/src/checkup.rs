@@ -6,6 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::fast_failover::{FastFailover, KafkaRelease, NoFastFailover};
 use super::finding::FindingKind;
 use super::operator::view::Mode;
 use super::time::Millis;
@@ -16,6 +17,8 @@ pub struct Checkup {
     pub cluster: String,
     /// The address of the broker that answered.
     pub broker: String,
+    /// The release of that broker.
+    pub release: KafkaRelease,
     pub brokers: usize,
     /// Topics that the user may see.
     pub topics: usize,
@@ -37,6 +40,7 @@ pub struct Checkup {
 pub struct CheckupSettings {
     pub mode: Mode,
     pub mode_source: ModeSource,
+    pub fast_failover: FastFailover,
     /// `detect.timeout`
     #[serde(with = "Millis", rename = "timeout_ms")]
     pub timeout: Duration,
@@ -243,6 +247,18 @@ impl Checkup {
         self.access.get(&ability) == Some(&Access::Allowed)
     }
 
+    /// Returns why Tanist itself would use no fast failover on this cluster.
+    pub fn no_fast_failover(&self) -> Option<NoFastFailover> {
+        match self.settings.fast_failover {
+            FastFailover::Never => Some(NoFastFailover::SwitchedOff),
+            FastFailover::Tested if !self.release.is_tested() => Some(NoFastFailover::UntestedRelease),
+            FastFailover::Tested | FastFailover::Always => {
+                let lacks_right = self.access.get(&Ability::ReadTopicSettings) == Some(&Access::MissingRight);
+                lacks_right.then_some(NoFastFailover::MinIsrUnknown)
+            }
+        }
+    }
+
     /// Returns how long clients wait after each failure, without Tanist and in its mode `auto`.
     pub fn outlooks(&self) -> Vec<Outlook> {
         let may_act = self.may(Ability::MoveLeadership);
@@ -250,7 +266,8 @@ impl Checkup {
         // A failed broker blocks writes with acks=all until it has left the ISR.
         let kafka_alone = times.kafka_alone(self.session_timeout);
         let [acks_all, others] = [times.acks_all_ms, times.others_ms].map(Duration::from_millis);
-        let acks_all = if self.may(Ability::RemoveFromIsr) { acks_all } else { kafka_alone };
+        let is_fast = self.may(Ability::RemoveFromIsr) && self.no_fast_failover().is_none();
+        let acks_all = if is_fast { acks_all } else { kafka_alone };
         // Kafka does not wait for Tanist.
         let after = |detection: Duration, time: Duration| Outage::About((detection + time).min(kafka_alone));
         let outlook = |failure: BrokerFailure, [acks_all, others]: [Outage; 2]| {
@@ -337,6 +354,7 @@ mod tests {
         Checkup {
             cluster: "c".to_owned(),
             broker: "kafka-1:9092".to_owned(),
+            release: KafkaRelease::V4_4,
             brokers: 3,
             topics: 5,
             partitions_per_broker: 500,
@@ -344,7 +362,12 @@ mod tests {
             access,
             unneeded_rights: Vec::new(),
             unneeded_topic_rights: Vec::new(),
-            settings: CheckupSettings { mode, mode_source: ModeSource::SettingsFile, timeout: Duration::from_secs(3) },
+            settings: CheckupSettings {
+                mode,
+                mode_source: ModeSource::SettingsFile,
+                fast_failover: FastFailover::Tested,
+                timeout: Duration::from_secs(3),
+            },
         }
     }
 
@@ -362,6 +385,18 @@ mod tests {
         assert_eq!(crash(&checkup(Mode::Observe, &[])), outages([600, 400, 10_000]), "the forecast is for mode auto");
         let refused = [(Ability::RemoveFromIsr, Access::Refused("duplicate partition".to_owned()))];
         assert_eq!(crash(&checkup(Mode::Auto, &refused)), outages([10_000, 400, 10_000]));
+    }
+
+    #[test]
+    fn acks_all_waits_for_kafka_without_a_fast_failover() {
+        let acks_all_ms = |fast_failover, release| {
+            let usual = checkup(Mode::Auto, &[]);
+            let checkup = Checkup { release, settings: CheckupSettings { fast_failover, ..usual.settings }, ..usual };
+            crash(&checkup)[0].time().unwrap().as_millis()
+        };
+        assert_eq!(acks_all_ms(FastFailover::Never, KafkaRelease::V4_4), 10_000);
+        assert_eq!(acks_all_ms(FastFailover::Tested, KafkaRelease(99)), 10_000);
+        assert_eq!(acks_all_ms(FastFailover::Always, KafkaRelease(99)), 600);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::fast_failover::FastFailover;
 use crate::change::{ChangeId, ChangeRequest, ChangeStatus, ChangeSummary};
 use crate::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
 use crate::ids::{
@@ -187,6 +188,7 @@ fn snapshot() -> Snapshot {
         reassigning: BTreeSet::new(),
         cordoned: BTreeSet::new(),
         known_directories: BTreeMap::new(),
+        untested_releases: BTreeSet::new(),
         constraints: ActiveConstraints::default(),
         missing: BTreeSet::new(),
     }
@@ -239,6 +241,7 @@ pub fn plan() -> Plan {
             leader: Some(b(1)),
         }],
         records_at_risk: vec![RecordsAtRisk { partitions: orders([1]), records: Some(1) }],
+        left_in_isr: Vec::new(),
         choices: vec![
             LeaderChoice {
                 partitions: orders([0, 1, 2]),
@@ -303,6 +306,7 @@ fn outcome() -> Outcome {
         plan: PLAN,
         steps: vec![done(1, orders([0, 1, 7]), vec![(StepRefusal::Stale, orders([2]))])],
         status: OutcomeStatus::Done,
+        open_requests: Vec::new(),
         timeline: vec![
             mark(FailoverStage::Suspected, 0),
             mark(FailoverStage::Confirmed, 31_400),
@@ -349,6 +353,8 @@ impl StatusView {
             leader: Some(NodeId(1)),
             term: Term(1),
             quorum: Quorum::Present,
+            fast_failover: FastFailover::Tested,
+            untested_releases: BTreeSet::new(),
             mode: Mode::Auto,
             settings: ChangedSettings::new(),
             paused: None,

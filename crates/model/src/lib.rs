@@ -19,6 +19,7 @@ pub mod chain;
 pub mod change;
 pub mod checkup;
 pub mod demotion;
+pub mod fast_failover;
 pub mod finding;
 pub mod fixture;
 pub mod ids;

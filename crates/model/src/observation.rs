@@ -7,6 +7,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::fast_failover::{KafkaRelease, OpenRequest};
 use super::ids::{BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, Offset, PartitionId, TopicId};
 use super::login::LoginFailure;
 use super::time::{Millis, OptionalMillis, Timestamp};
@@ -65,6 +66,13 @@ pub enum Fact {
         broker: BrokerId,
         settings: Arc<BrokerSettings>,
     },
+    /// What a broker has said about itself on a new connection.
+    Release {
+        broker: BrokerId,
+        release: KafkaRelease,
+    },
+    /// Kafka has answered a request of this node after the step had ended.
+    LateAnswer(OpenRequest),
     /// How well this node itself runs.
     LocalHealth(LocalHealthSample),
     /// A probe without a result. This says nothing about the broker's health.
@@ -91,6 +99,8 @@ impl Fact {
             | Self::Reassignments { .. }
             | Self::TopicSettings { .. }
             | Self::BrokerSettings { .. }
+            | Self::Release { .. }
+            | Self::LateAnswer(_)
             | Self::LocalHealth(_) => None,
         }
     }

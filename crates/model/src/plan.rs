@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::{ChangeId, ChangeStage, ChangeStep};
+use super::fast_failover::LeftInIsr;
 use super::finding::FindingKind;
 use super::ids::{BrokerId, Digest, IncidentId, LeaderEpoch, PartitionId, Person};
 use super::topology::{Partition, PartitionSet};
@@ -24,6 +25,9 @@ pub struct Plan {
     pub undo: Vec<OriginalAssignment>,
     /// acks=1 records that are lost if a live leader is moved.
     pub records_at_risk: Vec<RecordsAtRisk>,
+    /// The partitions that get no fast failover, by reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_in_isr: Vec<LeftInIsr>,
     /// All candidates for each partition, with their scores or the reason why they are not eligible.
     pub choices: Vec<LeaderChoice>,
 }

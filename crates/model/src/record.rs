@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::ChangeRecord;
+use super::fast_failover::{OpenRequest, RequestEnd};
 use super::finding::{Finding, FindingKind};
 use super::ids::{BrokerId, ClusterId, Digest, IncidentId, NodeId, Person, RequestId, Term};
 use super::notification::Notification;
@@ -25,7 +26,7 @@ pub use outcome::{
 };
 
 /// The version of the record format. Readers refuse newer ones.
-pub const RECORD_VERSION: u16 = 4;
+pub const RECORD_VERSION: u16 = 5;
 
 /// The oldest version that this build can still write. The leader needs it until all nodes can read the newest one.
 pub const OLDEST_RECORD_VERSION: u16 = RECORD_VERSION;
@@ -90,6 +91,11 @@ pub enum Body {
         valid_for: Duration,
     },
     Outcome(Outcome),
+    /// An open request can no longer reach Kafka's controllers, and they remove none of its replicas.
+    RequestEnded {
+        request: OpenRequest,
+        why: RequestEnd,
+    },
     Review(Box<Review>),
     Approved {
         plan: PlanDigest,
@@ -220,6 +226,7 @@ impl Body {
             Self::InactionRepeated { .. } => "still no action",
             Self::IntentExtended { .. } => "intent extended",
             Self::Outcome(_) => "outcome",
+            Self::RequestEnded { .. } => "request ended",
             Self::Review(_) => "review",
             Self::Approved { .. } => "approved",
             Self::Rejected { .. } => "rejected",

@@ -76,6 +76,13 @@ pub enum Objection {
     },
     /// The request could halt Kafka's controllers, because they do not know the log directories of new replicas yet.
     MayHaltControllers(PartitionSet),
+    /// A fast failover of these partitions is not allowed, or could cost them more than one replica.
+    MayLoseReplicas(PartitionSet),
+    /// These brokers may still pass an earlier failover on to the controllers, which would undo or disturb the plan.
+    OpenRequest {
+        partitions: PartitionSet,
+        held_by: BTreeSet<BrokerId>,
+    },
     /// Partitions would fall below `min.insync.replicas`, and Kafka alone would not cause that.
     MinIsr(PartitionSet),
     /// Partitions that work now would become unavailable, and Kafka alone would not cause that.
@@ -115,6 +122,7 @@ impl Objection {
                 | Self::StaleSnapshot { .. }
                 | Self::SingleMetadataSource(_)
                 | Self::MayHaltControllers(_)
+                | Self::OpenRequest { .. }
         )
     }
 

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use super::fast_failover::FastFailover;
 use super::ids::{ClusterId, NodeId};
 use super::login::SaslMechanism;
 use super::notification::AlertLevel;
@@ -95,6 +96,7 @@ impl SettingValue for u32 {}
 impl SettingValue for u64 {}
 impl SettingValue for String {}
 impl SettingValue for Mode {}
+impl SettingValue for FastFailover {}
 impl SettingValue for AlertLevel {}
 impl SettingValue for ClusterId {}
 impl SettingValue for NodeId {}

@@ -9,6 +9,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::fast_failover::{KafkaRelease, OpenRequest};
 use super::finding::FindingKind;
 use super::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId};
 use super::json::is_default;
@@ -53,17 +54,21 @@ pub struct Snapshot {
     /// unknown number of them. On all other brokers, it always is.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub known_directories: BTreeMap<BrokerId, Arc<PartitionSet>>,
+    /// The releases of brokers on which the project has not tested fast failovers.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub untested_releases: BTreeSet<KafkaRelease>,
     /// Constraints from Tanist's own replicated state.
     pub constraints: ActiveConstraints,
     pub missing: BTreeSet<MissingData>,
 }
 
 impl Snapshot {
-    /// Returns `true` if Kafka's metadata certainly names the log directory of at least one replica. Otherwise, a request
-    /// that names the partition several times can halt Kafka's controllers.
-    pub fn knows_directory(&self, id: &PartitionId, partition: &Partition) -> bool {
-        let is_known = |broker| self.known_directories.get(broker).is_none_or(|known| known.contains(id));
-        partition.replicas.iter().any(is_known)
+    /// Returns `true` if Kafka's metadata certainly names the log directories of all replicas, or of all but one.
+    /// Otherwise, a request that names the partition several times can halt Kafka's controllers.
+    pub fn knows_directories(&self, id: &PartitionId, partition: &Partition) -> bool {
+        let is_unknown =
+            |broker: &&BrokerId| self.known_directories.get(broker).is_some_and(|known| !known.contains(id));
+        partition.replicas.iter().filter(is_unknown).count() < 2
     }
 }
 
@@ -110,9 +115,11 @@ pub struct OpenIncident {
     pub acted: bool,
     /// The partitions that the plans for the broker's last failure have covered.
     pub planned: PartitionSet,
-    /// Whether Kafka did not answer the last plan, which was not the first one, and its effects were missing.
+    /// Whether Kafka has neither answered nor carried out a fast failover since the broker last failed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unanswered: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub open_requests: Vec<OpenRequest>,
     /// When the broker last failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_at: Option<LogTime>,

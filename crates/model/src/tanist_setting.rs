@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::ChangeId;
+use super::fast_failover::FAST_FAILOVER;
 use super::ids::Person;
 use super::operator::Reason;
 
@@ -29,11 +30,16 @@ const fn setting(name: &'static str, bolder: BolderValue, effect: &'static str) 
     TanistSetting { name, effect, bolder }
 }
 
-pub const TANIST_SETTINGS: [TanistSetting; 5] = [
+pub const TANIST_SETTINGS: [TanistSetting; 6] = [
     setting(
         "act.mode",
         BolderValue::Higher,
         "whether Tanist only observes (observe), asks before it acts (approve) or acts by itself (auto)",
+    ),
+    setting(
+        FAST_FAILOVER,
+        BolderValue::Higher,
+        "on which Kafka releases Tanist takes a failed broker out of the ISRs at once (never, tested or always)",
     ),
     setting(
         "act.failback_after",

@@ -92,6 +92,10 @@ impl Partition {
         self.min_isr(topic).unwrap_or(1) < self.replicas.len()
     }
 
+    pub fn is_fully_in_sync(&self) -> bool {
+        self.replicas.iter().all(|replica| self.isr.contains(replica))
+    }
+
     /// Returns the brokers with all acknowledged records.
     pub fn complete_copies(&self) -> &BTreeSet<BrokerId> {
         if self.isr.is_empty() { &self.elr } else { &self.isr }

@@ -325,6 +325,7 @@ mod tests {
                 steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
                 undo: Vec::new(),
                 records_at_risk: Vec::new(),
+                left_in_isr: Vec::new(),
                 choices: Vec::new(),
             };
             let permit = SendPermit::new(RecordIndex(1), Term(1), self.now, (Digest::default(), &plan));

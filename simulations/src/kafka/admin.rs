@@ -47,7 +47,9 @@ impl Kafka {
             ClusterRequest::Shared(Request::ListReassignments) => (self.reassignments(), None),
             request => {
                 let (answer, records) = self.execute(request);
-                (answer, Some(records))
+                // The controller waits for no commit if it has changed no partition.
+                let is_unchanged = records == 0 && matches!(answer, Answer::Reply(Reply::PartitionResults(_)));
+                (answer, (!is_unchanged).then_some(records))
             }
         };
         let answered = match records {
@@ -86,6 +88,10 @@ impl Kafka {
             ClusterRequest::Shared(Request::ElectLeaders { kind, partitions }) => self.elect_leaders(*kind, partitions),
             ClusterRequest::Shared(Request::Reassign { reassignments, factor_change }) => {
                 Ok(self.reassign(reassignments, *factor_change))
+            }
+            ClusterRequest::Shared(Request::CheckReplica { partition, broker }) => {
+                let alone = Reassignment { partition: *partition, replicas: Some(vec![*broker]) };
+                Ok(self.reassign(&[alone], ReplicationFactorChange::Forbidden))
             }
             ClusterRequest::FenceBroker { broker, epoch } => {
                 self.fence_by_heartbeat(*broker, *epoch).map(done).ok_or(ResponseError::StaleBrokerEpoch)

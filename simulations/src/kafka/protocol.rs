@@ -13,6 +13,7 @@ pub use super::throttle::{ReplicaSelection, ThrottleRates, ThrottledReplicas};
 pub use tanist_core::kafka::{
     ElectionKind, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request,
 };
+use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{
     BrokerEpoch, BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, NodeId, Offset, PartitionId, TopicId,
 };
@@ -138,7 +139,7 @@ pub enum ClusterRequest {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Answer {
     Error(ResponseError),
-    ApiVersions,
+    ApiVersions(KafkaRelease),
     /// The reply to a request of the production code.
     Reply(Reply),
     Quorum(Quorum),

@@ -58,7 +58,9 @@ impl Kafka {
 
     fn begin_broker_request(&mut self, socket: Socket, id: BrokerId, request: ClusterRequest) {
         match request {
-            ClusterRequest::ApiVersions => self.answer(socket, Answer::ApiVersions, timing::PING_WORK),
+            ClusterRequest::ApiVersions => {
+                self.answer(socket, Answer::ApiVersions(self.version.release()), timing::PING_WORK)
+            }
             ClusterRequest::Shared(Request::Metadata(_)) => {
                 let view = self.topology_seen_by(id);
                 self.answer(socket, Reply::Metadata(view), timing::LOCAL_WORK);
@@ -79,6 +81,9 @@ impl Kafka {
                 let ((broker_throttles, topic_throttles), view) = (self.throttles(id), self.topology_seen_by(id));
                 let min_isr = view.topics.iter().filter_map(|(id, topic)| Some((*id, topic.min_isr?))).collect();
                 self.answer(socket, Answer::Configs { broker_throttles, topic_throttles, min_isr }, timing::LOCAL_WORK);
+            }
+            ClusterRequest::Shared(Request::CheckReplica { .. }) if self.version == Version::V3_9 => {
+                self.answer(socket, Answer::Error(ResponseError::UnsupportedVersion), timing::PING_WORK);
             }
             ClusterRequest::Produce { .. } => self.produce(socket, id),
             ClusterRequest::Fetch(fetch_request) => {
@@ -111,7 +116,9 @@ impl Kafka {
         }
         let active = self.active_controller == Some(id);
         match request {
-            ClusterRequest::ApiVersions => self.answer(socket, Answer::ApiVersions, timing::PING_WORK),
+            ClusterRequest::ApiVersions => {
+                self.answer(socket, Answer::ApiVersions(self.version.release()), timing::PING_WORK)
+            }
             ClusterRequest::Shared(Request::Metadata(_))
             | ClusterRequest::ListOffsets(_)
             | ClusterRequest::DescribeLogDirs

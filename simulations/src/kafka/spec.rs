@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::protocol::ReplicaAssignment;
 use super::timing;
+use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, ClusterId, ControllerId, Rack, TopicId};
 use tanist_model::time::Timestamp;
 
@@ -61,6 +62,15 @@ impl Version {
     pub fn from_release(release: &str) -> Option<Self> {
         let all = [("3.9.", Self::V3_9), ("4.1.", Self::V4_1), ("4.3.", Self::V4_3), ("4.4.", Self::V4_3)];
         all.into_iter().find(|(begins, _)| release.starts_with(begins)).map(|(_, version)| version)
+    }
+
+    /// Returns what its brokers say about themselves.
+    pub fn release(self) -> KafkaRelease {
+        match self {
+            Self::V3_9 => KafkaRelease::V3_9,
+            Self::V4_1 => KafkaRelease::V4_1,
+            Self::V4_3 => KafkaRelease::V4_3,
+        }
     }
 
     /// Returns the longest time until a broker applies a new metadata record.

@@ -305,7 +305,7 @@ fn removed_broker_leaves_the_isr_but_stays_a_replica() {
         let changed: Vec<PartitionId> = action.moves().iter().flat_map(|moved| moved.partitions.iter()).collect();
         bench.apply(action.clone(), urgent());
         assert_eq!(bench.status(), step_status(&changed, &[]), "{version:?}");
-        assert_eq!(bench.sent.len(), 1, "one request is enough");
+        assert_eq!(bench.sent.len(), 2, "the request and its cancel");
         let truth = bench.kafka.truth();
         for (one, id) in action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id))) {
             let now = truth.partition(id).unwrap();
@@ -338,7 +338,7 @@ fn removal_repeated_with_outdated_metadata_keeps_all_replicas() {
             let _ = bench.status();
             assert_eq!(
                 bench.sent.len(),
-                time,
+                2 * time,
                 "{version:?}: the brokers still show the state before the first request"
             );
             assert_replicas_kept(&bench, &action);
@@ -398,14 +398,44 @@ fn partition_being_reassigned_is_skipped() {
 }
 
 #[test]
-fn urgent_step_is_sent_without_a_check_for_reassignments() {
-    for (injected, preconditions) in [(InjectedBug::None, urgent()), (InjectedBug::SkipsPreflight, patient())] {
-        let mut bench = ActuatorTest::with(Version::V4_3, injected);
+fn failover_leaves_out_a_reassignment_that_has_just_begun() {
+    for bug in [InjectedBug::None, InjectedBug::SkipsPreflight] {
+        let mut bench = ActuatorTest::with(Version::V4_3, bug);
         let reassigning = bench.start_reassignment();
-        bench.apply(bench.elect(reassigning), preconditions);
-        assert_eq!(bench.status(), step_status(&[reassigning], &[]), "{injected:?}");
-        assert!(bench.touched(reassigning), "{injected:?}");
+        bench.apply(bench.elect(reassigning), urgent());
+        let _ = bench.status();
+        assert_eq!(bench.touched(reassigning), bug != InjectedBug::None, "{bug:?}");
     }
+}
+
+#[test]
+fn failover_goes_through_a_broker_that_reaches_the_controller() {
+    for cut_off in ["b2", "b3", "b4", "b2,b3", "b3,b4"] {
+        let mut bench = ActuatorTest::new(Version::V4_3);
+        for fault in [&format!("controller-cut {cut_off}"), "kill b1"] {
+            bench.kafka.inject(bench.now, &fault.parse().unwrap()).unwrap();
+        }
+        bench.apply(bench.remove(), urgent());
+        bench.run_for(Duration::from_millis(200));
+        let results = bench.actuator.take_results();
+        let [Event::StepFinished { result, .. }] = results.as_slice() else { panic!("{cut_off}: {results:?}") };
+        assert!(matches!(result.status, StepStatus::Done { .. }), "{cut_off}: {result:?}");
+    }
+}
+
+#[test]
+fn failover_of_an_unregistered_broker_is_not_sent() {
+    let mut bench = ActuatorTest::new(Version::V4_3);
+    let action = bench.remove();
+    for fault in ["metadata-delay b2,b3,b4 20s", "kill b1"] {
+        bench.kafka.inject(bench.now, &fault.parse().unwrap()).unwrap();
+    }
+    let line = ConnectionId::new(Client::Operator(1), Endpoint::Broker(BrokerId(2)));
+    bench.kafka.send_request(bench.now, line, Request::UnregisterBroker(ONE));
+    bench.run(1);
+    bench.apply(action, urgent());
+    assert_eq!(bench.status(), StepStatus::Refused(StepRefusal::InvalidReplicas));
+    assert!(bench.sent.is_empty());
 }
 
 #[test]
@@ -437,8 +467,6 @@ fn step_without_reassignment_list_sends_nothing() {
     bench.strike("kill k101,k102,k103");
     let id = bench.partitions()[0];
     bench.apply(bench.elect(id), patient());
-    bench.run_for(VALID_FOR);
-    assert!(bench.actuator.take_results().is_empty(), "three brokers are asked, each with its own timeout");
     assert_eq!(bench.status(), StepStatus::NotSent(NotSentReason::Unreachable));
     assert!(bench.sent.is_empty());
 }

@@ -18,7 +18,9 @@ use tanist_model::record::{
 };
 use tanist_model::time::Timestamp;
 use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
-use tanist_text::render::{Style, answer, change_line, change_record, no_review, restart_record, sentences};
+use tanist_text::render::{
+    Style, answer, change_line, change_record, fast_failover, no_review, restart_record, sentences,
+};
 
 /// Longer values, such as lists of replicas, are left out.
 const SETTING_CHARS_MAX: usize = 40;
@@ -62,6 +64,9 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         Body::IncidentReclassified { to, .. } => ("finding", finding_text(&incident, to)),
         Body::Decided(decision) => decision_text(&incident, decision),
         Body::Outcome(outcome) => ("outcome", format!("{incident}{}", outcome_text(outcome))),
+        Body::RequestEnded { request, why } => {
+            ("request", format!("{incident}{}", fast_failover::request_end(request.partitions.len(), *why)))
+        }
         Body::Review(review) => ("review", format!("{incident}{}", review_text(&review.answer))),
         Body::Approved { by, .. } => ("approved", format!("{incident}by {by}")),
         Body::Rejected { by, .. } => ("rejected", format!("{incident}by {by}")),
@@ -182,7 +187,10 @@ fn outcome_text(outcome: &Outcome) -> String {
         OutcomeStatus::NotDone => "not done",
         OutcomeStatus::Unknown => "unknown",
     };
-    let steps: Vec<String> = outcome.steps.iter().filter_map(|step| step_status_text(&step.status)).collect();
+    let open =
+        outcome.open_requests.iter().map(|open| fast_failover::open_request(open.partitions.len(), &open.held_by));
+    let steps: Vec<String> =
+        outcome.steps.iter().filter_map(|step| step_status_text(&step.status)).chain(open).collect();
     if steps.is_empty() { status.to_owned() } else { format!("{status}: {}", steps.join("; ")) }
 }
 
@@ -246,6 +254,7 @@ fn request_text(request: &Request) -> String {
             ids.dedup();
             let is_cancelled = reassignments.iter().all(|order| order.replicas.is_none());
             let verb = match factor_change {
+                ReplicationFactorChange::Allowed if is_cancelled => "cancel any removal in",
                 _ if is_cancelled => "stop copying",
                 // Only the removal of a failed broker names a partition several times.
                 _ if ids.len() < reassignments.len() => "shorten the ISR of",

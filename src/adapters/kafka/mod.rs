@@ -23,11 +23,10 @@ pub use self::tcp::TcpNetwork;
 use self::wire::{Endpoint, Options};
 use crate::ports::{Actuator, Probe};
 use tanist_core::kafka::timing::PollIntervals;
-use tanist_core::kafka::{ApplyError, Client, Network, ReadBackResult, StepSender};
+use tanist_core::kafka::{Applied, Client, Network, ReadBackResult, StepSender};
 use tanist_model::ids::{BrokerId, ClusterId, Listener, Term};
 use tanist_model::observation::{Observation, ProbeRequest};
 use tanist_model::plan::Step;
-use tanist_model::record::StepStatus;
 use tanist_model::trio::NodeRole;
 
 /// Limits the queue of observations. A large cluster fills it in some seconds.
@@ -92,7 +91,7 @@ impl Probe for KafkaProbe {
 }
 
 impl Actuator for KafkaActuator {
-    async fn apply(&self, step: &Step, term: Term, within: Duration) -> Result<StepStatus, ApplyError> {
+    async fn apply(&self, step: &Step, term: Term, within: Duration) -> Applied {
         Self::apply(self, step, term, within).await
     }
 

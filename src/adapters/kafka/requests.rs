@@ -148,7 +148,7 @@ impl Exchange {
     pub(super) async fn send(&self, request: Request) -> Result<Reply, CallError> {
         let (open, within, names) = (&*self.open, self.within, Arc::clone(&lock(&self.directory).topics));
         Ok(match request {
-            Request::Ping => Reply::Pong(pong(&open.ping(within).await?)),
+            Request::Ping => Reply::Pong(pong(&open.ping(within).await?, open)),
             Request::Topology if open.features().agreed(Api::DescribeTopicPartitions).is_some() => {
                 let (cluster, topics) = tokio::join!(self.describe_cluster(), open.eligibility(&[], within));
                 self.topology(Some(cluster?), topics?.body)
@@ -196,6 +196,10 @@ impl Exchange {
                 });
                 let orders = orders.collect::<Result<Vec<_>, CallError>>()?;
                 names.partition_results(open.reassign(&orders, factor_change, within).await?.body)
+            }
+            Request::CheckReplica { partition, broker } => {
+                let partition = names.partition_name(partition)?;
+                names.partition_results(open.check_replica(partition, broker.0, within).await?.body)
             }
             Request::ElectLeaders { kind, partitions } => {
                 let partitions =

@@ -1,8 +1,10 @@
 //! The network of a real node: TCP connections to the brokers, tokio's timers and tokio's tasks.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -99,7 +101,7 @@ impl Network for TcpNetwork {
         let options = Options { rights, connect_within: within, ..lock(&self.connect).clone() };
         let opened = Connection::open(&address, &options).await;
         let open = opened.map_err(|error| CallError { may_have_arrived: false, ..error.into() })?;
-        let greeting = pong(open.greeting());
+        let greeting = pong(open.greeting(), &open);
         Ok((TcpConnection { peer, purpose, open: Arc::new(Mutex::new(Some(Arc::new(open)))) }, greeting))
     }
 
@@ -112,8 +114,7 @@ impl Network for TcpNetwork {
             return exchange.send(request).await;
         }
         let slot = Arc::clone(&connection.open);
-        // The task closes a connection that hangs, even if the caller does not need this reply any more.
-        let task = tokio::spawn(vital(async move {
+        let mut exchange = Box::pin(async move {
             let reply = exchange.send(request).await;
             if reply
                 .as_ref()
@@ -122,8 +123,15 @@ impl Network for TcpNetwork {
                 *lock(&slot) = None;
             }
             reply
-        }));
-        task.await.unwrap_or_else(|error| Err(CallError::sent(Cause::Closed, error.to_string())))
+        });
+        // The first poll puts the request into the queue of the connection. New tasks would do that in any order.
+        if let Poll::Ready(reply) = poll_fn(|context| Poll::Ready(exchange.as_mut().poll(context))).await {
+            return reply;
+        }
+        // The task closes a connection that hangs, even if the caller does not need this reply any more.
+        tokio::spawn(vital(exchange))
+            .await
+            .unwrap_or_else(|error| Err(CallError::sent(Cause::Closed, error.to_string())))
     }
 
     fn is_open(&self, connection: &TcpConnection) -> bool {
@@ -163,9 +171,14 @@ pub(super) fn lock<T>(lock: &Mutex<T>) -> MutexGuard<'_, T> {
     lock.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(super) fn pong<T>(answer: &Answer<T>) -> Pong {
+pub(super) fn pong<T>(answer: &Answer<T>, connection: &Connection) -> Pong {
     let sent_at = clock::timestamp_of(answer.asked_at);
-    Pong { sent_at, round_trip: answer.round_trip, throttled_for: answer.throttled_for }
+    Pong {
+        sent_at,
+        round_trip: answer.round_trip,
+        throttled_for: answer.throttled_for,
+        release: connection.features().release(),
+    }
 }
 
 fn closed_because(reason: CloseReason) -> Cause {

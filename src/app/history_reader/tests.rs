@@ -185,6 +185,8 @@ fn incident(last: IncidentState) -> IncidentView {
         state: Some(last),
         failed_over: false,
         failback: None,
+        lost_replicas: 0,
+        open_requests: Vec::new(),
     }
 }
 

@@ -12,18 +12,18 @@ use tanist::adapters::ledger::{self, LedgerHandle, LedgerOptions};
 use tanist::adapters::peers::PeerLinks;
 use tanist::adapters::store::redb_log::{RaftStore, StoreOwner};
 use tanist::driver::{Driver, Inputs, Outputs, PendingRequest, Ports, StopReason};
-use tanist::ports::{Actuator, ApplyError, Probe};
+use tanist::ports::{Actuator, Applied, Probe};
 use tanist_core::consensus::{PeerOptions, PeerStatus, RaftRole, RecoveredState};
 use tanist_core::control::event::{NodeRole, PauseFile, ReadBackResult};
 use tanist_core::control::state::State;
 use tanist_core::control::{Controller, ControllerOptions, LlmReview, Now};
 use tanist_core::decide::policy::Policy;
+use tanist_core::kafka::ApplyError;
 use tanist_model::ids::{BrokerId, ClusterId, Listener, NodeId, Person, RequestId, Term};
 use tanist_model::observation::{Observation, ProbeRequest};
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
 use tanist_model::plan::Step;
-use tanist_model::record::StepStatus;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -42,8 +42,9 @@ impl Probe for NoKafka {
 }
 
 impl Actuator for NoKafka {
-    async fn apply(&self, _step: &Step, _term: Term, _within: Duration) -> Result<StepStatus, ApplyError> {
-        Err(ApplyError::Unreachable("this test has no Kafka cluster".to_owned()))
+    async fn apply(&self, _step: &Step, _term: Term, _within: Duration) -> Applied {
+        let result = Err(ApplyError::Unreachable("this test has no Kafka cluster".to_owned()));
+        Applied { result, open_request: None }
     }
 
     async fn read_back(&self, _excluded: &BTreeSet<BrokerId>) -> ReadBackResult {

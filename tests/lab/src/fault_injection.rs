@@ -127,6 +127,11 @@ impl Cluster {
         self.links.change_modes(is_from_node, |mode| mode.holds_reassignments = holds);
     }
 
+    /// Returns the broker that a request waits for, after [`Self::hold_reassignments`].
+    pub fn held_reassignment(&self) -> Option<BrokerId> {
+        self.links.held_reassignment()
+    }
+
     fn change_links(&self, fault: &Fault, target: FaultTarget, change: impl Fn(&mut LinkMode)) -> Result<(), LabError> {
         let changed = self.links.change_modes(|route| affects(fault.kind, target, route), change);
         if changed == 0 {

@@ -25,17 +25,25 @@ enum StreamEvent {
     Reset,
 }
 
+/// The requests of all connections through one proxy.
+#[derive(Debug, Default)]
+pub(crate) struct RequestCounts {
+    pub(crate) all: AtomicU64,
+    /// The reassignments that wait in the proxy now.
+    pub(crate) held: AtomicU64,
+}
+
 /// Small enough for a steady flow at a few KiB/s, large enough for fast fetch responses.
 const CHUNK_BYTES: usize = 16 * 1024;
 /// Up to 1 MiB is in flight in each direction, as on a fast network with high latency.
 const CHUNKS_MAX: usize = 64;
 
 /// Forwards data until both sides have sent FIN, one side is gone, or the link is cut. In the last two cases, both sides
-/// get RST. Counts the client's requests in `requests`.
+/// get RST. Counts the client's requests.
 pub(crate) async fn forward_connection(
     (mut client, mut server): (TcpStream, TcpStream),
     mode: watch::Receiver<LinkMode>,
-    requests: &AtomicU64,
+    requests: &RequestCounts,
 ) {
     let closed_by_both = {
         let (client_read, client_write) = client.split();
@@ -71,12 +79,12 @@ struct PeerGone;
 async fn forward_one_way(
     from: ReadHalf<'_>,
     to: WriteHalf<'_>,
-    (direction, counter): (Direction, Option<&AtomicU64>),
+    (direction, counter): (Direction, Option<&RequestCounts>),
     mode: watch::Receiver<LinkMode>,
 ) -> Result<(), PeerGone> {
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
     let reading = read(from, sender, mode.clone(), counter);
-    let writing = write(to, receiver, direction, mode);
+    let writing = write(to, receiver, (direction, counter), mode);
     // The reader never fails. It reports FIN and RST through the channel, so that a frozen connection holds them back.
     let ((), written) = tokio::join!(reading, writing);
     written
@@ -86,7 +94,7 @@ async fn read(
     mut from: ReadHalf<'_>,
     sender: mpsc::Sender<StreamEvent>,
     mode: watch::Receiver<LinkMode>,
-    counter: Option<&AtomicU64>,
+    counter: Option<&RequestCounts>,
 ) {
     let mut frames = FrameParser::default();
     let mut chunk = BytesMut::new();
@@ -96,7 +104,7 @@ async fn read(
             Ok(0) => StreamEvent::Fin,
             Ok(_) => {
                 if let Some(counter) = counter {
-                    counter.fetch_add(frames.count_started(&chunk), Ordering::Relaxed);
+                    counter.all.fetch_add(frames.count_started(&chunk), Ordering::Relaxed);
                 }
                 StreamEvent::Bytes(clock::now() + mode.borrow().delay, chunk.split().freeze())
             }
@@ -112,14 +120,20 @@ async fn read(
 async fn write(
     mut to: WriteHalf<'_>,
     mut receiver: mpsc::Receiver<StreamEvent>,
-    direction: Direction,
+    (direction, counter): (Direction, Option<&RequestCounts>),
     mut mode: watch::Receiver<LinkMode>,
 ) -> Result<(), PeerGone> {
     while let Some(event) = receiver.recv().await {
         if let StreamEvent::Bytes(due, bytes) = &event {
             time::sleep_until((*due).into()).await;
-            if direction == Direction::Inbound && begins_reassignment(bytes) {
-                mode.wait_for(|mode| !mode.holds_reassignments).await.map_err(|_| PeerGone)?;
+            if let Some(counter) = counter
+                && mode.borrow().holds_reassignments
+                && begins_reassignment(bytes)
+            {
+                counter.held.fetch_add(1, Ordering::Relaxed);
+                let released = mode.wait_for(|mode| !mode.holds_reassignments).await.is_ok();
+                counter.held.fetch_sub(1, Ordering::Relaxed);
+                released.then_some(()).ok_or(PeerGone)?;
             }
         }
         mode.wait_for(|mode| mode.gate.passes(direction)).await.map_err(|_| PeerGone)?;
@@ -138,9 +152,23 @@ async fn write(
     Ok(())
 }
 
-/// Returns whether these bytes are the beginning of `AlterPartitionReassignments`. Its API key follows the length.
+/// Returns whether these bytes are the beginning of an `AlterPartitionReassignments` that can change something.
 fn begins_reassignment(bytes: &[u8]) -> bool {
     bytes.get(LENGTH_BYTES..).is_some_and(|header| header.starts_with(&45_i16.to_be_bytes()))
+        && is_replica_check(bytes) != Some(true)
+}
+
+/// Returns whether an `AlterPartitionReassignments` is Tanist's check before a failover: it must not change the number of
+/// replicas, and its first list has one broker.
+fn is_replica_check(frame: &[u8]) -> Option<bool> {
+    let byte = |at: usize| frame.get(at).copied().map(usize::from);
+    // After the length come the API key, its version, the correlation ID and the client ID.
+    let (version, client_id_bytes) = (byte(7)?, byte(13)?);
+    // Then tags and the timeout.
+    let flag_at = 14 + client_id_bytes + 5;
+    // Then the number of topics, a name, the number of partitions and an index. Lengths are written as one more.
+    let replicas_at = flag_at + 2 + byte(flag_at + 2)? + 5;
+    Some(version == 1 && byte(flag_at)? == 0 && byte(replicas_at)? == 2)
 }
 
 impl LinkMode {

@@ -64,7 +64,7 @@ struct LinkState {
     target: SocketAddr,
     /// Signals that a connection to the target ended or failed. The target may have stopped listening.
     recheck: Notify,
-    requests: AtomicU64,
+    requests: forward::RequestCounts,
     connections: AtomicU64,
 }
 
@@ -85,7 +85,7 @@ impl Link {
             port,
             target,
             recheck: Notify::new(),
-            requests: AtomicU64::default(),
+            requests: forward::RequestCounts::default(),
             connections: AtomicU64::default(),
         });
         let supervisor = runtime.spawn(supervise(Arc::clone(&shared), gate_mode)).abort_handle();
@@ -102,7 +102,11 @@ impl Link {
     }
 
     pub fn request_count(&self) -> u64 {
-        self.shared.requests.load(Ordering::Relaxed)
+        self.shared.requests.all.load(Ordering::Relaxed)
+    }
+
+    pub fn holds_a_reassignment(&self) -> bool {
+        0 < self.shared.requests.held.load(Ordering::Relaxed)
     }
 
     /// Returns how many connections the proxy has accepted.

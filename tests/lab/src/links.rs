@@ -104,6 +104,14 @@ impl Links {
         self.links.get(&route).map(Link::request_count)
     }
 
+    /// Returns a broker for which a reassignment waits in a proxy.
+    pub(crate) fn held_reassignment(&self) -> Option<BrokerId> {
+        self.links.iter().filter(|(_, link)| link.holds_a_reassignment()).find_map(|(route, _)| match route {
+            Route::Client(broker, _) => Some(*broker),
+            _ => None,
+        })
+    }
+
     /// Returns how many connections this Tanist node has opened to brokers.
     pub(crate) fn connection_count(&self, node: NodeId) -> u64 {
         let is_from_node = |route: &Route| matches!(route, Route::Client(_, Listener::Tanist(from)) if *from == node);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::decide::detect::{
     answers, detect_broker, has_paused, is_unreachable, keeps_pausing, new_connection_error, slow_answers,
 };
-use crate::decide::partition_health::{FreshFailures, UnhealthyPartition, is_in_sync, partitions_with_lost_replicas};
+use crate::decide::partition_health::{FreshFailures, UnhealthyPartition, is_in_sync};
 use crate::decide::policy::{Mode, Policy};
 use crate::decide::readings::Readings;
 use crate::decide::throttled_copies::throttled_copies;
@@ -30,16 +30,17 @@ use tanist_model::snapshot::{ActiveConstraints, MissingData, Snapshot};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{OngoingReassignment, Partition, PartitionSet, Topology};
 use tanist_text::render::alerts::{
-    AffectedPartitions, AlertText, FailedBroker, LOST_RECORDS, Outage, Recovery, Response, StuckFollowers,
+    AffectedPartitions, AlertText, FailedBroker, LOST_RECORDS, Outage, Recovery, ReplicaLoss, Response, StuckFollowers,
     audit_log_rebuilt, certificate_expires, changes_denied, cluster, controllers_down, harmful_change, login_failed,
     lost_records, lost_replicas, new_connections_fail, no_active_controller, no_copy_to_spare, no_majority, outage,
-    over, paused_for_long, pauses, recovered, silent_node, slow_brokers, slow_copies, stopped_change, stopped_restart,
+    over, paused_for_long, pauses, recovered, replica_loss, silent_node, slow_brokers, slow_copies, stopped_change,
+    stopped_restart,
 };
 use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts};
 
 use super::context::{Now, StepContext};
 use super::event::PeerReport;
-use super::lost_replicas::replica_requests;
+use super::lost_replicas::{replica_requests, unexplained_losses};
 use super::state::{Incident, State};
 use super::status::observed_brokers;
 
@@ -82,6 +83,9 @@ const AT_MIN_ISR_MAX: Duration = Duration::from_mins(15);
 /// How long a partition may have only one replica although the others of its topic have more. Another tool may be changing
 /// the topic.
 const ONE_REPLICA_LEFT_MAX: Duration = Duration::from_mins(1);
+
+/// By then, a second reading of the metadata has confirmed that a failed broker has lost replicas.
+const LOSS_CONFIRMED_AFTER: Duration = Duration::from_secs(2);
 
 /// How long partitions may lack replicas before that is a ticket. Tanist usually adds them before.
 const LOST_REPLICAS_MAX: Duration = Duration::from_mins(20);
@@ -235,9 +239,12 @@ fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<Problem> {
     problems.extend(recovered_problems(state, &snapshot.topology, &outages));
     problems.extend(cluster_problem(situation, &unexplained, failures, &outages));
     // If a partition has lost replicas, the settings of its topic are not the reason.
-    unexplained.retain(|partition| !lost_replicas.contains_key(&partition.id));
+    let lost_by_broker = state.lost_replicas(&snapshot.topology);
+    let has_lost = |id| lost_replicas.contains_key(id) || lost_by_broker.values().any(|lost| lost.contains(id));
+    unexplained.retain(|partition| !has_lost(&partition.id));
     problems.extend(spare_copy_problem(&unexplained, &snapshot.topology));
     problems.extend(lost_replicas_problem(lost_replicas, &snapshot.topology));
+    problems.extend(lost_by_broker.iter().map(|(broker, lost)| broker_lost_replicas_problem(situation, *broker, lost)));
     problems.extend(lost_records_problem(situation));
     problems.extend(pause_problems(situation));
     problems.extend(slow_answer_problem(situation));
@@ -332,12 +339,11 @@ fn outage_problem(
     unhealthy: &[&UnhealthyPartition],
     without_leaders: &BTreeSet<BrokerId>,
 ) -> Problem {
-    let Situation { snapshot, policy, .. } = situation;
+    let snapshot = situation.snapshot;
     let mut incidents = incidents.to_vec();
     incidents.sort_by_key(|(id, incident)| (incident.finding.broker, *id));
     let incidents = incidents.as_slice();
-    let brokers: Vec<FailedBroker> =
-        incidents.iter().map(|(_, incident)| failed_broker(incident, snapshot, policy)).collect();
+    let brokers: Vec<FailedBroker> = incidents.iter().map(|(_, incident)| failed_broker(incident, situation)).collect();
     let partitions =
         AffectedPartitions { reassigning: stuck_reassignments(&brokers, situation), ..affected_partitions(unhealthy) };
     let response = match response(situation, incidents, &brokers) {
@@ -358,7 +364,7 @@ fn outage_problem(
 }
 
 /// Returns how the broker of an incident has failed, and how far it has recovered.
-fn failed_broker(incident: &Incident, snapshot: &Snapshot, policy: &Policy) -> FailedBroker {
+fn failed_broker(incident: &Incident, Situation { snapshot, state, policy, .. }: Situation<'_>) -> FailedBroker {
     let broker = incident.finding.broker;
     let keeps_pausing = keeps_pausing(broker, snapshot, policy);
     let found = detect_broker(broker, snapshot, policy);
@@ -378,7 +384,9 @@ fn failed_broker(incident: &Incident, snapshot: &Snapshot, policy: &Policy) -> F
         // If it has paused again, it will answer soon.
         Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
         _ if keeps_pausing => Recovery::Pausing,
-        _ if is_in_sync(broker, &snapshot.topology) => Recovery::InSync,
+        _ if is_in_sync(broker, &snapshot.topology) && !state.lacks_replicas(broker, &snapshot.topology) => {
+            Recovery::InSync
+        }
         _ => Recovery::CatchingUp,
     };
     FailedBroker { broker, kind, failures: incident.failures, recovery }
@@ -641,6 +649,32 @@ fn lost_replicas_problem(lost: &BTreeMap<PartitionId, usize>, topology: &Topolog
     (!lost.is_empty()).then_some(problem)
 }
 
+/// Describes partitions that have lost their replica on a broker during an incident.
+fn broker_lost_replicas_problem(situation: Situation<'_>, broker: BrokerId, lost: &PartitionSet) -> Problem {
+    let Situation { snapshot, state, policy, .. } = situation;
+    let has_one_left =
+        |id: &PartitionId| snapshot.topology.partitions.get(id).is_some_and(|now| now.replicas.len() == 1);
+    let incident = state.incident_of(broker);
+    let loss = ReplicaLoss {
+        broker,
+        partitions: lost,
+        with_one_replica: lost.iter().filter(has_one_left).count(),
+        switched_off: incident.is_some_and(|(_, incident)| incident.removed_replicas_at_once),
+        mode: policy.mode,
+    };
+    // If the broker has not failed, another tool may be changing the topics.
+    let (ticket_after, page_after) = match incident {
+        Some(_) => (LOSS_CONFIRMED_AFTER, LOSS_CONFIRMED_AFTER),
+        None => (LOST_REPLICAS_MAX, ONE_REPLICA_LEFT_MAX),
+    };
+    let text = replica_loss(&loss, &snapshot.topology);
+    let mut problem = Problem::ticket(format!("lost-replicas-{broker}"), text, ticket_after);
+    if loss.switched_off || 0 < loss.with_one_replica {
+        problem.levels.push((AlertLevel::Page, page_after));
+    }
+    problem
+}
+
 /// Describes partitions whose leader lacks acknowledged records.
 fn lost_records_problem(situation: Situation<'_>) -> Option<Problem> {
     let lost = &situation.readings.lost_records;
@@ -887,7 +921,7 @@ impl AlertTracker {
         let judged = self.judged.take().filter(is_current).unwrap_or_else(|| JudgedTopology {
             topology: Arc::clone(topology),
             unhealthy: failures.unhealthy_partitions(topology),
-            lost_replicas: partitions_with_lost_replicas(topology, situation.state.replicas_before_incidents()),
+            lost_replicas: unexplained_losses(situation.state, topology),
             failures,
         });
         let problems = problems(situation, &judged);

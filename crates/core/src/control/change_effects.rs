@@ -9,10 +9,11 @@ use tanist_model::change::{Change, ChangeId, ChangePlan, ChangeRecord, ChangeReq
 use tanist_model::ids::{Person, RequestId};
 use tanist_model::plan::Risk;
 use tanist_model::record::Body;
+use tanist_model::time::LogTime;
 use tanist_model::topology::BrokerState;
 
 use super::decision::DecisionContext;
-use super::records::IncidentRef;
+use super::records::{IncidentRef, RecordWriter};
 
 /// How long Tanist waits until the cluster is calm. Later, the traffic differs for other reasons.
 const MEASURED_WITHIN: Duration = Duration::from_hours(1);
@@ -64,22 +65,22 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
         && let Ok(plan) = round.step.plan_now(&ChangeRequest::Undo { change: id })
         && plan.risk <= Risk::Reversible
     {
-        start_own_change(round, plan, RequestId(id.0.0));
+        start_own_change(round.records, now, plan, RequestId(id.0.0));
     }
 }
 
 /// Records a change that Tanist itself requests, and that needs no approval.
-pub(super) fn start_own_change(round: &mut DecisionContext<'_, '_>, plan: Arc<ChangePlan>, request: RequestId) {
+pub(super) fn start_own_change(records: &mut RecordWriter, now: LogTime, plan: Arc<ChangePlan>, request: RequestId) {
     let record = ChangeRecord::Requested {
         plan,
         approvals_needed: 0,
-        expires_at: round.snapshot.taken_at,
+        expires_at: now,
         by: Person::tanist(),
         request,
         replaces: None,
         by_assistant: false,
     };
-    round.records.write(IncidentRef::New, Body::Change(record));
+    records.write(IncidentRef::New, Body::Change(record));
 }
 
 /// Returns whether nothing but the change can be the reason for a difference.

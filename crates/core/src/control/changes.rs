@@ -389,6 +389,7 @@ pub(super) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
         steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
         undo,
         records_at_risk: Vec::new(),
+        left_in_isr: Vec::new(),
         choices: Vec::new(),
     }
 }

@@ -254,8 +254,12 @@ impl Controller {
     fn receive_observation(&mut self, now: Now, observation: &Observation) -> Change {
         let update = self.observations.tracker.note(observation);
         let change = self.apply_tracker_update(update);
-        change.max(self.lead(now, |leader, _| match observation.fact {
+        change.max(self.lead(now, |leader, _| match &observation.fact {
             Fact::Quorum(_) => Change::RunningPlan,
+            Fact::LateAnswer(request) => {
+                leader.open_requests.note_answer(request.clone());
+                Change::Decision
+            }
             // The other nodes' votes may have waited for this topology.
             Fact::Topology(_) if leader.awaits_topology() => Change::Decision,
             _ => Change::Nothing,

@@ -142,27 +142,25 @@ impl DecisionContext<'_, '_> {
     pub(super) fn handle_finding(&mut self, evaluation: &Evaluation) {
         let (finding, state) = (&evaluation.finding, self.step.state);
         let proposal = || Proposal::FromFinding(evaluation.clone());
-        let Some((id, incident)) =
-            state.incidents.iter().find(|(_, incident)| incident.finding.broker == finding.broker)
-        else {
+        let Some((id, incident)) = state.incident_of(finding.broker) else {
             if self.opens_incident(finding) {
                 self.records.write(IncidentRef::New, Body::IncidentOpened(finding.clone()));
                 self.decide(IncidentRef::New, &proposal());
             }
             return;
         };
-        let has_intent = state.has_intent(*id);
+        let has_intent = state.has_intent(id);
         if has_left_cluster(finding, self.snapshot) {
             if !has_intent {
-                self.close_incident(*id, Resolution::BrokerRemoved);
+                self.close_incident(id, Resolution::BrokerRemoved);
             }
             return;
         }
         if !has_intent && has_failed_again(finding.broker, self.snapshot, &self.step.options.policy) {
-            self.records.write(IncidentRef::Open(*id), Body::FailedAgain(finding.clone()));
+            self.records.write(IncidentRef::Open(id), Body::FailedAgain(finding.clone()));
             // The new failure has attempts of its own, but only once it is recorded.
             if incident.attempts < ATTEMPTS_MAX && !self.predates_last_plan() {
-                self.decide(IncidentRef::Open(*id), &proposal());
+                self.decide(IncidentRef::Open(id), &proposal());
             }
             return;
         }
@@ -170,10 +168,10 @@ impl DecisionContext<'_, '_> {
         let can_change = incident.last_plan.is_none() || incident.finding.kind == FindingKind::LeaderUnreachable;
         if incident.finding.kind != finding.kind && can_change {
             let body = Body::IncidentReclassified { from: incident.finding.kind, to: finding.clone() };
-            self.records.write(IncidentRef::Open(*id), body);
+            self.records.write(IncidentRef::Open(id), body);
         }
         if !has_intent && !self.predates_last_plan() {
-            self.decide(IncidentRef::Open(*id), &proposal());
+            self.decide(IncidentRef::Open(id), &proposal());
         }
     }
 
@@ -324,7 +322,11 @@ impl DecisionContext<'_, '_> {
         }
     }
 
+    /// Closes an incident, unless a late request can still cost replicas. Only the incident remembers where they were.
     pub(super) fn close_incident(&mut self, id: IncidentId, resolution: Resolution) {
+        if self.step.state.incidents.get(&id).is_some_and(|incident| !incident.open_requests.is_empty()) {
+            return;
+        }
         let incident = IncidentRef::Open(id);
         let inaction = self.incidents.get_mut(&id).and_then(|memory| memory.inaction.take());
         if let Some(body) = inaction.and_then(InactionLog::last_record) {

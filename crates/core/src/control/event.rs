@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::kafka::ApplyError;
 pub use crate::kafka::ReadBackResult;
+use crate::kafka::{Applied, ApplyError};
 use tanist_model::chain::ChainHead;
+use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, Digest, IncidentId, NodeId, RaftIndex, Term};
 use tanist_model::login::LoginProblems;
 use tanist_model::notification::Notification;
@@ -132,11 +133,13 @@ pub struct StepResult {
     pub message: Option<String>,
     /// Kafka's own words, if it refused the step.
     pub kafka_message: Option<String>,
+    /// The request of a fast failover, if it can still change Kafka.
+    pub open_request: Option<OpenRequest>,
 }
 
 impl StepResult {
     /// Converts the result of the actuator.
-    pub fn new(step: &Step, result: Result<StepStatus, ApplyError>) -> Self {
+    pub fn new(step: &Step, Applied { result, open_request }: Applied) -> Self {
         let status = match &result {
             Ok(status) => status.clone(),
             Err(ApplyError::Stale(_)) => StepStatus::Refused(StepRefusal::Stale),
@@ -151,7 +154,7 @@ impl StepResult {
             _ => None,
         };
         let message = result.err().map(|error| format!("step {} was not applied: {error}", step.action.name()));
-        Self { status, message, kafka_message }
+        Self { status, message, kafka_message, open_request }
     }
 }
 

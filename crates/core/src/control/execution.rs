@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::decide::guard::recheck;
 use crate::decide::plan::is_written;
+use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, IncidentId, Person, Term};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::{Action, Origin, Plan, PlanDigest, Step, StepCondition};
@@ -64,7 +65,9 @@ pub(super) struct PlanExecution {
     step_outcomes: Vec<StepOutcome>,
     /// Kafka's words about the step that has just ended.
     kafka_message: Option<String>,
-    /// How many of them were verified in Kafka.
+    /// The requests of the finished steps that can still change Kafka.
+    open_requests: Vec<OpenRequest>,
+    /// How many steps were verified in Kafka.
     steps_verified: usize,
     phase: ExecutionPhase,
     timeline: Vec<TimelineEntry>,
@@ -122,6 +125,7 @@ impl PlanExecution {
             valid_for,
             step_outcomes: Vec::new(),
             kafka_message: None,
+            open_requests: Vec::new(),
             steps_verified: 0,
             phase: ExecutionPhase::Next,
             timeline: Vec::new(),
@@ -174,6 +178,7 @@ impl PlanExecution {
             context.effects.push(Effect::Warn(format!("step {number}: {message}")));
         }
         self.kafka_message = result.kafka_message;
+        self.open_requests.extend(result.open_request);
         match result.status {
             StepStatus::Done { .. } | StepStatus::DryRun => {
                 self.finish_step(number, result.status);
@@ -215,21 +220,29 @@ impl PlanExecution {
             return None;
         }
         match missing {
+            // The next step could cost more replicas.
+            Some(missing) if missing.has_lost_replicas() => {
+                self.mark_verified();
+                Some(self.finish_without(&missing))
+            }
             Some(missing) if missing.is_complete() => {
                 let by_one_broker = result.topologies.len() < 2;
                 let stage = if by_one_broker { FailoverStage::VerifiedByOne } else { FailoverStage::Verified };
                 self.mark(now, stage);
                 self.verified(now, &missing)
             }
-            Some(missing) => {
-                self.retract_refused(&missing);
-                for (step, partitions) in &missing.pending {
-                    self.retract(*step, partitions, StepRefusal::NotConfirmed);
-                }
-                Some(self.finish(None))
-            }
+            Some(missing) => Some(self.finish_without(&missing)),
             None => Some(self.finish(Some(OutcomeStatus::Unknown))),
         }
+    }
+
+    /// Ends the plan although these effects are missing.
+    fn finish_without(&mut self, missing: &MissingEffects) -> Body {
+        self.retract_refused(missing);
+        for (step, partitions) in &missing.pending {
+            self.retract(*step, partitions, StepRefusal::NotConfirmed);
+        }
+        self.finish(None)
     }
 
     fn send_next_step(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
@@ -400,6 +413,7 @@ impl PlanExecution {
             status: status.unwrap_or_else(|| outcome_status(&self.step_outcomes)),
             steps: self.step_outcomes.clone(),
             timeline: self.timeline.clone(),
+            open_requests: self.open_requests.clone(),
         })
     }
 

@@ -28,7 +28,8 @@ use super::execution::PlanExecution;
 use super::failback::fail_back;
 use super::incident::IncidentMemories;
 use super::leadership_transfer::LeadershipTransfer;
-use super::lost_replicas::{LostReplicas, stop_late_removals};
+use super::lost_replicas::{LostReplicas, switch_off_fast_failover};
+use super::open_requests::OpenRequests;
 use super::operator_requests::{RequestContext, needs_committed_records};
 use super::planning::NewPlan;
 use super::probe_requests::ProbeRequests;
@@ -69,6 +70,7 @@ pub(super) struct Leader {
     transfer: LeadershipTransfer,
     alerts: AlertTracker,
     lost_replicas: LostReplicas,
+    pub(super) open_requests: OpenRequests,
     requests: Vec<WaitingRequest>,
     decision_due_at: Timestamp,
     decide_not_before: Timestamp,
@@ -110,6 +112,7 @@ impl Leader {
             transfer: LeadershipTransfer::default(),
             alerts: AlertTracker::default(),
             lost_replicas: LostReplicas::default(),
+            open_requests: OpenRequests::default(),
             requests: Vec::new(),
             decision_due_at: now,
             decide_not_before: now,
@@ -350,6 +353,9 @@ impl Leader {
         }
         self.write_changes(context, snapshot);
         self.probe_requests.send(context, snapshot);
+        if switch_off_fast_failover(context, &mut self.records) {
+            return; // The next plan needs the new setting.
+        }
         let evaluations = evaluate(snapshot, &context.options.policy);
         if evaluations.iter().any(|evaluation| evaluation.plan.is_some()) {
             self.pause_after_planning(context.now.at, snapshot.topology.partitions.len());
@@ -366,7 +372,7 @@ impl Leader {
         for evaluation in evaluations.iter().filter(|evaluation| !awaits_log_ends(evaluation, snapshot)) {
             round.handle_finding(evaluation);
         }
-        stop_late_removals(&mut round);
+        self.open_requests.watch(&mut round);
         fail_back(&mut round, &found);
         run_changes(&mut round);
         promote_due_brokers(&mut round);

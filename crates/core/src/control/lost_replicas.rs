@@ -1,108 +1,162 @@
-//! Keeps partitions from losing replicas, and requests those that they have lost, as a person would with
-//! `tanist change replicas`.
+//! Requests the replicas that partitions have lost, as a person would with `tanist change`.
+//!
+//! If an open incident remembers where a replica was, it returns to that broker. Otherwise, only the other partitions of its
+//! topic show that it is missing.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::decide::detect::is_reachable;
 use crate::decide::partition_health::partitions_with_lost_replicas;
-use tanist_model::change::{Change, ChangeCommand, ChangeRequest, ChangeStatus, ChangeStep};
+use crate::decide::tanist_settings::plan_tanist_change;
+use tanist_model::change::{Change, ChangeCommand, ChangeId, ChangeRequest, ChangeStatus};
+use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person, RequestId, TopicId};
 use tanist_model::operator::{OperatorRequest, RequestBody};
-use tanist_model::plan::Origin;
-use tanist_model::record::OutcomeStatus;
-use tanist_model::ruling::Ruling;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, PartitionSet, Topology};
 
-use super::change_effects::is_idle;
+use super::change_effects::{is_idle, start_own_change};
 use super::change_requests::cannot_act;
-use super::changes::single_step;
-use super::decision::{DecisionContext, Proposal};
-use super::records::IncidentRef;
-use super::state::Incident;
+use super::context::StepContext;
+use super::decision::DecisionContext;
+use super::records::RecordWriter;
+use super::state::State;
 
-/// How long a partition must have too few replicas while all brokers work. Another tool may be changing the topic step by
-/// step.
+/// How long replicas must be missing if no failure of their broker explains it. Another tool may be changing the topic step
+/// by step.
 const LOST_FOR: Duration = Duration::from_mins(2);
 
-/// How long after such a change the same one may be requested again.
+/// How long a change that adds replicas counts as recent.
 const REPEAT_AFTER: Duration = Duration::from_hours(1);
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// How many recent changes may return replicas to one broker. The first one leaves out partitions that cannot move yet.
+const RETURNS_MAX: usize = 3;
 
-/// Stops the reassignments that a failover without an answer has started by mistake.
-///
-/// The step itself looks for them for a few seconds. But without an active controller, a broker can keep the request for
-/// longer. Kafka would delete the replicas on the failed broker as soon as all others are in sync.
-pub(super) fn stop_late_removals(round: &mut DecisionContext<'_, '_>) {
-    let (state, snapshot) = (round.step.state, round.snapshot);
-    let Some((_, ongoing)) = &round.step.observations.tracker.readings().reassigning else { return };
-    let late_removals = |(id, incident): (&IncidentId, &Incident)| {
-        let Some((_, Some(OutcomeStatus::Unknown))) = incident.last_plan else { return None };
-        let is_removal = |id: &PartitionId| {
-            let Some(reassignment) = ongoing.get(id) else { return false };
-            snapshot.reassigning.contains(id)
-                && reassignment.only_removes()
-                && reassignment.removing.contains(&incident.finding.broker)
-        };
-        let partitions: PartitionSet = incident.planned.iter().filter(is_removal).collect();
-        (!partitions.is_empty()).then_some((*id, partitions))
+/// How often the partitions of the open incidents are checked, and how often all of them.
+const RETURN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// By then, a request has become a change or was refused.
+const PLANNING_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Sets `act.fast_failover` to `never` if Kafka has answered such a request in time and has still removed replicas. Returns
+/// whether it did. A person can take that back like every other change of a setting.
+pub(super) fn switch_off_fast_failover(context: &StepContext<'_>, records: &mut RecordWriter) -> bool {
+    let state = context.state;
+    let is_switched_since = |incident: IncidentId| {
+        let mut later =
+            state.changes.range(ChangeId(incident)..).filter_map(|(_, change)| change.plan.tanist_setting());
+        later.any(|(name, ..)| name == FAST_FAILOVER)
     };
-    let Some((incident, partitions)) = state.incidents.iter().find_map(late_removals) else { return };
-    let origin = Origin::Undo { incident, by: Person::tanist() };
-    let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
-    let proposal = Proposal::restore(plan, snapshot, &round.step.options.policy);
-    // The incident has reasons of its own for waiting, and these matter more.
-    if proposal.ruling() == Some(&Ruling::Allowed) {
-        round.decide(IncidentRef::Open(incident), &proposal);
-    }
+    let mut harmed = state.incidents.iter().filter(|(_, incident)| incident.removed_replicas_at_once);
+    let Some((incident, _)) = harmed.find(|(id, _)| !is_switched_since(**id)) else { return false };
+    let request = ChangeRequest::TanistSetting {
+        name: FAST_FAILOVER.to_owned(),
+        value: Some(FastFailover::Never.to_string()),
+        reason: format!("a fast failover has removed replicas in {incident}").parse().ok(),
+    };
+    let Some(Ok(plan)) = plan_tanist_change(&request, context.file_policy, &state.settings, &state.changes) else {
+        return false;
+    };
+    start_own_change(records, context.log_time, Arc::new(plan), RequestId(incident.0));
+    true
 }
 
-/// Remembers since when topics have had partitions with too few replicas.
+/// Remembers since when replicas have been missing.
 #[derive(Debug, Default)]
 pub(super) struct LostReplicas {
-    check_due_at: Timestamp,
-    since: BTreeMap<TopicId, Timestamp>,
+    return_check_due_at: Timestamp,
+    brokers: BTreeMap<BrokerId, Timestamp>,
+    topic_check_due_at: Timestamp,
+    topics: BTreeMap<TopicId, Timestamp>,
 }
 
 impl LostReplicas {
-    /// Returns a request for the lost replicas of one topic, once all brokers work. `found` are those with a failure.
+    /// Returns the next request for lost replicas. `found` are the brokers with a failure.
     pub(super) fn request(&mut self, round: &DecisionContext<'_, '_>, found: &[BrokerId]) -> Option<OperatorRequest> {
-        let (now, state, snapshot) = (round.step.now.at, round.step.state, round.snapshot);
-        if now < self.check_due_at {
-            return None;
-        }
-        self.check_due_at = now.plus(CHECK_INTERVAL);
-        let lost = partitions_with_lost_replicas(&snapshot.topology, state.replicas_before_incidents());
-        let requests = replica_requests(&lost, &snapshot.topology).only_lost;
-        let is_calm = found.is_empty() && is_idle(round);
-        self.since.retain(|topic, _| is_calm && requests.contains_key(topic));
-        for topic in requests.keys() {
-            self.since.entry(*topic).or_insert(now);
-        }
-        if cannot_act(round.step).is_some() || !state.queue().is_empty() || !is_calm {
-            return None;
-        }
-        // If such a change has failed or was rejected, people know about it. If it was done a moment ago, another tool takes the
-        // replicas away again.
-        let is_known = |request: &ChangeRequest| {
-            let counts = |change: &Change| match change.status {
-                ChangeStatus::OutOfDate { .. } | ChangeStatus::Expired => false,
-                ChangeStatus::Done => change.ended_at.is_some_and(|at| round.step.log_time.since(at) < REPEAT_AFTER),
-                _ => true,
-            };
-            state.changes.values().any(|change| change.plan.request == *request && counts(change))
-        };
-        let is_due = |topic: &TopicId| self.since.get(topic).is_some_and(|since| LOST_FOR <= now.since(*since));
-        let (topic, request) = requests.into_iter().find(|(topic, request)| is_due(topic) && !is_known(request))?;
-        // If Tanist must not change this topic, the next one gets its turn.
-        self.since.insert(topic, now);
+        let request = self.return_to_broker(round, found).or_else(|| self.add_to_topic(round, found))?;
         Some(OperatorRequest {
-            id: RequestId(state.head.index.0),
+            id: RequestId(round.step.state.head.index.0),
             by: Person::tanist(),
             body: RequestBody::Change(ChangeCommand::Propose { request }),
         })
     }
+
+    /// Returns the request for all lost replicas of one broker, as soon as that broker is healthy.
+    fn return_to_broker(&mut self, round: &DecisionContext<'_, '_>, found: &[BrokerId]) -> Option<ChangeRequest> {
+        let (now, state, snapshot) = (round.step.now.at, round.step.state, round.snapshot);
+        if now < self.return_check_due_at {
+            return None;
+        }
+        self.return_check_due_at = now.plus(RETURN_CHECK_INTERVAL);
+        let lost = state.lost_replicas(&snapshot.topology);
+        self.brokers =
+            lost.into_keys().map(|broker| (broker, self.brokers.get(&broker).copied().unwrap_or(now))).collect();
+        let is_due = |(broker, since): &(&BrokerId, &Timestamp)| {
+            let is_healthy = snapshot.topology.is_active(**broker)
+                && is_reachable(**broker, snapshot, &round.step.options.policy)
+                && !found.contains(broker)
+                && !snapshot.constraints.maintenance.contains(broker);
+            is_healthy && (state.incident_of(**broker).is_some() || LOST_FOR <= now.since(**since))
+        };
+        let due = self.brokers.iter().filter(is_due).filter(|(broker, _)| !state.drained_brokers().contains(broker));
+        let mut requests = due.map(|(broker, _)| ChangeRequest::Return { broker: *broker });
+        // A return after an earlier drain says nothing about this one.
+        let since = ChangeId(*state.incidents.keys().next()?);
+        let request = requests.find(|request| may_request(request, since, RETURNS_MAX, round))?;
+        self.return_check_due_at = now.plus(PLANNING_TIME_MAX);
+        Some(request)
+    }
+
+    /// Returns the request for the lost replicas of one topic, once all brokers work.
+    fn add_to_topic(&mut self, round: &DecisionContext<'_, '_>, found: &[BrokerId]) -> Option<ChangeRequest> {
+        let (now, state, topology) = (round.step.now.at, round.step.state, &round.snapshot.topology);
+        if now < self.topic_check_due_at {
+            return None;
+        }
+        self.topic_check_due_at = now.plus(TOPIC_CHECK_INTERVAL);
+        let requests = replica_requests(&unexplained_losses(state, topology), topology).only_lost;
+        let is_calm = found.is_empty() && is_idle(round);
+        self.topics.retain(|topic, _| is_calm && requests.contains_key(topic));
+        for topic in requests.keys() {
+            self.topics.entry(*topic).or_insert(now);
+        }
+        let is_due = |topic: &TopicId| self.topics.get(topic).is_some_and(|since| LOST_FOR <= now.since(*since));
+        let (topic, request) = requests
+            .into_iter()
+            .find(|(topic, request)| is_due(topic) && may_request(request, ChangeId(IncidentId(0)), 1, round))?;
+        // If Tanist must not change this topic, the next one gets its turn.
+        self.topics.insert(topic, now);
+        Some(request)
+    }
+}
+
+/// Returns whether Tanist may make a request now, which may have been carried out `done_max` times within an hour. Changes
+/// before `since` do not count.
+///
+/// If such a change has failed or was rejected, people know about it. If it is needed again and again, another tool takes the
+/// replicas away.
+fn may_request(request: &ChangeRequest, since: ChangeId, done_max: usize, round: &DecisionContext<'_, '_>) -> bool {
+    let state = round.step.state;
+    let same =
+        || state.changes.range(since..).map(|(_, change)| change).filter(|change| change.plan.request == *request);
+    let is_recent = |change: &&Change| change.ended_at.is_some_and(|at| round.step.log_time.since(at) < REPEAT_AFTER);
+    let done = same().filter(|change| change.status == ChangeStatus::Done).filter(is_recent).count();
+    let is_known = same().next_back().is_some_and(|last| {
+        !matches!(last.status, ChangeStatus::Done | ChangeStatus::OutOfDate { .. } | ChangeStatus::Expired)
+    });
+    cannot_act(round.step).is_none() && state.queue().is_empty() && done < done_max && !is_known
+}
+
+/// Returns the partitions with fewer replicas than most of their topic, unless an incident remembers where some of them were.
+pub(super) fn unexplained_losses(state: &State, topology: &Topology) -> BTreeMap<PartitionId, usize> {
+    let mut lost = partitions_with_lost_replicas(topology);
+    let known = state.lost_replicas(topology);
+    let known: BTreeSet<TopicId> = known.values().flat_map(PartitionSet::iter).map(|id| id.topic).collect();
+    lost.retain(|id, _| !known.contains(&id.topic));
+    lost
 }
 
 /// For each topic with lost replicas, the request that gives all its partitions as many replicas as any of them should have.
@@ -139,7 +193,7 @@ mod tests {
         let requested = |more: &str| {
             let lines = "p0..p2 led b1 of 1,2,3 isr 1,2,3\np3 led b1 of 1 isr 1\n";
             let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\nbroker b4\n{lines}{more}"));
-            let lost = partitions_with_lost_replicas(&snapshot.topology, []);
+            let lost = partitions_with_lost_replicas(&snapshot.topology);
             assert_eq!(lost.values().collect::<Vec<_>>(), [&3]);
             replica_requests(&lost, &snapshot.topology).only_lost.into_values().collect::<Vec<_>>()
         };

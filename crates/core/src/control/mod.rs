@@ -10,6 +10,7 @@
 //! | `leader` | what only the Raft leader does |
 //! | `restart` | the progress of a rolling restart |
 //! | `operator_requests` | approve, reject, undo, pause |
+//! | `open_requests` | fast failovers that can still cost replicas |
 //! | `promotions` | ends demotions |
 //! | `change_requests`, `changes`, `change_effects`, `lost_replicas` | changes: requests, next steps and effects |
 //! | `planning` | plans changes on another thread |
@@ -42,6 +43,7 @@ mod leadership_transfer;
 mod lost_replicas;
 mod notifications;
 mod observations;
+mod open_requests;
 mod operator_requests;
 pub mod planning;
 mod probe_requests;

@@ -78,7 +78,7 @@ impl StepContext<'_> {
     pub(super) fn plan_now(&self, request: &ChangeRequest) -> NewPlan {
         let (state, readings) = (self.state, self.observations.tracker.readings());
         let readings = readings_after(&state.queued_plans(), readings.clone());
-        let work = state.planned_work(self.log_time);
+        let work = state.planned_work(self.log_time, self.topology());
         plan_change(request, &readings, &state.past_changes(), &work, &self.options.policy).map(Arc::new)
     }
 
@@ -90,7 +90,7 @@ impl StepContext<'_> {
             subject,
             readings: self.observations.tracker.readings().clone(),
             past: self.state.past_changes(),
-            work: self.state.planned_work(self.log_time),
+            work: self.state.planned_work(self.log_time, self.topology()),
             queued: self.state.queued_plans(),
             policy: self.options.policy.clone(),
             replicas_min: self.options.replicas_min,

@@ -26,7 +26,7 @@ pub(super) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
         && state.queue().is_empty()
         && let Ok(plan) = round.step.plan_now(&ChangeRequest::Promote { brokers })
     {
-        start_own_change(round, plan, RequestId(state.head.index.0));
+        start_own_change(round.records, round.snapshot.taken_at, plan, RequestId(state.head.index.0));
     }
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::decide::partition_health::has_only_some_of;
+use crate::decide::partition_health::{has_only_some_of, lost_replicas_by_broker};
 use crate::decide::review::apply_review;
 use tanist_model::canonical_json::{CanonicalError, from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::ChainHead;
@@ -215,8 +215,8 @@ impl State {
                 kind: incident.finding.kind,
                 acted: incident.last_plan.is_some(),
                 planned: incident.planned.clone(),
-                unanswered: 1 < incident.attempts
-                    && incident.last_plan.is_some_and(|(_, status)| status == Some(OutcomeStatus::Unknown)),
+                unanswered: incident.unanswered,
+                open_requests: incident.open_requests.clone(),
                 failed_at: Some(incident.failed_at),
             };
             (incident.finding.broker, open)
@@ -251,9 +251,29 @@ impl State {
         groups.into_iter().map(group).collect()
     }
 
-    /// Returns the replicas that partitions had before the open incidents.
-    pub(super) fn replicas_before_incidents(&self) -> impl Iterator<Item = (&PartitionId, &[BrokerId])> {
-        self.original_orders.iter().map(|(partition, order)| (partition, order.replicas.as_slice()))
+    /// Returns for each broker the partitions that had a replica on it before an open incident, and have lost it.
+    pub(super) fn lost_replicas(&self, topology: &Topology) -> BTreeMap<BrokerId, PartitionSet> {
+        lost_replicas_by_broker(
+            topology,
+            self.original_orders.iter().map(|(id, order)| (id, order.replicas.as_slice())),
+        )
+    }
+
+    /// Returns whether a broker has lost a replica during an open incident, or is still copying it again.
+    pub(super) fn lacks_replicas(&self, broker: BrokerId, topology: &Topology) -> bool {
+        self.original_orders.iter().filter(|(_, order)| order.replicas.contains(&broker)).any(|(id, order)| {
+            topology.partitions.get(id).is_some_and(|now| {
+                !now.isr.contains(&broker) && now.replicas.iter().all(|replica| order.replicas.contains(replica))
+            })
+        })
+    }
+
+    /// Returns the open incident of a broker.
+    pub(super) fn incident_of(&self, broker: BrokerId) -> Option<(IncidentId, &Incident)> {
+        self.incidents
+            .iter()
+            .find(|(_, incident)| incident.finding.broker == broker)
+            .map(|(id, incident)| (*id, incident))
     }
 
     /// Returns whether partitions lack replicas that they had before an incident.
@@ -287,6 +307,7 @@ impl State {
                 incident.began_wall_ms = began_wall_ms(record, finding);
                 (incident.last_plan, incident.inaction, incident.failed_over_after) = (None, None, None);
                 (incident.failed_failback, incident.doubted, incident.planned) = (None, false, PartitionSet::default());
+                incident.unanswered = false;
             }),
             Body::IncidentReclassified { from, to } => self.update_incident(record.incident, |incident| {
                 incident.note_finding(to);
@@ -297,6 +318,11 @@ impl State {
             }),
             Body::Decided(decision) => self.apply_decision(record, decision),
             Body::Outcome(outcome) => self.close_intent(record.at, outcome),
+            Body::RequestEnded { request, .. } => self.update_incident(record.incident, |incident| {
+                if let Some(position) = incident.open_requests.iter().position(|open| open == request) {
+                    incident.open_requests.remove(position);
+                }
+            }),
             Body::Approved { plan, by, request } => {
                 if let Some(pending) = self.pending_approvals.get_mut(plan) {
                     pending.approvals.insert(by.clone());
@@ -389,6 +415,9 @@ impl State {
             failed_over_after: None,
             last_plan: None,
             planned: PartitionSet::default(),
+            unanswered: false,
+            open_requests: Vec::new(),
+            removed_replicas_at_once: false,
             restored: Restored::No,
             attempts: 0,
             rejected_plans: BTreeSet::new(),
@@ -488,6 +517,7 @@ impl State {
         let is_uncounted = outcome.changed_nothing() || has_failed_back;
         self.update_incident(Some(intent.incident), |incident| {
             incident.last_plan = Some((outcome.plan, Some(outcome.status)));
+            incident.note_fast_failovers(&intent.plan, outcome);
             incident.attempts = incident.attempts.saturating_sub(u16::from(is_uncounted));
             if outcome.status == OutcomeStatus::Done && matches!(intent.plan.origin, Origin::Finding { .. }) {
                 incident.failed_over_after = incident.failed_over_after.or_else(|| outcome.verified_after());

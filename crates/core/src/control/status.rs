@@ -19,7 +19,7 @@ use tanist_model::operator::{DigestPrefix, NotFound, OperatorResponse};
 use tanist_model::plan::{Plan, PlanDigest};
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::{MissingData, ReceivedReport, Snapshot};
-use tanist_model::topology::BrokerState;
+use tanist_model::topology::{BrokerState, PartitionSet};
 
 use super::change_requests::open_changes;
 use super::context::StepContext;
@@ -48,6 +48,8 @@ pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
         quorum: if leader.is_some() { Quorum::Present } else { Quorum::Lost },
         // The leader's settings apply. Before the first record, this node shows its own.
         mode: state.mode.unwrap_or(context.options.policy.mode),
+        fast_failover: context.options.policy.act.fast_failover,
+        untested_releases: snapshot.untested_releases.clone(),
         settings: state.settings.clone(),
         paused: pause_view(context),
         maintenance: maintenance(context),
@@ -154,6 +156,12 @@ fn incident_view(context: &StepContext<'_>, id: IncidentId, incident: &Incident,
         state: latest_action(context, id, incident),
         failed_over: incident.failed_over_after.is_some() || !context.state.original_orders_of(id).is_empty(),
         failback: failback_view(context, id, incident.finding.broker, snapshot),
+        lost_replicas: context
+            .state
+            .lost_replicas(&snapshot.topology)
+            .get(&incident.finding.broker)
+            .map_or(0, PartitionSet::len),
+        open_requests: incident.open_requests.clone(),
     }
 }
 
@@ -170,7 +178,9 @@ fn failback_view(
     let policy = &context.options.policy;
     let stable_time = policy.act.failback_after;
     let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
-    let delay = if keeps_pausing(broker, snapshot, policy) {
+    let delay = if context.state.has_lost_replicas_in(id, &snapshot.topology) {
+        Some(FailbackDelay::LostReplicas)
+    } else if keeps_pausing(broker, snapshot, policy) {
         Some(FailbackDelay::KeepsPausing)
     } else {
         context.observations.tracker.was_late(broker).then_some(FailbackDelay::AnsweredLate)

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kafka::preflight::second_order;
+use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, ExpectedState, Move, Plan, PlanDigest, Step, StepCondition};
+use tanist_model::plan::{Action, ExpectedState, Move, Origin, Plan, PlanDigest, Step, StepCondition};
 use tanist_model::record::{NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus};
 use tanist_model::topology::{BrokerState, Partition, PartitionSet, Topology, has_same_brokers};
 
@@ -21,6 +22,10 @@ impl MissingEffects {
     /// Returns whether there is nothing left to wait for.
     pub(super) fn is_complete(&self) -> bool {
         self.pending.is_empty()
+    }
+
+    pub(super) fn has_lost_replicas(&self) -> bool {
+        self.refused.keys().any(|(_, why)| *why == StepRefusal::ReplicaLost)
     }
 
     /// Combines the views of two brokers. An effect, or a reason why there is none, counts only if both show it.
@@ -96,7 +101,11 @@ fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Opti
         return None;
     }
     let is_planned = |broker: &BrokerId| planned.new_replicas.contains(broker);
-    Some(if partition.replicas.iter().all(is_planned) { StepRefusal::NotConfirmed } else { StepRefusal::Stale })
+    Some(match &step.action {
+        _ if !partition.replicas.iter().all(is_planned) => StepRefusal::Stale,
+        Action::RemoveFromIsr { broker, .. } if !partition.replicas.contains(broker) => StepRefusal::ReplicaLost,
+        _ => StepRefusal::NotConfirmed,
+    })
 }
 
 fn is_refused(id: &PartitionId, status: &StepStatus) -> bool {
@@ -159,7 +168,19 @@ pub(super) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
         };
         steps.push(StepOutcome { step: step.number, status, kafka_message: None });
     }
-    Outcome { plan: digest, status: outcome_status(&steps), steps, timeline: Vec::new() }
+    let open_requests = possible_request(plan, topology).into_iter().collect();
+    Outcome { plan: digest, status: outcome_status(&steps), steps, timeline: Vec::new(), open_requests }
+}
+
+/// Returns the fast failover that an earlier leader may have sent. Only that leader knew through which broker, and whether
+/// Kafka has answered.
+fn possible_request(plan: &Plan, topology: &Topology) -> Option<OpenRequest> {
+    let Origin::Finding { broker: failed, .. } = &plan.origin else { return None };
+    let fast = plan.steps.iter().filter(|step| matches!(step.action, Action::RemoveFromIsr { .. }));
+    let partitions: PartitionSet =
+        fast.flat_map(|step| step.action.moves()).flat_map(|moved| moved.partitions.iter()).collect();
+    let held_by = topology.brokers.keys().copied().filter(|broker| broker != failed).collect();
+    (!partitions.is_empty()).then_some(OpenRequest { partitions, held_by })
 }
 
 /// Returns how a plan ended, according to the results of its steps.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::policy::{METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{BrokerLogEnds, Readings, per_replica};
+use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, NodeId};
 use tanist_model::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
 use tanist_model::snapshot::{ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot};
@@ -51,6 +52,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         reassigning: readings.moving_partitions(),
         cordoned: cordoned(readings),
         known_directories: known_directories(readings),
+        untested_releases: untested_releases(readings),
         constraints: inputs.constraints.clone(),
         missing: BTreeSet::new(),
     };
@@ -90,6 +92,11 @@ fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet
         None => Some((*broker, Arc::default())),
     };
     registered.filter_map(known).collect()
+}
+
+fn untested_releases(readings: &Readings) -> BTreeSet<KafkaRelease> {
+    let brokers = readings.topology.iter().flat_map(|topology| topology.topology.brokers.keys());
+    brokers.filter_map(|broker| readings.releases.get(broker).copied()).filter(|release| !release.is_tested()).collect()
 }
 
 fn cordoned(readings: &Readings) -> BTreeSet<BrokerId> {

@@ -45,7 +45,7 @@ use tanist_model::demotion::ReplicaOrders;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::restart_check::NamedPartitions;
 use tanist_model::plan::Risk;
-use tanist_model::topology::Topic;
+use tanist_model::topology::{PartitionSet, Topic};
 
 /// Above this share of used space, a disk is too full for more replicas.
 const DISK_PERCENT_MAX: u8 = 85;
@@ -66,6 +66,8 @@ pub struct PlannedWork {
     pub demoted: BTreeSet<BrokerId>,
     /// What a promotion restores.
     pub orders_before_demotion: ReplicaOrders,
+    /// For each broker, the partitions that have lost their replica on it during an open incident.
+    pub lost_replicas: BTreeMap<BrokerId, PartitionSet>,
 }
 
 /// Plans a request, or returns why that is not possible.

@@ -178,6 +178,20 @@ pub fn has_exited(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> boo
     votes.confirmed_unreachable() && (votes.mostly_refused() || !snapshot.topology.is_active(broker))
 }
 
+/// Returns `true` if the broker's process has certainly ended: it refuses connections, and no longer follows the metadata log.
+/// Kafka also fences a process that is only frozen.
+pub fn has_no_process(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    is_crashed(&broker_evidence(broker, snapshot, policy))
+}
+
+/// Returns `true` if the broker follows the metadata log, so that it reaches the active controller, and no node waits for it in
+/// vain. A request can also be held on its way from one node to the broker.
+pub fn reaches_controller(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let votes = votes::count_votes(broker, snapshot, policy);
+    let answers_all = votes.needed <= votes.answered && votes.unreachable == 0;
+    answers_all && snapshot.controller.is_some() && !votes::is_lagging(broker, snapshot, policy)
+}
+
 /// Returns `true` if a majority sees the broker as healthy. The incident then ends, and a failback may begin.
 pub fn is_reachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     votes::count_votes(broker, snapshot, policy).is_reachable_for_majority()

@@ -156,6 +156,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         loads: snapshot.loads.clone(),
         cordoned: snapshot.cordoned.clone(),
         known_directories: snapshot.known_directories.iter().map(known_directories).collect(),
+        untested_releases: snapshot.untested_releases.clone(),
         constraints: snapshot.constraints.clone(),
         missing: snapshot.missing.clone(),
     }

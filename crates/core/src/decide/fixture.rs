@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use super::policy::{Mode, Policy, PromotionRule};
 use super::readings::broker_loads;
+use tanist_model::fast_failover::{KafkaRelease, OpenRequest};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{
     BrokerId, ControllerId, IncidentId, LeaderEpoch, Listener, NodeId, Offset, PartitionId, Rack, TopicId,
@@ -141,6 +142,7 @@ impl SnapshotBuilder {
             reassigning: BTreeSet::new(),
             cordoned: BTreeSet::new(),
             known_directories: BTreeMap::new(),
+            untested_releases: BTreeSet::new(),
             constraints: ActiveConstraints::default(),
             missing: BTreeSet::new(),
         };
@@ -198,6 +200,7 @@ impl SnapshotBuilder {
             ["unknown-dirs", broker] => {
                 self.snapshot.known_directories.insert(broker.parse().ok()?, Arc::default()).is_none().then_some(())
             }
+            ["untested-release"] => self.snapshot.untested_releases.insert(KafkaRelease(99)).then_some(()),
             ["cordoned", broker] => self.snapshot.cordoned.insert(broker.parse().ok()?).then_some(()),
             ["load", broker, bytes_in] => {
                 self.bytes_in.insert(broker.parse().ok()?, bytes_in.parse().ok()?);
@@ -264,6 +267,12 @@ impl SnapshotBuilder {
             ["maintenance", broker] => {
                 constraints.maintenance.insert(broker.parse().ok()?);
             }
+            // After the line of that broker's incident.
+            ["open-request", broker, range, holder] => {
+                let partitions = numbers(range).map(partition).collect();
+                let request = OpenRequest { partitions, held_by: brokers(holder).collect() };
+                constraints.incidents.get_mut(&broker.parse().ok()?)?.open_requests.push(request);
+            }
             ["in-flight", incident] => constraints.in_flight = Some(incident.parse().ok()?),
             ["incident", broker, id, kind, acted] => {
                 let open_incident = OpenIncident {
@@ -272,6 +281,7 @@ impl SnapshotBuilder {
                     acted: ["acted", "unanswered"].contains(&acted),
                     planned: (0..if acted == "idle" { 0 } else { 6 }).map(partition).collect(),
                     unanswered: acted == "unanswered",
+                    open_requests: Vec::new(),
                     failed_at: None,
                 };
                 constraints.incidents.insert(broker.parse().ok()?, open_incident);
@@ -410,6 +420,7 @@ impl SnapshotBuilder {
         match (key, value) {
             ("approve", []) => policy.mode = Mode::Approve,
             ("observe", []) => policy.mode = Mode::Observe,
+            ("fast-failover", [setting]) => policy.act.fast_failover = setting.parse().ok()?,
             ("request-max", [limit]) => policy.limits.partitions_per_request = limit.parse().ok()?,
             ("batch", [limit]) => policy.limits.partitions_per_batch = limit.parse().ok()?,
             ("never", [broker]) => {

@@ -14,9 +14,11 @@ use std::collections::BTreeSet;
 
 use self::context::{GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers};
 use super::policy::{Mode, Policy};
+use tanist_model::change::ChangeStep;
+use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
-use tanist_model::plan::{Origin, Plan, Precondition, Risk, Step};
+use tanist_model::plan::{Action, Origin, Plan, Precondition, Risk, Step};
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::{CoolDown, Snapshot};
 use tanist_model::topology::PartitionSet;
@@ -36,6 +38,7 @@ pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy
         objections.insert(Objection::PlanInFlight(incident));
     }
     check_cool_downs(plan, &context, &mut objections);
+    check_open_requests(plan, &context, &mut objections);
     check_origin(plan, finding, &context, &mut objections);
     moves::check_moves(plan, &context, &mut objections);
     for step in &plan.steps {
@@ -129,6 +132,30 @@ fn check_cool_downs(plan: &Plan, context: &GuardContext<'_>, objections: &mut Ob
         && Some(incident) != own_incident(plan, context.snapshot)
     {
         objections.insert(Objection::CoolDown { broker, incident, until });
+    }
+}
+
+/// A failover that arrives late sets the replicas that its partitions had. It would undo a failback, and turn a reassignment
+/// into the loss of replicas. If its failed broker is unregistered by then, that broker loses all of them.
+///
+/// Plans that bring partitions back do not wait.
+fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let can_wait = match &plan.origin {
+        Origin::Finding { .. } => false,
+        Origin::Undo { by, .. } => *by != Person::tanist(),
+        Origin::Failback { .. } | Origin::Change { .. } => true,
+    };
+    let conflicts = |step: &Step, open: &PartitionSet| match &step.action {
+        Action::Unregister { .. } => true,
+        Action::Change(ChangeStep::Reassign { partitions }) => {
+            partitions.iter().any(|change| open.contains(&change.partition))
+        }
+        action => can_wait && action.moves().iter().any(|moved| moved.partitions.iter().any(|id| open.contains(&id))),
+    };
+    let requests = context.snapshot.constraints.incidents.values().flat_map(|incident| &incident.open_requests);
+    for request in requests.filter(|request| plan.steps.iter().any(|step| conflicts(step, &request.partitions))) {
+        let OpenRequest { partitions, held_by } = request.clone();
+        objections.insert(Objection::OpenRequest { partitions, held_by });
     }
 }
 

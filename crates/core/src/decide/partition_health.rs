@@ -10,7 +10,7 @@ use super::readings::Readings;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::impact::{Availability, BrokerTrouble};
 use tanist_model::operator::view::BrokerView;
-use tanist_model::topology::{Partition, PartitionWithTopic, Topology};
+use tanist_model::topology::{Partition, PartitionSet, PartitionWithTopic, Topology};
 
 /// Failures that Tanist has noticed, but that Kafka's metadata may not show yet. The default judges by the metadata alone.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -236,24 +236,33 @@ impl FreshFailures {
     }
 }
 
-/// Returns the partitions that have lost replicas, with the number of replicas that they should have.
+/// Returns the partitions that have fewer replicas than most of their topic, with the number that most have.
 ///
-/// `before` are the replicas of partitions before an open incident, so those that have only some of them have lost the
-/// others. Kafka gives all partitions of a topic the same number of replicas, so those with fewer than most have lost some,
-/// too. Leaves out topics that somebody is reassigning, because that takes one partition after the other.
-pub fn partitions_with_lost_replicas<'a>(
-    topology: &Topology,
-    before: impl IntoIterator<Item = (&'a PartitionId, &'a [BrokerId])>,
-) -> BTreeMap<PartitionId, usize> {
-    let known = before.into_iter().filter(|(id, before)| has_only_some_of(before, id, topology));
-    let known = known.map(|(id, before)| (*id, before.len()));
-    let mut lost: BTreeMap<PartitionId, usize> = known.chain(partitions_with_fewer_replicas(topology)).collect();
+/// Kafka gives all partitions of a topic the same number of replicas, so these have lost some. Leaves out topics that somebody
+/// is reassigning, because that takes one partition after the other.
+pub fn partitions_with_lost_replicas(topology: &Topology) -> BTreeMap<PartitionId, usize> {
+    let mut lost: BTreeMap<PartitionId, usize> = partitions_with_fewer_replicas(topology).into_iter().collect();
     if !lost.is_empty() {
         let reassigning = topology.partitions.iter().filter(|(_, partition)| partition.reassigning);
         let reassigning: BTreeSet<TopicId> = reassigning.map(|(id, _)| id.topic).collect();
         lost.retain(|id, _| !reassigning.contains(&id.topic));
     }
     lost
+}
+
+/// Returns for each broker the partitions that have lost their replica on it. `before` are the replicas from before an incident.
+pub fn lost_replicas_by_broker<'a>(
+    topology: &Topology,
+    before: impl IntoIterator<Item = (&'a PartitionId, &'a [BrokerId])>,
+) -> BTreeMap<BrokerId, PartitionSet> {
+    let mut lost: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+    for (id, before) in before.into_iter().filter(|(id, before)| has_only_some_of(before, id, topology)) {
+        let now = topology.partitions.get(id).map(|partition| partition.replicas.as_slice()).unwrap_or_default();
+        for broker in before.iter().filter(|broker| !now.contains(broker)) {
+            lost.entry(*broker).or_default().push(*id);
+        }
+    }
+    lost.into_iter().map(|(broker, partitions)| (broker, partitions.into_iter().collect())).collect()
 }
 
 /// Returns whether a partition lacks some of these replicas, and has no others instead.
@@ -331,7 +340,7 @@ mod tests {
     fn partition_with_fewer_replicas_than_others_of_its_topic_has_lost_some() {
         let lost = |lines: &str| {
             let (snapshot, _) = parse(&format!("broker b1\nbroker b2\nbroker b3\n{lines}\n"));
-            let lost = partitions_with_lost_replicas(&snapshot.topology, []);
+            let lost = partitions_with_lost_replicas(&snapshot.topology);
             lost.into_iter().map(|(id, count)| (id.number, count)).collect::<Vec<_>>()
         };
         let three = "p0..p1 led b1 of 1,2,3 isr 1,2,3\n";
@@ -351,9 +360,9 @@ mod tests {
         let id = snapshot.topology.partitions.keys().next().unwrap();
         let lost = |before: &[i32]| {
             let before: Vec<BrokerId> = before.iter().copied().map(BrokerId).collect();
-            partitions_with_lost_replicas(&snapshot.topology, [(id, before.as_slice())]).into_values().next()
+            lost_replicas_by_broker(&snapshot.topology, [(id, before.as_slice())]).into_keys().next()
         };
-        assert_eq!(lost(&[1, 2, 3]), Some(3));
+        assert_eq!(lost(&[1, 2, 3]), Some(BrokerId(1)));
         assert_eq!(lost(&[3, 2]), None);
         assert_eq!(lost(&[1, 2, 4]), None, "somebody has moved it");
     }

@@ -12,6 +12,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
+use self::remove::Removals;
 use self::restore::{RestoreCondition, restore};
 pub use self::restore::{healthy_for, is_stable, is_written};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
@@ -39,9 +40,7 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
             if 0 < load.partitions_led || 0 < load.shared_isrs =>
         {
             let incident = snapshot.constraints.incidents.get(&finding.broker);
-            // If the request has harmed the controllers, it must not be sent again.
-            let is_unanswered = incident.is_some_and(|incident| incident.unanswered);
-            let removal = if is_unanswered { draft.elect() } else { draft.remove_from_isr() };
+            let removal = draft.remove_from_isr();
             // The broker has never left the ISR of a partition that earlier plans had to leave out.
             let was_planned = |id: PartitionId| incident.is_some_and(|incident| incident.planned.contains(&id));
             let repeats = |plan: &Plan| plan.partitions_in_undo().any(was_planned);
@@ -70,26 +69,22 @@ impl<'a> PlanBuilder<'a> {
         self.finding.broker
     }
 
-    /// Removes the broker from the ISR of every partition, and elects new leaders for those that it leads. Where Kafka might
-    /// refuse the removal, this only elects a leader.
+    /// Removes the broker from the ISRs, and elects new leaders for the partitions that it leads. Where the removal could cost
+    /// more than one replica, this only elects a leader.
     fn remove_from_isr(&self) -> Result<Plan, NoPlan> {
         let (broker, snapshot) = (self.broker(), self.snapshot);
         let chosen = choose_leaders(broker, snapshot, self.policy);
-        let (mut removals, mut elections) = (Vec::new(), Vec::new());
-        for target in &chosen.targets {
-            match remove::from_led_partition(broker, target, snapshot) {
-                Some(removal) => removals.push(removal),
-                None => elections.extend(self.partition_move(target)),
-            }
-        }
-        removals.extend(remove::from_followed_partitions(broker, snapshot));
+        let Removals { removals, left_in_isr } = remove::removals(broker, &chosen.targets, snapshot, self.policy);
         let (mut changes, then): (Vec<PartitionMove<'_>>, Vec<_>) =
             removals.into_iter().map(|removal| (removal.first, removal.then)).unzip();
+        let removed: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
+        let others = chosen.targets.iter().filter(|target| !removed.contains(&target.id));
+        let elections: Vec<PartitionMove<'_>> = others.filter_map(|target| self.partition_move(target)).collect();
         if changes.is_empty() && elections.is_empty() {
             return Err(if led_by(broker, snapshot).next().is_some() {
                 no_eligible_replica(&chosen)
             } else {
-                NoPlan::BrokerNeeded(remove::shared_isrs(broker, snapshot).map(|(id, ..)| *id).collect())
+                remove::why_writes_wait(broker, left_in_isr, snapshot)
             });
         }
         let mut steps = self.steps();
@@ -99,7 +94,7 @@ impl<'a> PlanBuilder<'a> {
         changes.extend(elections);
         let preconditions = [Precondition::MovesStillValid, Precondition::NotReassigning];
         steps.push_elections(StepCondition::AfterPreviousStep, then.iter().flatten(), &preconditions);
-        Ok(self.build(steps, &chosen, &changes))
+        Ok(Plan { left_in_isr, ..self.build(steps, &chosen, &changes) })
     }
 
     /// Elects new leaders for all partitions that the broker leads. It stays in the ISR, because it still replicates.
@@ -168,6 +163,7 @@ impl<'a> PlanBuilder<'a> {
             records_at_risk: records_at_risk(
                 chosen.targets.iter().map(|target| (target.id, target.unreplicated_records)),
             ),
+            left_in_isr: Vec::new(),
             choices: chosen.choices.clone(),
             steps,
         }

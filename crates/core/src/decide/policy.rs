@@ -12,6 +12,7 @@ use super::settings::{flatten, pairs, unflatten};
 use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::sha256;
 use tanist_model::change::TopicOwner;
+use tanist_model::fast_failover::FastFailover;
 use tanist_model::ids::{BrokerId, Digest};
 pub use tanist_model::operator::view::Mode;
 use tanist_model::setting::{Bytes, DAY, Permille, Presence, Setting, SettingValue, ms, secs, settings};
@@ -96,6 +97,12 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct ActPolicy {
+        /// A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document, so that
+        /// writes with acks=all need not wait for it. If the request arrives late, a partition can lose its replica on that
+        /// broker until Tanist has added it again. "tested" uses it on the Kafka releases that the project has tested,
+        /// "always" on all, and "never" on none.
+        #[serde(skip_serializing_if = "is_default")]
+        fast_failover: FastFailover, default FastFailover::Tested;
         /// How long a broker must be healthy before it leads its partitions again. Increase it if brokers often fail
         /// again soon after a restart.
         #[serde(with = "Millis", rename = "failback_after_ms")]

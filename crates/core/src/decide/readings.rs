@@ -23,6 +23,7 @@ pub use self::waiting_writes::WaitingPartition;
 use self::waiting_writes::WaitingWrites;
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
 use tanist_model::lost_records::LostRecords;
 use tanist_model::observation::{
@@ -67,6 +68,8 @@ pub struct Readings {
     /// The settings that people can change through Tanist. Contains only values that a topic itself has.
     pub own_topic_settings: TopicSettings,
     pub broker_settings: BTreeMap<BrokerId, Arc<BrokerSettings>>,
+    /// The release that each broker ran when it last answered.
+    pub releases: BTreeMap<BrokerId, KafkaRelease>,
     /// Cluster-wide probes without a result, and since when.
     pub probe_errors: BTreeMap<ProbeKind, (Timestamp, ProbeError)>,
     pub broker_probe_errors: BTreeMap<(ProbeKind, BrokerId), ProbeError>,
@@ -118,11 +121,16 @@ impl Readings {
                     self.broker_settings.retain(|broker, _| current.topology.brokers.contains_key(broker));
                 }
             }
+            Fact::Release { broker, release } => drop(self.releases.insert(*broker, *release)),
             Fact::Unavailable { broker: Some(_), probe: ProbeKind::Connection | ProbeKind::Ping, .. } => {}
             Fact::Unavailable { broker, probe, error } => {
                 self.note_probe_error(observation.at, *broker, *probe, *error);
             }
-            Fact::Ping { .. } | Fact::Connection { .. } | Fact::NewConnection { .. } | Fact::LocalHealth(_) => {}
+            Fact::Ping { .. }
+            | Fact::Connection { .. }
+            | Fact::NewConnection { .. }
+            | Fact::LateAnswer(_)
+            | Fact::LocalHealth(_) => {}
         }
     }
 

@@ -9,6 +9,7 @@ use super::policy::{Mode, Policy};
 use tanist_model::change::{
     Change, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeWarning,
 };
+use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
 use tanist_model::people::PersonSetting;
 use tanist_model::plan::Risk;
 use tanist_model::setting::Setting;
@@ -52,6 +53,11 @@ pub fn plan_tanist_change(
         if ends_failover && let Some(change) = running {
             return Err(ChangeRefusal::ChangeIsRunning { change });
         }
+        let allows_fast_failover = [MODE, FAST_FAILOVER].contains(&name.as_str())
+            && new.risk != Risk::None
+            && new.policy.act.fast_failover != FastFailover::Never;
+        let warnings =
+            [(ends_failover, ChangeWarning::EndsFailover), (allows_fast_failover, ChangeWarning::AllowsFastFailover)];
         let step = ChangeStep::ChangeTanist { name: name.clone(), from: own(name), to: new.value };
         Ok(ChangePlan {
             request: request.clone(),
@@ -59,7 +65,7 @@ pub fn plan_tanist_change(
             steps: vec![step],
             finally: None,
             preview: ChangePreview::default(),
-            warnings: ends_failover.then_some(ChangeWarning::EndsFailover).into_iter().collect(),
+            warnings: warnings.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect(),
         })
     }))
 }
@@ -118,6 +124,7 @@ fn set(policy: &mut Policy, name: &str, text: &str) -> Result<(), String> {
 fn allowed(setting: &Setting<'_>) -> String {
     match &setting.range {
         Some([min, max]) => format!("{} to {}", plain(min), plain(max)),
+        None if setting.name == FAST_FAILOVER => "never, tested or always".to_owned(),
         None => "observe, approve or auto".to_owned(),
     }
 }
@@ -141,9 +148,16 @@ fn amount(value: &str) -> u128 {
             Mode::Auto => 2,
         })
     };
+    let fast_failover = || {
+        value.parse().ok().map(|setting| match setting {
+            FastFailover::Never => 0,
+            FastFailover::Tested => 1,
+            FastFailover::Always => 2,
+        })
+    };
     let bytes = || parse_bytes(value).and_then(|bytes| bytes.try_into().ok());
     let span = || humantime::parse_duration(value).ok().map(|span| span.as_millis());
-    value.parse().ok().or_else(mode).or_else(span).or_else(bytes).unwrap_or_default()
+    value.parse().ok().or_else(mode).or_else(fast_failover).or_else(span).or_else(bytes).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -184,7 +198,7 @@ mod tests {
             let mut policy = Policy::default();
             let entries = policy.entries();
             let entry = entries.iter().find(|entry| entry.name == setting.name).unwrap();
-            assert_eq!(entry.range.is_none(), setting.name == MODE, "{}", setting.name);
+            assert_eq!(entry.range.is_none(), [MODE, FAST_FAILOVER].contains(&setting.name), "{}", setting.name);
             assert!(setting.name == MODE || 0 < amount(&plain(&entry.value)), "{}", setting.name);
         }
     }
@@ -195,6 +209,9 @@ mod tests {
             ("act.mode", Some("auto"), "file -> auto, Reversible"),
             ("act.mode", Some("AUTO"), "observe, approve or auto"),
             ("act.mode", Some("observe"), "NothingToChange"),
+            ("act.fast_failover", Some("never"), "file -> never, None"),
+            ("act.fast_failover", Some("always"), "file -> always, Reversible"),
+            ("act.fast_failover", Some("true"), "never, tested or always"),
             ("act.failback_after", Some("600s"), "file -> 10m, None"),
             ("act.failback_after", Some("1m"), "file -> 1m, Reversible"),
             ("act.failback_after", Some("60"), "1s to 1d"),

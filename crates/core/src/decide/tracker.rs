@@ -106,6 +106,8 @@ impl BrokerTracker {
             | Fact::Reassignments { .. }
             | Fact::TopicSettings { .. }
             | Fact::BrokerSettings { .. }
+            | Fact::Release { .. }
+            | Fact::LateAnswer(_)
             | Fact::Unavailable { .. } => {}
         }
         let update = self.apply_reachability(at, affected, &before, Vec::new());

@@ -61,6 +61,11 @@ impl<N: Network> Client<N> {
         Ok(connection)
     }
 
+    /// Lets later requests use a new connection. The old one stays open for as long as a task holds it.
+    pub(super) fn retire_connection(&self, broker: BrokerId, purpose: Purpose) {
+        self.connections().remove(&(broker, purpose));
+    }
+
     /// Opens a connection that belongs to the caller.
     pub(super) async fn open(
         &self,
@@ -69,7 +74,10 @@ impl<N: Network> Client<N> {
         within: Duration,
     ) -> Result<N::Connection, CallError> {
         match self.within(within, self.network.connect(Peer::Broker(broker), purpose, within)).await {
-            Some(opened) => opened.map(|(connection, _)| connection),
+            Some(opened) => opened.map(|(connection, greeting)| {
+                self.known.learn_release(broker, greeting.release);
+                connection
+            }),
             None => Err(CallError::not_sent(
                 Cause::ConnectTimedOut,
                 format!("{broker} accepted no connection within {within:?}"),

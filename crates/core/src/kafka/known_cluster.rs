@@ -13,6 +13,7 @@ use futures::task::AtomicWaker;
 use super::peer_selector;
 use super::rate_limiter::RateLimiter;
 use super::timing::{METADATA_DELAY_MAX, PollIntervals, TakeoverPause};
+use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{OngoingReassignment, Topology, has_same_brokers};
@@ -35,6 +36,8 @@ struct Known {
 struct KnownBroker {
     /// Whether it has answered the last ping. Other requests prefer such brokers.
     answers: bool,
+    /// `None` until it has answered for the first time.
+    release: Option<KafkaRelease>,
     rate_limiter: RateLimiter,
     ping_wanted: Arc<Wakeup>,
     /// The tasks that watch it.
@@ -55,6 +58,7 @@ impl KnownCluster {
     pub(super) fn add_brokers(&self, brokers: impl Iterator<Item = BrokerId>, now: Timestamp) {
         let new = || KnownBroker {
             answers: true,
+            release: None,
             rate_limiter: RateLimiter::new(now),
             ping_wanted: Arc::default(),
             tasks: Vec::new(),
@@ -93,6 +97,19 @@ impl KnownCluster {
         if let Some(known) = self.known().brokers.get_mut(&broker) {
             known.answers = true;
         }
+    }
+
+    pub(super) fn learn_release(&self, broker: BrokerId, release: KafkaRelease) {
+        if let Some(known) = self.known().brokers.get_mut(&broker) {
+            known.release = Some(release);
+        }
+    }
+
+    /// Returns whether the project has tested the releases of all brokers that have answered.
+    pub(super) fn are_releases_tested(&self) -> bool {
+        let known = self.known();
+        let mut releases = known.brokers.values().filter_map(|broker| broker.release).peekable();
+        releases.peek().is_some() && releases.all(KafkaRelease::is_tested)
     }
 
     /// Notes an unanswered ping. If the broker answered before, other brokers may now be taking over its leaderships.

@@ -8,6 +8,7 @@
 
 mod change;
 mod client;
+mod fast_failover;
 mod known_cluster;
 mod network;
 mod peer_selector;
@@ -24,4 +25,4 @@ pub use request::{
     ElectionKind, NewSettings, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request,
     TopicSettings, is_denial,
 };
-pub use step_sender::{ApplyError, ReadBackResult, StepSender};
+pub use step_sender::{Applied, ApplyError, ReadBackResult, StepSender};

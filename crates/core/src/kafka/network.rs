@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use kafka_protocol::ResponseError;
 
 use super::request::{Reply, Request, is_denial};
+use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, Term};
 use tanist_model::observation::{Fact, ProbeError};
 use tanist_model::time::Timestamp;
@@ -30,8 +31,11 @@ pub trait Network: Send + Sync + 'static {
         within: Duration,
     ) -> impl Future<Output = Result<(Self::Connection, Pong), CallError>> + Send;
 
-    /// Sends a request and waits for the reply. If there is none in time, closes the connection, even if the caller has
-    /// stopped waiting.
+    /// Sends a request and waits for the reply.
+    ///
+    /// Requests are written in the order in which their futures are first polled, without waiting for earlier replies. If
+    /// there is no reply in time, the connection takes no more requests, even if the caller has stopped waiting. It closes
+    /// when no other request waits on it.
     fn call(
         &self,
         connection: &Self::Connection,
@@ -91,6 +95,7 @@ pub struct Pong {
     pub round_trip: Duration,
     /// How long the broker reads nothing more from this connection, because a quota was exceeded.
     pub throttled_for: Option<Duration>,
+    pub release: KafkaRelease,
 }
 
 /// Why a connection could not be opened, or a request has no reply.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, Move, Precondition, Step};
+use tanist_model::plan::{Action, Move};
 use tanist_model::record::{StepRefusal, StepStatus};
 use tanist_model::topology::{Partition, Topology};
 
@@ -15,8 +15,6 @@ pub struct ReadyPartition {
     pub id: PartitionId,
     /// The replicas in the new order.
     pub replicas: Vec<BrokerId>,
-    /// Those of them that are in sync, the new leader first.
-    pub in_sync: Vec<BrokerId>,
     pub new_leader: BrokerId,
     /// Whether the replicas are already in the new order.
     pub is_ordered: bool,
@@ -37,8 +35,9 @@ impl ReadyPartition {
     /// two different orders. Kafka ignores the order that it has already, so one of them always takes effect, even if
     /// Tanist has read outdated metadata or repeats the request.
     pub fn without(&self, failed: BrokerId) -> [Reassignment; 3] {
-        let in_sync = self.in_sync.iter().copied().filter(|broker| *broker != failed).collect();
-        let lists = [in_sync, second_order(&self.replicas, failed), self.replicas.clone()];
+        let followers = self.replicas.iter().copied().filter(|broker| ![failed, self.new_leader].contains(broker));
+        let others = std::iter::once(self.new_leader).chain(followers).collect();
+        let lists = [others, second_order(&self.replicas, failed), self.replicas.clone()];
         lists.map(|replicas| Reassignment { partition: self.id, replicas: Some(replicas) })
     }
 }
@@ -72,12 +71,6 @@ pub fn step_status(done: &[PartitionId], skipped: &[(StepRefusal, PartitionId)])
     }
 }
 
-/// Returns `true` if there is time to request the reassignments in progress first. During an outage there is not. Then
-/// only a changed replica list reveals a reassignment.
-pub fn may_check_reassignments(step: &Step) -> bool {
-    !step.preconditions.iter().any(|expected| matches!(expected, Precondition::StillUnreachable(_)))
-}
-
 /// Compares the moves of an action with new metadata.
 pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
     let mut result = PreflightResult::default();
@@ -94,10 +87,7 @@ pub fn classify_moves(action: &Action, fresh: &Topology) -> PreflightResult {
                 MoveStatus::Changed => result.skipped.push((StepRefusal::Stale, id)),
                 MoveStatus::Ready { is_ordered } => {
                     let (replicas, new_leader) = (moved.new_replicas.clone(), moved.new_leader);
-                    let others = replicas.iter().copied().filter(|broker| *broker != new_leader);
-                    let all = std::iter::once(new_leader).chain(others);
-                    let in_sync = all.filter(|broker| partition.isr.contains(broker)).collect();
-                    result.ready.push(ReadyPartition { id, replicas, in_sync, new_leader, is_ordered });
+                    result.ready.push(ReadyPartition { id, replicas, new_leader, is_ordered });
                 }
             }
         }
@@ -125,9 +115,10 @@ fn classify_move(moved: &Move, action: &Action, partition: &Partition) -> MoveSt
     let is_clean = partition.isr.contains(&moved.new_leader) || partition.isr.is_empty();
     let is_as_planned = (is_ordered || partition.replicas == moved.old_replicas)
         && (partition.leader == moved.leader || already_leads || partition.leader.is_none());
-    // Kafka would drop the broker from the replicas if their order stayed the same.
+    // Kafka would drop the broker from the replicas if their order stayed the same. And if the request arrived late, it would
+    // drop each replica that is out of sync now.
     let is_possible = match action {
-        Action::RemoveFromIsr { broker, .. } => partition.isr.contains(broker) && !is_ordered,
+        Action::RemoveFromIsr { .. } => partition.is_fully_in_sync() && !is_ordered,
         _ => true,
     };
     if is_as_planned && is_clean && is_possible { MoveStatus::Ready { is_ordered } } else { MoveStatus::Changed }
@@ -202,6 +193,7 @@ mod tests {
             assert_eq!(check(removed, &Topology::default()), "changed");
         }
         assert_eq!(check(Some(1), &cluster([1, 2, 3], &[2, 3], 2, 6)), "changed", "Kafka has fenced the broker");
+        assert_eq!(check(Some(1), &cluster([1, 2, 3], &[1, 2], 1, 5)), "changed", "b3 has left the ISR");
         assert_eq!(check(Some(1), &cluster([2, 1, 3], &[1, 2, 3], 1, 5)), "changed", "the order would stay the same");
     }
 
@@ -214,18 +206,18 @@ mod tests {
     }
 
     #[test]
-    fn removal_names_replicas_in_sync_and_then_all_in_two_orders() {
+    fn removal_names_the_other_replicas_and_then_all_in_two_orders() {
         let ids = |ids: &[i32]| ids.iter().copied().map(BrokerId).collect::<Vec<_>>();
         let check = |replicas: &[i32], expected: [&[i32]; 3]| {
             let id = PartitionId { topic: TopicId([1; 16]), number: 0 };
             let (replicas, new_leader) = (ids(replicas), BrokerId(3));
-            let ready = ReadyPartition { id, replicas, in_sync: ids(&[3, 2, 1]), new_leader, is_ordered: false };
+            let ready = ReadyPartition { id, replicas, new_leader, is_ordered: false };
             let lists = ready.without(BrokerId(1)).map(|change| change.replicas.unwrap());
             assert_eq!(lists, expected.map(ids));
         };
-        check(&[3, 1], [&[3, 2], &[1, 3], &[3, 1]]);
+        check(&[3, 1], [&[3], &[1, 3], &[3, 1]]);
         check(&[3, 2, 1], [&[3, 2], &[2, 1, 3], &[3, 2, 1]]);
         check(&[3, 1, 2], [&[3, 2], &[2, 3, 1], &[3, 1, 2]]);
-        check(&[3, 2, 4, 1], [&[3, 2], &[2, 4, 1, 3], &[3, 2, 4, 1]]);
+        check(&[3, 2, 4, 1], [&[3, 2, 4], &[2, 4, 1, 3], &[3, 2, 4, 1]]);
     }
 }

@@ -41,6 +41,15 @@ pub enum Request {
         reassignments: Vec<Reassignment>,
         factor_change: ReplicationFactorChange,
     },
+    /// Asks whether Kafka accepts a broker in a list of replicas, and changes nothing.
+    ///
+    /// It is a reassignment to this broker alone, with [`ReplicationFactorChange::Forbidden`], so the partition must have
+    /// several replicas. Kafka answers `InvalidReplicaAssignment` if the broker is cordoned or not registered, and otherwise
+    /// `InvalidReplicationFactor`. Kafka before 4.1 would carry it out, so there it fails as unsupported, without being sent.
+    CheckReplica {
+        partition: PartitionId,
+        broker: BrokerId,
+    },
     ElectLeaders {
         kind: ElectionKind,
         partitions: Vec<PartitionId>,

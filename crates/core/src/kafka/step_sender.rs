@@ -17,17 +17,16 @@ use kafka_protocol::ResponseError;
 use super::client::Client;
 use super::is_denial;
 use super::network::{CallError, Cause, Network, Purpose};
-use super::peer_selector::{PeerSelector, candidate_brokers};
-use super::preflight::{
-    PreflightResult, ReadyPartition, brokers_to_avoid, classify_moves, may_check_reassignments, step_status,
-};
+use super::peer_selector::PeerSelector;
+use super::preflight::{PreflightResult, ReadyPartition, brokers_to_avoid, classify_moves, step_status};
 use super::request::{ElectionKind, OngoingReassignment, Reassignment, ReplicationFactorChange, Reply, Request};
 use super::timing::{
-    BROKERS_PER_QUERY, CONNECT_TIMEOUT, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT, RECHECK_TIMEOUT, RECONNECT_INTERVAL,
-    REPAIR_TIMEOUT, REQUEST_TIMEOUT_MIN,
+    BROKERS_PER_QUERY, CONNECT_TIMEOUT, HEDGE_AFTER, READ_BACK_RETRY_DELAY, READ_BACK_TIMEOUT, RECHECK_TIMEOUT,
+    RECONNECT_INTERVAL, REQUEST_TIMEOUT_MIN,
 };
+use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, PartitionId, Term, TopicId};
-use tanist_model::plan::{Action, Move, Step};
+use tanist_model::plan::{Action, Step};
 use tanist_model::record::{StepRefusal, StepStatus};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
@@ -54,6 +53,14 @@ pub enum ApplyError {
     Expired,
 }
 
+/// What became of a step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Applied {
+    pub result: Result<StepStatus, ApplyError>,
+    /// The request of a fast failover, if it can still change Kafka.
+    pub open_request: Option<OpenRequest>,
+}
+
 /// The topology after a plan, as several brokers show it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReadBackResult {
@@ -71,7 +78,7 @@ impl ReadBackResult {
 }
 
 pub struct StepSender<N: Network> {
-    client: Arc<Client<N>>,
+    pub(super) client: Arc<Client<N>>,
     /// Chooses the broker for the next change.
     selector: Mutex<PeerSelector<BrokerId>>,
 }
@@ -93,6 +100,12 @@ pub(super) struct PeerPreference {
     responsive: Vec<BrokerId>,
 }
 
+/// A broker that has just answered, and the connection on which it did.
+pub(super) struct Responder<C> {
+    pub(super) broker: BrokerId,
+    pub(super) connection: Arc<C>,
+}
+
 impl<N: Network> StepSender<N> {
     pub fn new(client: Arc<Client<N>>) -> Self {
         Self { client, selector: Mutex::default() }
@@ -103,7 +116,7 @@ impl<N: Network> StepSender<N> {
         self.client.brokers().into_iter().filter(|broker| !excluded.contains(broker)).collect()
     }
 
-    fn selector(&self) -> MutexGuard<'_, PeerSelector<BrokerId>> {
+    pub(super) fn selector(&self) -> MutexGuard<'_, PeerSelector<BrokerId>> {
         // The selector stays valid if a task panics.
         self.selector.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -121,15 +134,17 @@ impl<N: Network> StepSender<N> {
     }
 
     /// Applies one step for the leader of `term`. Sends nothing after `within` has passed or after the term has ended.
-    pub async fn apply(&self, step: &Step, term: Term, within: Duration) -> Result<StepStatus, ApplyError> {
+    pub async fn apply(&self, step: &Step, term: Term, within: Duration) -> Applied {
         let lease = SendLease { term, until: self.client.network.now().plus(within) };
-        match &step.action {
+        let mut open_request = None;
+        let result = match &step.action {
             Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } => {
-                self.move_leaders(step, lease).await
+                self.move_leaders(step, lease, &mut open_request).await
             }
             Action::Unregister { broker } => self.unregister(*broker, lease).await,
             Action::Change(change) => self.carry_out(change, lease).await,
-        }
+        };
+        Applied { result, open_request }
     }
 
     /// Reads the topology from two brokers outside `excluded`. Delays an incomplete result, because the controller
@@ -146,7 +161,12 @@ impl<N: Network> StepSender<N> {
         result
     }
 
-    async fn move_leaders(&self, step: &Step, lease: SendLease) -> Result<StepStatus, ApplyError> {
+    async fn move_leaders(
+        &self,
+        step: &Step,
+        lease: SendLease,
+        open_request: &mut Option<OpenRequest>,
+    ) -> Result<StepStatus, ApplyError> {
         let topics = step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).map(|id| id.topic).collect();
         let mut preference = PeerPreference { excluded: brokers_to_avoid(&step.action), responsive: Vec::new() };
         let answers = self.read_again(&topics, &mut preference, lease).await?;
@@ -163,97 +183,31 @@ impl<N: Network> StepSender<N> {
                 ready.iter().filter(has_other_list).map(|partition| (StepRefusal::Stale, partition.id)).collect();
             skip(&mut ready, &mut skipped, stale);
         }
-        if may_check_reassignments(step) {
-            // A new order would cancel a reassignment.
-            let reassigning = self.ongoing_reassignments(&mut preference, lease).await?;
-            let stale = reassigning.into_keys().map(|id| (StepRefusal::Stale, id)).collect();
-            skip(&mut ready, &mut skipped, stale);
-        }
+        // A new order would cancel a reassignment.
+        let (forwarder, reassigning) = self.find_forwarder(&mut preference, lease).await?;
+        skip(&mut ready, &mut skipped, reassigning.into_keys().map(|id| (StepRefusal::Stale, id)).collect());
         if ready.is_empty() && done.is_empty() {
             return Err(ApplyError::Stale(StepRefusal::Stale));
         }
-        match &step.action {
-            _ if ready.is_empty() => {}
-            Action::RemoveFromIsr { broker, moves } => {
-                self.remove_from_isr((*broker, moves), &mut ready, &mut skipped, &preference, lease).await?;
+        if let Action::RemoveFromIsr { broker, moves } = &step.action
+            && !ready.is_empty()
+        {
+            let refused = self.remove_from_isr(*broker, &ready, &forwarder, lease, open_request).await?;
+            // If a release refuses the request, only the leadership moves. Writes with acks=all then wait for Kafka.
+            let is_refused = refused.len() == ready.len() && refused.iter().all(|(why, _)| *why != StepRefusal::Stale);
+            let led = moves.iter().filter(|moved| {
+                is_refused && moved.leader == Some(*broker) && moved.new_replicas.first() == Some(&moved.new_leader)
+            });
+            let led: BTreeSet<PartitionId> = led.flat_map(|moved| moved.partitions.iter()).collect();
+            skip(&mut ready, &mut skipped, refused.into_iter().filter(|(_, id)| !led.contains(id)).collect());
+            if is_refused {
+                self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease).await?;
             }
-            _ => self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease).await?,
+        } else {
+            self.reorder_and_elect(&mut ready, &mut skipped, &preference, lease).await?;
         }
         done.extend(ready.iter().map(|partition| partition.id));
         Ok(step_status(&done, &skipped))
-    }
-
-    /// Takes a failed broker out of the ISRs with a request that names each partition three times.
-    ///
-    /// Kafka does not document that this works. If a release refuses it, this only moves the leadership, and writes with
-    /// `acks=all` wait until Kafka fences the broker.
-    async fn remove_from_isr(
-        &self,
-        (failed, moves): (BrokerId, &[Move]),
-        ready: &mut Vec<ReadyPartition>,
-        skipped: &mut Vec<(StepRefusal, PartitionId)>,
-        preference: &PeerPreference,
-        lease: SendLease,
-    ) -> Result<(), ApplyError> {
-        let reassignments = ready.iter().flat_map(|partition| partition.without(failed)).collect();
-        let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed };
-        let (refused, unmoved) = match self.send_for_partitions(request, preference, lease).await {
-            Ok(refused) => (refused, self.cancel_removals(ready, preference, lease.term).await),
-            Err(ApplyError::Refused(refusal, _)) if refusal != StepRefusal::Denied => {
-                (ready.iter().map(|partition| (refusal, partition.id)).collect(), Vec::new())
-            }
-            Err(error @ ApplyError::Unanswered(_)) => {
-                // Kafka may have carried out the request.
-                self.cancel_removals(ready, preference, lease.term).await;
-                return Err(error);
-            }
-            Err(error) => return Err(error),
-        };
-        if refused.len() < ready.len() {
-            skip(ready, skipped, refused);
-            skip(ready, skipped, unmoved);
-            return Ok(());
-        }
-        let is_led =
-            |moved: &&Move| moved.leader == Some(failed) && moved.new_replicas.first() == Some(&moved.new_leader);
-        let led: BTreeSet<PartitionId> =
-            moves.iter().filter(is_led).flat_map(|moved| moved.partitions.iter()).collect();
-        skip(ready, skipped, refused.into_iter().filter(|(_, id)| !led.contains(id)).collect());
-        if ready.is_empty() { Ok(()) } else { self.reorder_and_elect(ready, skipped, preference, lease).await }
-    }
-
-    /// Stops reassignments that the removal of a failed broker has started by mistake.
-    ///
-    /// If another replica has left the ISR since Tanist read it, Kafka waits until that replica is back, and then deletes
-    /// the one on the failed broker. Returns the partitions for which this was so. They have no new leader yet.
-    async fn cancel_removals(
-        &self,
-        named: &[ReadyPartition],
-        preference: &PeerPreference,
-        term: Term,
-    ) -> Vec<(StepRefusal, PartitionId)> {
-        let lease = SendLease { term, until: self.client.network.now().plus(REPAIR_TIMEOUT) };
-        let mut readers = PeerPreference { excluded: preference.excluded.clone(), responsive: Vec::new() };
-        let ongoing = loop {
-            match self.ongoing_reassignments(&mut readers, lease).await {
-                Ok(ongoing) => break ongoing,
-                Err(ApplyError::Unreachable(_)) => self.client.network.sleep(READ_BACK_RETRY_DELAY).await,
-                Err(_) => return Vec::new(),
-            }
-        };
-        let removing: Vec<PartitionId> = named
-            .iter()
-            .map(|partition| partition.id)
-            .filter(|id| ongoing.get(id).is_some_and(OngoingReassignment::only_removes))
-            .collect();
-        if !removing.is_empty() {
-            let cancelled = |partition: &PartitionId| Reassignment { partition: *partition, replicas: None };
-            let reassignments = removing.iter().map(cancelled).collect();
-            let request = Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed };
-            // If this fails, the replicas are added again when the broker is back.
-            drop(self.send_for_partitions(request, &readers, lease).await);
-        }
-        removing.into_iter().map(|id| (StepRefusal::Stale, id)).collect()
     }
 
     /// Changes the order of the replicas where it is not right yet, and then elects the preferred leaders.
@@ -312,15 +266,27 @@ impl<N: Network> StepSender<N> {
         preference: &mut PeerPreference,
         lease: SendLease,
     ) -> Result<BTreeMap<PartitionId, OngoingReassignment>, ApplyError> {
+        Ok(self.find_forwarder(preference, lease).await?.1)
+    }
+
+    /// Returns a broker that reaches the active controller, and the reassignments in progress.
+    ///
+    /// A broker that is cut off from the controllers still answers `Metadata`. It would keep a change for up to a minute, and
+    /// pass it on when the cluster is in another state. The list of reassignments takes the same way as a change.
+    async fn find_forwarder(
+        &self,
+        preference: &mut PeerPreference,
+        lease: SendLease,
+    ) -> Result<(Responder<N::Connection>, BTreeMap<PartitionId, OngoingReassignment>), ApplyError> {
         let read = |reply| match reply {
             Reply::Reassignments(reassignments) => Some(reassignments),
             _ => None,
         };
-        let (peer, reassignments) = self.ask_in_turn(preference, &Request::ListReassignments, read, lease).await?;
-        // This broker reaches the active controller, so it can also forward the change.
-        self.selector().responded(&peer);
-        preference.responsive = vec![peer];
-        Ok(reassignments)
+        let (forwarder, reassignments) =
+            self.first_answer(preference, &Request::ListReassignments, read, lease).await?;
+        self.selector().responded(&forwarder.broker);
+        preference.responsive = vec![forwarder.broker];
+        Ok((forwarder, reassignments))
     }
 
     /// Unregisters a dead broker, after a last check that it is dead. Kafka itself does not check this, and a live
@@ -334,11 +300,11 @@ impl<N: Network> StepSender<N> {
             }
             _ => None,
         };
-        let (peer, is_unregistered) = self.ask_in_turn(&preference, &Request::DescribeCluster, read, lease).await?;
+        let (peer, is_unregistered) = self.first_answer(&preference, &Request::DescribeCluster, read, lease).await?;
         if is_unregistered {
             return Ok(step_status(&[], &[]));
         }
-        preference.responsive.push(peer);
+        preference.responsive.push(peer.broker);
         if self.client.open(broker, Purpose::SignOfLife, self.remaining(lease)?.min(RECHECK_TIMEOUT)).await.is_ok() {
             return Err(ApplyError::Stale(StepRefusal::BrokerRestarted));
         }
@@ -450,29 +416,40 @@ impl<N: Network> StepSender<N> {
         answers
     }
 
-    /// Asks one broker after the other until one returns what `read` accepts, beginning with those that have just
-    /// answered.
-    async fn ask_in_turn<T>(
+    /// Returns the first answer that `read` accepts. Asks the brokers that have just answered at once, and soon all others.
+    async fn first_answer<T: Send>(
         &self,
         preference: &PeerPreference,
         request: &Request,
         read: impl Fn(Reply) -> Option<T> + Send,
         lease: SendLease,
-    ) -> Result<(BrokerId, T), ApplyError> {
-        let within = self.remaining(lease)?.min(RECHECK_TIMEOUT);
-        let brokers = self.brokers(&preference.excluded);
-        for peer in candidate_brokers(brokers, 0, |peer| preference.responsive.contains(peer)) {
-            if let Some(found) =
-                self.client.ask(peer, Purpose::Steps, request.clone(), within).await.ok().and_then(&read)
-            {
-                return Ok((peer, found));
+    ) -> Result<(Responder<N::Connection>, T), ApplyError> {
+        let (network, within) = (&self.client.network, self.remaining(lease)?);
+        let ask = |broker: BrokerId| async move {
+            if !preference.responsive.is_empty() && !preference.responsive.contains(&broker) {
+                network.sleep(HEDGE_AFTER).await;
             }
-        }
-        Err(ApplyError::Unreachable(format!("no broker answered {request:?} in time")))
+            let connection = self.client.connection(broker, Purpose::Steps, within).await.ok()?;
+            let reply = network.call(&connection, request.clone(), self.remaining(lease).ok()?).await.ok()?;
+            Some((Responder { broker, connection }, reply))
+        };
+        let mut answers: FuturesUnordered<_> = self.brokers(&preference.excluded).into_iter().map(ask).collect();
+        let first = async move {
+            while let Some(answer) = answers.next().await {
+                if let Some((responder, reply)) = answer
+                    && let Some(found) = read(reply)
+                {
+                    return Some((responder, found));
+                }
+            }
+            None
+        };
+        let found = self.client.within(within, first).await.flatten();
+        found.ok_or_else(|| ApplyError::Unreachable(format!("no broker answered {request:?} in time")))
     }
 
     /// Returns the time limit for the next request, or an error if nothing may be sent any more.
-    fn remaining(&self, lease: SendLease) -> Result<Duration, ApplyError> {
+    pub(super) fn remaining(&self, lease: SendLease) -> Result<Duration, ApplyError> {
         if !self.client.network.leads(lease.term) {
             return Err(ApplyError::Deposed(lease.term));
         }
@@ -498,7 +475,7 @@ fn skip(
 }
 
 /// Returns the partitions that Kafka refused.
-fn refusals(
+pub(super) fn refusals(
     results: BTreeMap<PartitionId, Option<ResponseError>>,
 ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
     if results.values().any(|error| *error == Some(ResponseError::RequestTimedOut)) {

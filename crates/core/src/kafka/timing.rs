@@ -127,8 +127,9 @@ pub const REQUEST_TIMEOUT_MIN: Duration = Duration::from_millis(20);
 /// How long a step may take to read the current state before it changes it.
 pub const RECHECK_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How long the actuator may try to stop reassignments that it has started by mistake.
-pub const REPAIR_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long Tanist waits for a broker that holds the request of a fast failover. A frozen broker can pass it on at any later
+/// time. But until then, Tanist cannot move the replicas of a broker that never returns.
+pub const OPEN_REQUEST_MAX: Duration = Duration::from_mins(30);
 
 /// How much later than the controller a broker may show that a reassignment has ended. If it still shows old and new replicas
 /// after this time, somebody wants all of them.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::ChangeSummary;
 use crate::demotion::Demotions;
+use crate::fast_failover::{FastFailover, KafkaRelease, OpenRequest};
 use crate::finding::FindingKind;
 use crate::ids::{
     BrokerId, ClusterId, ControllerId, Digest, IdError, IncidentId, NodeId, Person, Rack, RecordIndex, Term, TopicId,
@@ -47,6 +48,9 @@ pub struct StatusView {
     pub quorum: Quorum,
     /// The mode in the leader's settings.
     pub mode: Mode,
+    pub fast_failover: FastFailover,
+    /// The releases of brokers on which the project has not tested fast failovers.
+    pub untested_releases: BTreeSet<KafkaRelease>,
     /// The settings of Tanist that people have changed while it was running.
     pub settings: ChangedSettings,
     pub paused: Option<PauseView>,
@@ -198,6 +202,10 @@ pub struct IncidentView {
     pub failed_over: bool,
     /// When the broker leads its partitions again; none while it is unreachable or if it has none to get back.
     pub failback: Option<FailbackView>,
+    /// How many partitions have lost their replica on the broker.
+    pub lost_replicas: usize,
+    /// Failovers that can still change Kafka. Failbacks and changes of their partitions wait for them.
+    pub open_requests: Vec<OpenRequest>,
 }
 
 /// When leadership returns to a broker that is reachable again.
@@ -216,6 +224,8 @@ pub struct FailbackView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum FailbackDelay {
+    /// The broker must first get back the replicas that it has lost.
+    LostReplicas,
     /// The time began again, because the broker answered late.
     AnsweredLate,
     /// The broker has paused several times in the last minutes. The time does not count until that is over.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::fast_failover::LeftInIsr;
 use crate::finding::{Finding, FindingKind};
 use crate::ids::BrokerId;
 use crate::plan::{Plan, PlanDigest};
@@ -91,7 +92,11 @@ impl Inaction {
             Self::WarningOnly(_)
             | Self::Held(_)
             | Self::NoPlan(
-                NoPlan::NoEligibleReplica(_) | NoPlan::TopologyUnknown | NoPlan::BrokerNeeded(_) | NoPlan::NotCopied,
+                NoPlan::NoEligibleReplica(_)
+                | NoPlan::TopologyUnknown
+                | NoPlan::BrokerNeeded(_)
+                | NoPlan::LeftInIsr(_)
+                | NoPlan::NotCopied,
             )
             | Self::RetriesExhausted => true,
         }
@@ -107,6 +112,8 @@ pub enum NoPlan {
     TopologyUnknown,
     /// The broker leads nothing, but writes with `acks=all` to these partitions wait until it returns or Kafka fences it.
     BrokerNeeded(PartitionSet),
+    /// The broker leads nothing, and these partitions would accept writes without it. But they get no fast failover.
+    LeftInIsr(Vec<LeftInIsr>),
     /// The broker has not been healthy for long enough to lead again.
     NotStableYet,
     /// When the broker led one partition again, the followers did not copy from it.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::fast_failover::OpenRequest;
 use crate::plan::PlanDigest;
 use crate::time::truncate_to_ms;
 use crate::topology::PartitionSet;
@@ -15,6 +16,9 @@ pub struct Outcome {
     pub steps: Vec<StepOutcome>,
     pub status: OutcomeStatus,
     pub timeline: Vec<TimelineEntry>,
+    /// The requests of the plan that can still change Kafka.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub open_requests: Vec<OpenRequest>,
 }
 
 impl Outcome {
@@ -91,6 +95,12 @@ pub enum StepStatus {
     DryRun,
 }
 
+impl StepStatus {
+    pub fn has_lost_replicas(&self) -> bool {
+        matches!(self, Self::Done { refused, .. } if refused.iter().any(|(why, _)| *why == StepRefusal::ReplicaLost))
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum StepRefusal {
@@ -102,6 +112,8 @@ pub enum StepRefusal {
     Denied,
     /// Kafka's metadata does not show the change.
     NotConfirmed,
+    /// The partition no longer has its replica on the failed broker.
+    ReplicaLost,
     /// The new leader works, but its followers do not copy from it.
     NotCopied,
     /// The user of this node lacks a right that only requested changes need.

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use tanist_model::change::effect::ChangeEffect;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
+use tanist_model::fast_failover::FAST_FAILOVER;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId};
 use tanist_model::login::LoginFailure;
 use tanist_model::lost_records::LostRecords;
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::ProbeError;
+use tanist_model::operator::view::Mode;
 use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::restart::RestartStop;
@@ -534,6 +536,40 @@ pub fn lost_replicas<'a>(
     let remedy = "Tanist adds none to a topic whose partitions had different numbers of replicas.";
     advise(remedy, "To give each partition as many replicas as any of them had", more_than_lost.collect());
     AlertText::new(title, details)
+}
+
+/// Replicas that a broker has lost during an incident.
+#[derive(Debug, Clone, Copy)]
+pub struct ReplicaLoss<'a> {
+    pub broker: BrokerId,
+    pub partitions: &'a PartitionSet,
+    /// How many of the partitions have no other copy.
+    pub with_one_replica: usize,
+    /// Whether Tanist has switched off fast failovers because of this loss.
+    pub switched_off: bool,
+    pub mode: Mode,
+}
+
+pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
+    let ReplicaLoss { broker, partitions, with_one_replica, switched_off, mode } = *loss;
+    let mut details = Vec::new();
+    if 0 < with_one_replica {
+        let last = count_text(with_one_replica, "partition");
+        details.push(format!("Only one replica is left of {last}. If its disk fails, all their records are lost."));
+    }
+    if switched_off {
+        details.push(format!(
+            "Tanist's failover has removed them although Kafka answered in time, so Tanist has set {FAST_FAILOVER} to \
+             \"never\". Please report this with your Kafka release."
+        ));
+    }
+    details.push(match mode {
+        Mode::Auto => format!("Tanist adds them again as soon as {broker} is healthy."),
+        Mode::Approve => format!("As soon as {broker} is healthy, Tanist asks for your approval to add them again."),
+        Mode::Observe => "In mode observe, Tanist does not add them again.".to_owned(),
+    });
+    details.push(format!("To add them yourself: {}", request_command(&ChangeRequest::Return { broker })));
+    AlertText::new(format!("{broker} has lost its replica of {}", few_or_count(partitions, topology)), details)
 }
 
 /// Describes partitions whose leader lacks acknowledged records.

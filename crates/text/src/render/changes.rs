@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Style;
+use super::fast_failover;
 use super::formatting::{
     TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, named_partitions, similar_text,
     wrap,
@@ -466,6 +467,7 @@ fn warning_text(warning: &ChangeWarning, names: &Topology) -> String {
                 duration_text(Duration::from_secs(*within_s))
             )
         }
+        ChangeWarning::AllowsFastFailover => format!("{} {}", fast_failover::EXPLANATION, fast_failover::SWITCH_OFF),
         ChangeWarning::EndsFailover => {
             "Tanist then only watches. If a broker dies, clients wait until Kafka replaces its leaders, which takes about \
              9 s or more. If only its disk hangs or clients cannot reach it, Kafka does nothing."

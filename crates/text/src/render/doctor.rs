@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::Style;
 use super::formatting::{count_text, escape, join_and, table, table_text, wrap};
+use super::{Style, fast_failover};
 use tanist_model::checkup::{Ability, Access, BrokerFailure, Checkup, Improvement, ModeSource, Outage};
 use tanist_model::operator::view::Mode;
 
@@ -102,8 +102,22 @@ fn outlooks(checkup: &Checkup, style: Style) -> String {
             escape(why.trim_end_matches('.'))
         );
         text.push_str(&wrap(&fallback, style));
+    } else {
+        text.push_str(&format!("\n{}", fast_failovers(checkup, style)));
     }
     text
+}
+
+/// Says what a fast failover is, and whether Tanist uses it on this cluster.
+fn fast_failovers(checkup: &Checkup, style: Style) -> String {
+    let (setting, release) = (checkup.settings.fast_failover, checkup.release);
+    let untested = [release].into_iter().filter(|release| !release.is_tested()).collect();
+    let here =
+        fast_failover::untested_releases(&untested, setting).unwrap_or_else(|| match checkup.no_fast_failover() {
+            Some(why) => format!("Tanist does not use it here, because {}.", fast_failover::reason(why)),
+            None => format!("It is tested on {release}, which this broker runs. {}", fast_failover::SWITCH_OFF),
+        });
+    wrap(fast_failover::EXPLANATION, style) + &wrap(&here, style)
 }
 
 fn outage_text(outage: Outage) -> String {
@@ -189,6 +203,7 @@ mod tests {
 
     use super::*;
     use tanist_model::checkup::{CheckupSettings, DEFAULT_SESSION_TIMEOUT};
+    use tanist_model::fast_failover::{FastFailover, KafkaRelease};
 
     /// Returns the text for a user who has all rights except some.
     fn doctor_text(mode: Mode, exceptions: &[(Ability, Access)]) -> String {
@@ -197,6 +212,7 @@ mod tests {
         let view = Checkup {
             cluster: "MkU3OEVBNTcwNTJENDM2Qg".to_owned(),
             broker: "kafka-1:9092".to_owned(),
+            release: KafkaRelease::V4_4,
             brokers: 3,
             topics: 12,
             partitions_per_broker: 500,
@@ -204,7 +220,12 @@ mod tests {
             access,
             unneeded_rights: vec!["IdempotentWrite".to_owned()],
             unneeded_topic_rights: ["Read", "Write"].map(str::to_owned).into(),
-            settings: CheckupSettings { mode, mode_source: ModeSource::RunningNode, timeout: Duration::from_secs(3) },
+            settings: CheckupSettings {
+                mode,
+                mode_source: ModeSource::RunningNode,
+                fast_failover: FastFailover::Tested,
+                timeout: Duration::from_secs(3),
+            },
         };
         checkup(&view, Style::plain(110))
     }
@@ -220,14 +241,20 @@ mod tests {
 
             If a broker fails, clients wait
             FAILURE                       WITHOUT TANIST        WITH TANIST: ACKS=ALL WRITES  OTHER REQUESTS
-            the process dies              about 10 s            about 0.6 s                   about 0.4 s
-            the process or machine hangs  about 10 s            about 3.6 s                   about 3.4 s
+            the process dies              about 10 s            about 10 s                    about 0.4 s
+            the process or machine hangs  about 10 s            about 10 s                    about 3.4 s
             clients cannot connect        until it is repaired  about 1.9 s                   about 1.9 s
             the disk hangs                until it is repaired  until it is repaired          until it is repaired
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
             New connections work after these times. Producers that were connected to a broker that hangs first wait for
               their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.
+
+            A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with
+              acks=all then continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late,
+              a partition can lose its replica on the failed broker: Tanist then alerts you, and adds it again when that
+              broker is healthy.
+            Tanist does not use it here, because Tanist does not know min.insync.replicas.
 
             What would help
               Grant DescribeConfigs on all topics, so that Tanist can know min.insync.replicas of each topic.
@@ -297,6 +324,13 @@ mod tests {
               with 6 and 500 partitions.
             New connections work after these times. Producers that were connected to a broker that hangs first wait for
               their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.
+
+            A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with
+              acks=all then continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late,
+              a partition can lose its replica on the failed broker: Tanist then alerts you, and adds it again when that
+              broker is healthy.
+            It is tested on Kafka 4.4, which this broker runs. To send only documented requests:
+              tanist change setting act.fast_failover=never
 
             What would help
               Grant Alter on the cluster, so that Tanist can move leadership and take a failed broker out of the ISR.

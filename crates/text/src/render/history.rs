@@ -12,6 +12,7 @@ use tanist_model::record::{Body, Decision, DecisionVerdict, Outcome, Record, Ste
 use super::Style;
 use super::alerts::{alert_text, level_name};
 use super::change_status::change_record;
+use super::fast_failover;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, table, table_text, utc_text, wrap,
 };
@@ -89,7 +90,14 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> String {
                 duration_text(*valid_for)
             )
         }
-        Body::Outcome(outcome) => format!("{}: {}", plan_name(&outcome.plan), sentences::outcome(outcome.status)),
+        Body::Outcome(outcome) => {
+            let open = outcome.open_requests.iter();
+            let open = open.map(|request| {
+                format!("; {}", fast_failover::open_request(request.partitions.len(), &request.held_by))
+            });
+            format!("{}: {}{}", plan_name(&outcome.plan), sentences::outcome(outcome.status), open.collect::<String>())
+        }
+        Body::RequestEnded { request, why } => fast_failover::request_end(request.partitions.len(), *why),
         Body::Review(review) => review_lines(review).join(" "),
         Body::Approved { plan, by, .. } => format!("{} approved {}", escape(&by.0), plan_name(plan)),
         Body::Rejected { plan, by, reason, .. } => {

@@ -13,6 +13,7 @@ mod changes;
 mod demotions;
 mod doctor;
 mod events;
+pub mod fast_failover;
 pub mod formatting;
 pub mod groups;
 mod history;

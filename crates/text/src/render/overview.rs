@@ -164,7 +164,7 @@ fn next_failure(forecast: &FailureForecast) -> String {
 }
 
 fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
-    let IncidentView { id, kind, broker, open_for, state, failed_over, failback } = incident;
+    let IncidentView { id, kind, broker, open_for, state, failed_over, failback, .. } = incident;
     let open_ms = u64::try_from(open_for.as_millis()).unwrap_or_default();
     let noticed_at = time_text(view.now_wall_ms.saturating_sub(open_ms), view.now_wall_ms);
     let done = match (state, failback) {
@@ -181,7 +181,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
             format!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
         }
         _ if *failed_over => "Tanist has moved the leadership to other brokers.".to_owned(),
-        (Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::NothingAffected))), None) => {
+        (Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::NothingAffected | NoPlan::LeftInIsr(_)))), None) => {
             "It leads no partitions now, so Tanist has nothing to move.".to_owned()
         }
         (Some(IncidentState::NoAction(why)), None) => {
@@ -190,6 +190,8 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         (Some(IncidentState::Executed { status, .. }), None) => format!("Its plan: {}.", sentences::outcome(*status)),
         (None, None) => "Tanist has not decided yet.".to_owned(),
     };
+    let consequences = super::fast_failover::consequences(incident);
+    let done = consequences.iter().fold(done, |text, clause| format!("{text} But {clause}."));
     let answers_again = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
     let to_do = match state {
         Some(IncidentState::PendingApproval(_)) => "Approve the plan, or reject it.".to_owned(),

@@ -5,6 +5,7 @@ use tanist_model::plan::{Action, CandidateResult, LeaderChoice, Plan, Preconditi
 use tanist_model::ruling::Ruling;
 
 use super::Style;
+use super::fast_failover;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
 };
@@ -91,9 +92,10 @@ pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
     lines.extend(plan.parent.as_ref().map(|parent| format!("Follows {}", plan_name(parent))));
     lines.push("Steps".to_owned());
     lines.extend(plan.steps.iter().flat_map(|step| step_lines(step, names)));
-    if !plan.records_at_risk.is_empty() {
+    if !plan.records_at_risk.is_empty() || !plan.left_in_isr.is_empty() {
         lines.push("Side effects".to_owned());
     }
+    lines.extend(plan.left_in_isr.chunks(1).map(|left| format!("  {}", fast_failover::left_in_isr(left))));
     for risk in &plan.records_at_risk {
         let records = risk.records.map_or_else(
             || "an unknown number of acks=1 records".to_owned(),

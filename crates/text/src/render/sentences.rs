@@ -17,6 +17,7 @@ use tanist_model::record::{
 };
 use tanist_model::ruling::{Objection, Ruling};
 
+use super::fast_failover;
 use super::formatting::{
     TopicNames, capitalized, count_text, duration_text, escape, join_and, join_commas, join_sentences,
 };
@@ -113,6 +114,10 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
         Objection::MayHaltControllers(set) => {
             format!("the request could halt Kafka's controllers, because {} may be too new", names.partitions(set))
         }
+        Objection::MayLoseReplicas(set) => {
+            format!("a fast failover of {} is not allowed, or could cost more than one replica", names.partitions(set))
+        }
+        Objection::OpenRequest { partitions, held_by } => fast_failover::open_request(partitions.len(), held_by),
         Objection::MinIsr(set) => {
             format!("{} would fall below min.insync.replicas", names.partitions(set))
         }
@@ -181,6 +186,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> String {
         Inaction::NoPlan(NoPlan::BrokerNeeded(set)) => {
             format!("too few other replicas of {} are in sync: bring the broker back", names.partitions(set))
         }
+        Inaction::NoPlan(NoPlan::LeftInIsr(left)) => fast_failover::left_in_isr(left),
         Inaction::ReplicasBehind => {
             "other replicas have fallen behind, and copying could be the reason: see `tanist risks`".to_owned()
         }
@@ -428,6 +434,7 @@ pub fn refusal(why: StepRefusal) -> String {
         StepRefusal::BrokerRestarted => "the broker had restarted".to_owned(),
         StepRefusal::PreferredNotAvailable => "the preferred leader was not available".to_owned(),
         StepRefusal::NotConfirmed => "Kafka's metadata does not show the change".to_owned(),
+        StepRefusal::ReplicaLost => "the replica on the failed broker is lost".to_owned(),
         StepRefusal::NotCopied => "the followers do not copy from the new leader".to_owned(),
         StepRefusal::Denied | StepRefusal::ChangeDenied => {
             "Kafka denied access: run `tanist doctor --acls --config FILE` to see how to give this node's user the \

@@ -16,13 +16,14 @@ use tanist_model::operator::view::{
     Quorum, StatusView,
 };
 use tanist_model::people::PersonSetting;
-use tanist_model::record::{Inaction, OutcomeStatus};
+use tanist_model::record::{Inaction, NoPlan, OutcomeStatus};
 use tanist_model::snapshot::MissingData;
 use tanist_model::tanist_setting::ChangedSettings;
 
 use super::alerts::alert_line;
 use super::change_status::open_change;
 use super::demotions::demotion_lines;
+use super::fast_failover;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences, quoted, table, table_text,
     time_text, utc_minute_text, utc_text, wrap,
@@ -43,6 +44,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> String {
         let digest = plan.digest.short();
         format!("{digest} for {} {} (details: tanist plan show {digest})", plan.incident, plan_state(&plan.state))
     });
+    let untested = fast_failover::untested_releases(&view.untested_releases, view.fast_failover);
     text.push_str(&sections(
         [
             ("Open incidents", view.incidents.iter().map(|incident| incident_text(incident, view)).collect()),
@@ -54,7 +56,7 @@ pub(super) fn status(view: &StatusView, style: Style) -> String {
             ("Leadership", demotion_lines(view)),
             ("Problems of this node", view.problems.iter().map(|problem| escape(problem)).collect()),
             ("Disks", failed_log_dirs(view)),
-            ("Settings", changed_settings(&view.settings).chain(other_policies(view)).collect()),
+            ("Settings", changed_settings(&view.settings).chain(other_policies(view)).chain(untested).collect()),
         ],
         style,
     ));
@@ -190,6 +192,7 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> String {
         }
         (_, Some(failback)) => format!("{broker} is back; Tanist returns its leadership {}", failback_time(failback)),
     };
+    let text = [text].into_iter().chain(fast_failover::consequences(incident)).collect::<Vec<_>>().join("; ");
     format!("{id}: {text} (open for {}; details: tanist why {id})", duration_text(*open_for))
 }
 
@@ -198,6 +201,7 @@ pub(super) fn failback_time(failback: &FailbackView) -> String {
     let (remaining, stable_time) = (duration_text(failback.remaining), duration_text(failback.stable_time));
     match failback.delay {
         Some(FailbackDelay::KeepsPausing) => "when it no longer pauses for seconds".to_owned(),
+        Some(FailbackDelay::LostReplicas) => "when its lost replicas are back".to_owned(),
         _ if failback.remaining.is_zero() => "as soon as its replicas are in sync".to_owned(),
         Some(FailbackDelay::AnsweredLate) => {
             format!("in {remaining}: it answered late, so the {stable_time} for which it must be healthy began again")
@@ -215,6 +219,7 @@ fn next_text(incident: &IncidentView, state: &IncidentState) -> String {
         IncidentState::WouldAct(plan) => {
             format!("Tanist would act, but the mode is observe: tanist plan show {}", plan.short())
         }
+        IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_))) => "it leads no partitions now".to_owned(),
         IncidentState::NoAction(Inaction::NoPlan(_) | Inaction::NothingToDo(_))
         | IncidentState::Executed { status: OutcomeStatus::Done, .. }
             if incident.failed_over =>

@@ -165,7 +165,7 @@ impl BugInjector {
         }
         if self.bug == InjectedBug::KeepsThrottles && removes_throttle(&step.action) {
             let status = StepStatus::Done { applied: PartitionSet::default(), refused: Vec::new() };
-            let result = StepResult { status, message: None, kafka_message: None };
+            let result = StepResult { status, message: None, kafka_message: None, open_request: None };
             return self.injected_events.push(Event::StepFinished { operation, result });
         }
         let within = if self.bug == InjectedBug::OverlongLease { OVERLONG_LEASE } else { within };

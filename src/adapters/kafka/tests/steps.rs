@@ -1,6 +1,8 @@
 //! Tests the TCP client and the actuator with a fake broker.
 
-use kafka_protocol::messages::{AlterPartitionReassignmentsResponse, MetadataResponse, TopicName};
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse, MetadataResponse, TopicName,
+};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use tokio::sync::mpsc;
 use uuid::Uuid;
@@ -77,6 +79,8 @@ async fn apply_with_role_change(first: NodeRole, then: NodeRole) -> (Vec<i16>, R
                 keys.send(request.key).unwrap();
                 let body = if request.key == Api::Metadata.key() {
                     answer(&request, &metadata())
+                } else if request.key == Api::ListPartitionReassignments.key() {
+                    answer(&request, &ListPartitionReassignmentsResponse::default())
                 } else if request.key == Api::AlterPartitionReassignments.key() {
                     roles.send_replace(then);
                     answer(&request, &reassigned())
@@ -110,24 +114,24 @@ async fn apply_with_role_change(first: NodeRole, then: NodeRole) -> (Vec<i16>, R
         action: Action::ReorderAndElect { moves: vec![partition_move] },
         preconditions,
     };
-    let result = actuator.apply(&step, TERM, Duration::from_secs(20)).await;
+    let result = actuator.apply(&step, TERM, Duration::from_secs(20)).await.result;
     received.close();
     (std::iter::from_fn(|| received.try_recv().ok()).collect(), result)
 }
 
 #[tokio::test]
 async fn election_is_not_sent_after_a_term_change() {
-    let (metadata, reorder, elect): (i16, i16, i16) = (3, 45, 43);
+    let [metadata, list, reorder, elect] = [3, 46, 45, 43];
     let leader = NodeRole::Leader(TERM);
     let (sent, result) = apply_with_role_change(leader, leader).await;
-    assert_eq!(sent, [metadata, reorder, elect], "{result:?}");
+    assert_eq!(sent, [metadata, list, reorder, elect], "{result:?}");
     for then in [
         NodeRole::Leaderless(Term(4)),
         NodeRole::Follower { leader: tanist_model::ids::NodeId(2), term: Term(4) },
         NodeRole::Leader(Term(5)),
     ] {
         let (sent, result) = apply_with_role_change(leader, then).await;
-        assert_eq!(sent, [metadata, reorder], "{then:?}: {result:?}");
+        assert_eq!(sent, [metadata, list, reorder], "{then:?}: {result:?}");
         // The reorder was sent, so the result of the step must be read back.
         assert!(matches!(result, Err(ApplyError::Unanswered(_))), "{then:?}: {result:?}");
     }

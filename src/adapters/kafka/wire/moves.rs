@@ -18,6 +18,9 @@ use super::reader::{Malformed, Reader};
 use super::{Answer, Api, Connection, PartitionOutcome, ResponseError, TopicPartition, WireError};
 use tanist_core::kafka::{ElectionKind, ReplicationFactorChange};
 
+/// The first version of `AlterPartitionReassignments` with `AllowReplicationFactorChange` (KIP-860).
+const FORBIDS_FACTOR_CHANGE_FROM: i16 = 1;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
     pub partition: TopicPartition,
@@ -54,7 +57,7 @@ impl Connection {
         let topics = by_topic.into_iter().map(|(topic, partitions)| {
             ReassignableTopic::default().with_name(topic_name(topic)).with_partitions(partitions)
         });
-        let can_forbid_change = 1 <= self.version(Api::AlterPartitionReassignments)?;
+        let can_forbid_change = FORBIDS_FACTOR_CHANGE_FROM <= self.version(Api::AlterPartitionReassignments)?;
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(millis(within))
             .with_allow_replication_factor_change(
@@ -62,6 +65,22 @@ impl Connection {
             )
             .with_topics(topics.collect());
         self.call(Api::AlterPartitionReassignments, &request, decode_reassign, within).await
+    }
+
+    /// Asks whether Kafka accepts a broker as a replica, see [`tanist_core::kafka::Request::CheckReplica`].
+    pub async fn check_replica(
+        &self,
+        partition: TopicPartition,
+        broker: i32,
+        within: Duration,
+    ) -> Result<Answer<Vec<PartitionOutcome>>, WireError> {
+        let (api, version) = (Api::AlterPartitionReassignments, self.version(Api::AlterPartitionReassignments)?);
+        if version < FORBIDS_FACTOR_CHANGE_FROM {
+            let what = "Kafka would move the partition to this broker alone".to_owned();
+            return Err(WireError::Unsendable { api, version, what });
+        }
+        self.reassign(&[Order { partition, replicas: Some(vec![broker]) }], ReplicationFactorChange::Forbidden, within)
+            .await
     }
 
     pub async fn reassignments(&self, within: Duration) -> Result<Answer<Vec<Reassigning>>, WireError> {

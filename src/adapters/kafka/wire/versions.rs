@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::connection::Decoded;
 use super::reader::{Malformed, Reader};
 use super::{Api, ResponseError, Versions};
+use tanist_model::fast_failover::KafkaRelease;
 
 /// The supported requests of a node and the enabled features of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -13,11 +14,17 @@ pub struct Features {
     offered: BTreeMap<i16, (i16, i16)>,
     /// The levels of enabled features, such as `metadata.version` and `eligible.leader.replicas.version`.
     pub finalized: BTreeMap<String, i16>,
+    /// The highest `metadata.version` that the node supports, or 0.
+    metadata_version_max: i16,
 }
 
 impl Features {
     pub fn offered(&self, api: Api) -> Option<Versions> {
         self.offered.get(&api.key()).map(|&(min, max)| Versions { min, max })
+    }
+
+    pub fn release(&self) -> KafkaRelease {
+        KafkaRelease(self.metadata_version_max)
     }
 
     /// Returns whether the broker runs in ZooKeeper mode. Only such brokers offer the request `LeaderAndIsr` (KIP-500).
@@ -60,7 +67,11 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
     if 3 <= version {
         throttle_ms = reader.i32()?;
         reader.tagged(|tag, value| {
-            if tag == 2 {
+            if tag == 0 {
+                let supported = value.array(6, supported)?;
+                let metadata_version = supported.into_iter().find(|(name, _)| name == "metadata.version");
+                features.metadata_version_max = metadata_version.map_or(0, |(_, max)| max);
+            } else if tag == 2 {
                 features.finalized = value.array(6, finalized)?.into_iter().collect();
             }
             Ok(())
@@ -71,6 +82,14 @@ pub(super) fn read(reader: &mut Reader, version: i16) -> Result<Decoded<Features
 
 fn range(reader: &mut Reader) -> Result<(i16, (i16, i16)), Malformed> {
     Ok((reader.i16()?, (reader.i16()?, reader.i16()?)))
+}
+
+fn supported(reader: &mut Reader) -> Result<(String, i16), Malformed> {
+    let name = reader.string()?;
+    let _min = reader.i16()?;
+    let max = reader.i16()?;
+    reader.tags()?;
+    Ok((name, max))
 }
 
 fn finalized(reader: &mut Reader) -> Result<(String, i16), Malformed> {

@@ -55,6 +55,7 @@ impl MentionedIds {
             | Body::InactionRepeated { .. }
             | Body::IntentExtended { .. }
             | Body::Outcome(_)
+            | Body::RequestEnded { .. }
             | Body::Review(_)
             | Body::Approved { .. }
             | Body::Rejected { .. }
@@ -157,6 +158,7 @@ mod tests {
             steps: vec![step],
             undo: Vec::new(),
             records_at_risk: Vec::new(),
+            left_in_isr: Vec::new(),
             choices: Vec::new(),
         };
         assert!(to_canonical_bytes(&plan).is_ok());

@@ -8,7 +8,7 @@ use crate::decide::change::drains;
 use tanist_model::change::{
     Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStage, ChangeStatus, ChangeStep,
 };
-use tanist_model::ids::IncidentId;
+use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::plan::{Action, Plan};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, Record, StepStatus};
 use tanist_model::tanist_setting::ChangedSetting;
@@ -59,6 +59,11 @@ impl State {
         let is_past = |change: &Change| 0 < change.steps_done || change.status == ChangeStatus::Running;
         let carried_out = self.changes.iter().filter(|(_, change)| is_past(change));
         carried_out.map(|(id, change)| (*id, Arc::clone(&change.plan))).collect()
+    }
+
+    /// Returns the brokers that people have drained, or have begun to.
+    pub(in crate::control) fn drained_brokers(&self) -> BTreeSet<BrokerId> {
+        drains(self.past_changes().iter().map(|(id, plan)| (*id, plan))).into_keys().collect()
     }
 
     /// Returns whether assistants may suggest another change now. A plan can take a megabyte of the audit log, and an
@@ -329,7 +334,7 @@ fn note_cleanup(change: &mut Change, plan: &Plan) {
 mod tests {
     use super::*;
     use tanist_model::change::{ChangePlan, ChangePreview, ChangeStep, ReplicaChange};
-    use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
+    use tanist_model::ids::{PartitionId, Person, TopicId};
     use tanist_model::plan::Risk;
 
     /// The largest snapshot that the nodes send each other. See `PeerOptions`.

@@ -10,13 +10,14 @@ use tanist_model::demotion::{Demotion, DemotionEnd, with_demoted_last};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::record::Record;
 use tanist_model::time::{LogTime, millis};
+use tanist_model::topology::Topology;
 use tanist_model::topology::has_same_brokers;
 
 use super::State;
 
 impl State {
     /// Returns which brokers new plans have to spare.
-    pub(in crate::control) fn planned_work(&self, now: LogTime) -> PlannedWork {
+    pub(in crate::control) fn planned_work(&self, now: LogTime, topology: Option<&Topology>) -> PlannedWork {
         // If the preferred leader has failed, only its failback may give it the partition again.
         let awaits_failback = |id: &PartitionId, order: &[BrokerId]| {
             self.original_orders.contains_key(id)
@@ -25,7 +26,8 @@ impl State {
         let mut orders_before_demotion = self.orders_before_demotion.clone();
         orders_before_demotion.retain(|id, order| !awaits_failback(id, order));
         let demoted = self.demotions.keys().copied().collect();
-        PlannedWork { maintenance: self.active_maintenance(now), demoted, orders_before_demotion }
+        let lost_replicas = topology.map(|topology| self.lost_replicas(topology)).unwrap_or_default();
+        PlannedWork { maintenance: self.active_maintenance(now), demoted, orders_before_demotion, lost_replicas }
     }
 
     /// Notes that a change begins or is done. A broker is demoted from the first step on, and promoted after the last one.

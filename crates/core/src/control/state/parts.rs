@@ -7,10 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use tanist_model::canonical_json::CanonicalError;
 use tanist_model::chain::chunk::ChunkError;
+use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term};
-use tanist_model::plan::{OriginalAssignment, Plan, PlanDigest};
-use tanist_model::record::{Inaction, OutcomeStatus, RECORD_VERSION, Withdrawal};
+use tanist_model::plan::{Action, OriginalAssignment, Plan, PlanDigest};
+use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, StepStatus, Withdrawal};
 use tanist_model::time::{LogTime, OptionalMillis};
 use tanist_model::topology::PartitionSet;
 
@@ -45,6 +46,16 @@ pub struct Incident {
     pub last_plan: Option<(PlanDigest, Option<OutcomeStatus>)>,
     /// The partitions that the plans for the last failure have covered.
     pub planned: PartitionSet,
+    /// Whether Kafka has neither answered nor carried out a fast failover since the last failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unanswered: bool,
+    /// Its fast failovers that can still change Kafka. The incident stays open until they have ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub open_requests: Vec<OpenRequest>,
+    /// Whether a fast failover has removed replicas although Kafka answered it in time. This cluster then treats the request in
+    /// another way than the tested ones.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub removed_replicas_at_once: bool,
     /// Whether its changes were undone.
     pub restored: Restored,
     /// How many plans the last failure has had. Plans that changed nothing do not count, nor do failbacks that restored
@@ -75,6 +86,19 @@ pub struct ClosedIncident {
 }
 
 impl Incident {
+    /// Notes what became of the fast failovers of a plan.
+    pub(super) fn note_fast_failovers(&mut self, plan: &Plan, outcome: &Outcome) {
+        let is_fast = |number: u16| {
+            plan.steps.iter().any(|step| step.number == number && matches!(step.action, Action::RemoveFromIsr { .. }))
+        };
+        let was_in_time = outcome.open_requests.iter().all(|request| request.held_by.is_empty());
+        for step in outcome.steps.iter().filter(|step| is_fast(step.step)) {
+            self.unanswered |= step.status == StepStatus::Unanswered;
+            self.removed_replicas_at_once |= was_in_time && step.status.has_lost_replicas();
+        }
+        self.open_requests.extend(outcome.open_requests.iter().cloned());
+    }
+
     /// Replaces the finding. A broker that somebody has shut down no longer keeps failing.
     pub(super) fn note_finding(&mut self, finding: &Finding) {
         self.finding = finding.clone();

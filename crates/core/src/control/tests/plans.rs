@@ -116,7 +116,7 @@ fn plan_after_which_a_replica_is_lost_is_not_done() {
         now.partitions.values_mut().for_each(|partition| partition.replicas.retain(|broker| *broker != VICTIM));
         of_two(vec![now.clone(), now])
     };
-    assert_eq!(read_back_as(without_victim, Duration::from_secs(31))[0].0, OutcomeStatus::Unknown);
+    assert_eq!(read_back_as(without_victim, SECOND * 3), [(OutcomeStatus::Partial, Some(FailoverStage::Answered(1)))]);
 }
 
 #[test]

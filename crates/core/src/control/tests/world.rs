@@ -446,7 +446,7 @@ impl World {
     /// Answers the last step.
     pub(super) fn answer(&mut self, status: StepStatus) {
         self.answered = self.sent.len();
-        let result = StepResult { status, message: None, kafka_message: None };
+        let result = StepResult { status, message: None, kafka_message: None, open_request: None };
         self.event(Event::StepFinished { operation: self.sent.last().unwrap().operation, result });
     }
 

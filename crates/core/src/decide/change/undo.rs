@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::copy::is_throttle;
-use super::{Planner, moved_partitions, plan_change, setting_changes};
+use super::{MOVED_PARTITIONS_MAX, Planner, moved_partitions, plan_change, setting_changes};
 use tanist_model::change::{
     Change, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeWarning, ChangedSince,
     ReplicaChange, SettingChange, SettingOwner,
 };
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::Risk;
-use tanist_model::topology::{Topology, has_same_brokers};
+use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
 
 /// Returns the brokers that were drained and not returned. A broker that has replicas again counts as returned.
 pub(super) fn drained_brokers(past: &BTreeMap<ChangeId, Arc<ChangePlan>>, topology: &Topology) -> BTreeSet<BrokerId> {
@@ -70,12 +70,29 @@ impl Planner<'_> {
     pub(super) fn return_replicas(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
         self.cluster.check_broker(broker)?;
         let drain = drains(self.past.iter().map(|(id, plan)| (*id, plan))).remove(&broker);
+        if let (None, Some(lost)) = (drain, self.cluster.work.lost_replicas.get(&broker)) {
+            return self.add_lost_replicas(broker, lost);
+        }
         match self.undo(drain.ok_or(ChangeRefusal::NotDrained { broker })?) {
             Err(
                 ChangeRefusal::NothingToChange | ChangeRefusal::ChangedSince(_) | ChangeRefusal::DiskWouldFill { .. },
             ) => Ok(self.plan(Risk::Reversible, Vec::new(), Vec::new())),
             plan => plan,
         }
+    }
+
+    /// Adds the broker to these partitions as their last replica, so that no leader changes. A failback restores the order.
+    fn add_lost_replicas(&self, broker: BrokerId, lost: &PartitionSet) -> Result<ChangePlan, ChangeRefusal> {
+        let add = |id: PartitionId| {
+            let partition = self.cluster.topology.partitions.get(&id).filter(|now| !now.replicas.contains(&broker))?;
+            let (from, to) = (partition.replicas.clone(), [partition.replicas.as_slice(), &[broker]].concat());
+            let change = ReplicaChange { partition: id, from, to };
+            Some((self.cluster.is_busy(&id, partition) || self.awaited_broker(&change).is_some(), change))
+        };
+        // A partition that must wait would stop the others too. If all must, the refusal says why.
+        let (waiting, possible): (Vec<_>, Vec<_>) = lost.iter().filter_map(add).partition(|(waits, _)| *waits);
+        let changes = if possible.is_empty() { waiting } else { possible };
+        self.change_replicas(changes.into_iter().map(|(_, change)| change).take(MOVED_PARTITIONS_MAX))
     }
 
     pub(super) fn undo(&self, change: ChangeId) -> Result<ChangePlan, ChangeRefusal> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::context::GuardContext;
 use super::{Objections, check_maintenance, check_named_brokers, object_to};
+use tanist_model::fast_failover::FastFailover;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::plan::{Action, Move, Origin, Plan, Precondition, Step};
@@ -105,7 +106,7 @@ fn check_move(
     let elects_new_leader =
         !matches!(action, Action::ReorderAndElect { .. }) || moved.new_replicas.first() == Some(&target);
     let target_is_unhealthy = context.votes_needed() <= context.unreachable_votes(target) || context.is_lagging(target);
-    let (mut reassigning, mut below_min_isr, mut halting) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut reassigning, mut unsafe_removals, mut halting) = (Vec::new(), Vec::new(), Vec::new());
     for id in moved.partitions.iter() {
         let Some(partition) = context.snapshot.topology.partitions.get(&id) else {
             objections.insert(Objection::ClusterStateChanged);
@@ -127,12 +128,12 @@ fn check_move(
             reassigning.push(id);
         }
         if let Action::RemoveFromIsr { broker, .. } = action
-            && stops_writes(*broker, &id, partition, context)
+            && !may_fail_over_fast(*broker, &id, partition, context)
         {
-            below_min_isr.push(id);
+            unsafe_removals.push(id);
         }
         if let Action::RemoveFromIsr { .. } = action
-            && !(moved.changes_every_place() && context.snapshot.knows_directory(&id, partition))
+            && !(moved.changes_every_place() && context.snapshot.knows_directories(&id, partition))
         {
             halting.push(id);
         }
@@ -142,17 +143,27 @@ fn check_move(
     }
     object_to(reassigning, Objection::ReassignmentInProgress, objections);
     object_to(halting, Objection::MayHaltControllers, objections);
-    object_to(below_min_isr, Objection::MinIsr, objections);
+    object_to(unsafe_removals, Objection::MayLoseReplicas, objections);
     if let Action::RemoveFromIsr { .. } | Action::ReorderAndElect { .. } = action {
         check_named_brokers(&moved.new_replicas, context, objections);
     }
 }
 
-/// Returns `true` if a partition that another broker leads would refuse writes without this one.
-fn stops_writes(broker: BrokerId, id: &PartitionId, partition: &Partition, context: &GuardContext<'_>) -> bool {
-    let configured = context.snapshot.topology.topics.get(&id.topic).and_then(|topic| topic.min_isr);
-    let min_isr = configured.map_or(1, |min| usize::from(min).min(partition.replicas.len()));
-    partition.leader != Some(broker) && partition.isr.len().saturating_sub(1) < min_isr
+/// Returns `true` if the settings allow a fast failover, and it can cost the partition only its replica on `failed`.
+fn may_fail_over_fast(failed: BrokerId, id: &PartitionId, partition: &Partition, context: &GuardContext<'_>) -> bool {
+    let snapshot = context.snapshot;
+    let is_allowed = match context.policy.act.fast_failover {
+        FastFailover::Never => false,
+        FastFailover::Tested => snapshot.untested_releases.is_empty(),
+        FastFailover::Always => true,
+    };
+    let has_no_answer = snapshot.constraints.incidents.iter().any(|(broker, incident)| match *broker == failed {
+        true => incident.unanswered,
+        false => incident.open_requests.iter().any(|request| request.partitions.contains(id)),
+    });
+    let min_isr = snapshot.topology.topics.get(&id.topic).and_then(|topic| topic.min_isr);
+    let has_enough_left = min_isr.is_some_and(|min_isr| usize::from(min_isr) < partition.replicas.len());
+    is_allowed && !has_no_answer && has_enough_left && partition.isr.len() == partition.replicas.len()
 }
 
 /// Checks the moves of a step just before it is sent.
@@ -205,7 +216,7 @@ fn check_lists_are_accepted(
     context: &GuardContext<'_>,
     objections: &mut Objections,
 ) {
-    if !context.snapshot.knows_directory(id, partition) {
+    if !context.snapshot.knows_directories(id, partition) {
         objections.insert(Objection::MayHaltControllers([*id].into_iter().collect()));
     }
     check_named_brokers(&partition.replicas, context, objections);

@@ -150,9 +150,9 @@ fn client_traffic() {
 #[test]
 fn target_not_in_sync() {
     let shrunk = objections(&refused(""), "p4 led b1 of 1,2,3 isr 1 min 2\n");
-    assert_eq!(names(&shrunk), ["TargetNotInSync"]);
+    assert_eq!(names(&shrunk), ["TargetNotInSync", "MayLoseReplicas"]);
     let elr = objections(&refused(""), "p4 led b1 of 1,2,3 isr - elr 2,3 min 2\n");
-    assert_eq!(names(&elr), [""; 0], "an ELR member may lead if the ISR is empty");
+    assert_eq!(names(&elr), ["MayLoseReplicas"], "an ELR member may lead if the ISR is empty");
 }
 
 #[test]
@@ -169,7 +169,8 @@ fn may_halt_controllers() {
     let (some, others): (PartitionSet, PartitionSet) =
         ((0..=2).map(partition).collect(), (3..=5).map(partition).collect());
     assert_eq!(objections(&refused(""), new), [some, others].map(Objection::MayHaltControllers));
-    assert_eq!(objections(&refused(""), "unknown-dirs b1\nunknown-dirs b2\n"), [], "one known directory is enough");
+    assert_eq!(names(&objections(&refused(""), "unknown-dirs b1\nunknown-dirs b2\n")), ["MayHaltControllers"; 2]);
+    assert_eq!(objections(&refused(""), "unknown-dirs b1\n"), []);
     // Two replicas trade places, and the third one stays where it is.
     let traded =
         objections_to_changed_plan(&refused(""), |plan| edit_move(plan, |to| *to = [3, 2, 1].map(BrokerId).to_vec()));
@@ -177,13 +178,45 @@ fn may_halt_controllers() {
 }
 
 #[test]
-fn min_isr() {
-    // The other broker has left the ISR since the plan was made.
+fn may_lose_replicas() {
     let followed = refused("p8 led b2 of 2,1,3 isr 1,2,3 min 2\n");
     assert_eq!(
         objections(&followed, "p8 led b2 of 2,1,3 isr 1,2 min 2\n"),
-        [Objection::MinIsr([partition(8)].into_iter().collect())]
+        [Objection::MayLoseReplicas([partition(8)].into_iter().collect())]
     );
+    for change in [
+        "p0 led b1 of 1,2,3 isr 1,2,3 min 3\n",
+        "policy fast-failover never\n",
+        "untested-release\n",
+        "incident b2 inc-1 broker_crashed acted\nopen-request b2 p0 b3\n",
+    ] {
+        assert!(names(&objections(&refused(""), change)).contains(&"MayLoseReplicas"), "{change}");
+    }
+    assert_eq!(objections(&refused(""), "untested-release\npolicy fast-failover always\n"), []);
+}
+
+/// The objections to a reassignment of p9 from b2 and b3 to these brokers.
+fn objections_to_reassignment(extra: &str, to: &[i32]) -> Vec<Objection> {
+    objections_to_changed_plan(&refused(&format!("broker b4\np9 led b2 of 2,3 isr 2,3\n{extra}")), |plan| {
+        let (from, to) = (vec![BrokerId(2), BrokerId(3)], to.iter().copied().map(BrokerId).collect());
+        let change = ReplicaChange { partition: partition(9), from, to };
+        plan.steps[0].action = Action::Change(ChangeStep::Reassign { partitions: vec![change] });
+    })
+}
+
+#[test]
+fn min_isr() {
+    assert!(names(&objections_to_reassignment("", &[2])).contains(&"MinIsr"));
+    assert!(!names(&objections_to_reassignment("", &[2, 4])).contains(&"MinIsr"));
+}
+
+#[test]
+fn open_request() {
+    let open = |range: &str| format!("incident b1 inc-1 broker_crashed acted\nopen-request b1 {range} b3\n");
+    assert!(names(&objections_to_reassignment(&open("p9"), &[2, 4])).contains(&"OpenRequest"));
+    assert!(!names(&objections_to_reassignment(&open("p0"), &[2, 4])).contains(&"OpenRequest"));
+    assert_eq!(names(&objections_to_unregistration(&open("p9"))), ["OpenRequest"]);
+    assert_eq!(objections(&refused(""), &open("p0..p5")), [], "a failover does not wait");
 }
 
 #[test]
@@ -267,6 +300,8 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::TargetNotInSync { .. } => target_not_in_sync,
         Objection::NotAPermutation { .. } => not_a_permutation,
         Objection::MayHaltControllers(_) => may_halt_controllers,
+        Objection::MayLoseReplicas(_) => may_lose_replicas,
+        Objection::OpenRequest { .. } => open_request,
         Objection::MinIsr(_) => min_isr,
         Objection::Collateral(_) => collateral,
         Objection::NamesUnregistered(_) => names_unregistered,
@@ -354,6 +389,7 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
     assert_eq!(names(&change("cool-down b1 inc-4 10s\n")), ["CoolDown"]);
     assert_eq!(names(&change("cool-down b1 inc-5 10s\n")), [""; 0]);
     assert_eq!(names(&change("maintenance b1\n")), ["Maintenance"]);
+    assert_eq!(names(&change("incident b1 inc-5 broker_crashed acted\nopen-request b1 p0 b3\n")), ["OpenRequest"]);
     assert_eq!(names(&change("ends p0..p5 1=1000 2=2667 3=1000\n")), ["AtRisk"]);
     assert_eq!(names(&change("ends p0..p5 1=1000 2=2666 3=1000\n")), [""; 0]);
     assert_eq!(names(&change("ends p3 2=1000 3=1000\n")), ["AtRisk"], "the log end offset of b1 is unknown");

@@ -1,16 +1,26 @@
 //! Takes a failed broker out of the ISR, so that writes with `acks=all` no longer wait for it.
 //!
-//! The request names each partition three times: first with only the replicas that are in sync, then with all of them in two
+//! The request names each partition three times: first without the failed broker, then with all of them in two
 //! orders. In the last list, **every replica must have another place than now.** Otherwise Kafka's controllers can halt.
 //! `docs/kafka-behaviour.md` explains the request.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
+use crate::decide::policy::Policy;
+use tanist_model::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
 use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::record::NoPlan;
 use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{BrokerState, Partition, PartitionWithTopic};
+use tanist_model::topology::{BrokerState, PartitionSet, PartitionWithTopic};
+
+/// What becomes of the ISRs that the failed broker shares with others.
+pub(super) struct Removals<'a> {
+    pub(super) removals: Vec<Removal<'a>>,
+    pub(super) left_in_isr: Vec<LeftInIsr>,
+}
 
 /// The changes of one partition.
 pub(super) struct Removal<'a> {
@@ -20,39 +30,45 @@ pub(super) struct Removal<'a> {
     pub(super) then: Option<PartitionMove<'a>>,
 }
 
-/// Returns the change of a partition that the broker leads. `None` if Kafka might refuse it.
-pub(super) fn from_led_partition<'a>(
+/// Plans the removal of a broker from all ISRs where that is safe. `targets` are the new leaders of its partitions.
+pub(super) fn removals<'a>(
     broker: BrokerId,
-    target: &Target<'a>,
-    snapshot: &Snapshot,
-) -> Option<Removal<'a>> {
-    let Target { id, partition, leader, topic_kind, .. } = *target;
-    let order = reorder(&partition.replicas, leader, broker);
-    (partition.isr.contains(&leader) && may_change(id, partition, snapshot)).then(|| {
-        let turned = Cow::Owned(turn(&partition.replicas, leader, broker));
-        Removal::new(PartitionMove::new(id, topic_kind, partition, turned, leader), order)
-    })
+    targets: &[Target<'a>],
+    snapshot: &'a Snapshot,
+    policy: &Policy,
+) -> Removals<'a> {
+    let new_leaders: BTreeMap<PartitionId, BrokerId> =
+        targets.iter().map(|target| (target.id, target.leader)).collect();
+    let for_all = objection_to_all(broker, snapshot, policy);
+    let (mut removals, mut left) = (Vec::new(), BTreeMap::<NoFastFailover, Vec<PartitionId>>::new());
+    for row @ (id, partition, _) in shared_isrs(broker, snapshot) {
+        let leader = new_leaders.get(id).copied().or(partition.leader).filter(|leader| *leader != broker);
+        match (for_all.or_else(|| objection_to(broker, row, snapshot)), leader) {
+            (None, Some(leader)) => removals.push(removal(broker, row, leader)),
+            (why, _) => left.entry(why.unwrap_or(NoFastFailover::NoOtherLeader)).or_default().push(*id),
+        }
+    }
+    let left_in_isr = left.into_iter().map(|(why, ids)| LeftInIsr { why, partitions: ids.into_iter().collect() });
+    Removals { removals, left_in_isr: left_in_isr.collect() }
 }
 
-/// Returns the changes of partitions that the broker only follows. Leaves out those that would still refuse writes,
-/// because too few other replicas are in sync.
-pub(super) fn from_followed_partitions<'a>(
-    broker: BrokerId,
-    snapshot: &'a Snapshot,
-) -> impl Iterator<Item = Removal<'a>> {
-    shared_isrs(broker, snapshot).filter_map(move |(id, partition, topic)| {
-        let leader = partition.leader.filter(|leader| *leader != broker && partition.isr.contains(leader))?;
-        let accepts_writes = partition.min_isr(topic).is_none_or(|min_isr| min_isr < partition.isr.len());
-        let is_idle = !partition.reassigning && !snapshot.reassigning.contains(id);
-        (accepts_writes && is_idle && may_change(*id, partition, snapshot)).then(|| {
-            let order = Cow::Owned(turn(&partition.replicas, leader, broker));
-            let first = PartitionMove::new(*id, kind_of_topic(topic), partition, order, leader);
-            // Electing the first replica must not change the leader.
-            let is_preferred = partition.replicas.first() == Some(&leader);
-            let old = || partition.replicas.clone();
-            Removal::new(first, if is_preferred { old() } else { reorder(&partition.replicas, leader, broker) })
-        })
-    })
+/// Returns why there is no plan for a broker that leads nothing, but is still in ISRs.
+pub(super) fn why_writes_wait(broker: BrokerId, left_in_isr: Vec<LeftInIsr>, snapshot: &Snapshot) -> NoPlan {
+    let needs_broker = |(_, partition, topic): &PartitionWithTopic<'_>| {
+        partition.min_isr(*topic).is_some_and(|min_isr| partition.isr.len() <= min_isr)
+    };
+    let needed: PartitionSet = shared_isrs(broker, snapshot).filter(needs_broker).map(|(id, ..)| *id).collect();
+    if needed.is_empty() { NoPlan::LeftInIsr(left_in_isr) } else { NoPlan::BrokerNeeded(needed) }
+}
+
+/// Returns the changes of one partition. `leader` leads it afterwards.
+fn removal(broker: BrokerId, (id, partition, topic): PartitionWithTopic<'_>, leader: BrokerId) -> Removal<'_> {
+    let turned = Cow::Owned(turn(&partition.replicas, leader, broker));
+    let first = PartitionMove::new(*id, kind_of_topic(topic), partition, turned, leader);
+    // Electing the first replica must not change the leader.
+    let keeps_order = partition.leader == Some(leader) && partition.replicas.first() == Some(&leader);
+    let order = if keeps_order { partition.replicas.clone() } else { reorder(&partition.replicas, leader, broker) };
+    Removal::new(first, order)
 }
 
 impl<'a> Removal<'a> {
@@ -70,7 +86,7 @@ impl<'a> Removal<'a> {
 }
 
 /// Returns the partitions whose ISR contains the broker and others.
-pub(super) fn shared_isrs(broker: BrokerId, snapshot: &Snapshot) -> impl Iterator<Item = PartitionWithTopic<'_>> {
+fn shared_isrs(broker: BrokerId, snapshot: &Snapshot) -> impl Iterator<Item = PartitionWithTopic<'_>> {
     snapshot
         .topology
         .partitions_with_topics()
@@ -93,18 +109,50 @@ fn turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<Broker
     order
 }
 
-/// Returns `true` if Kafka certainly accepts a list of these replicas.
+/// Returns why no partition of this broker gets a fast failover.
+fn objection_to_all(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<NoFastFailover> {
+    // The request may have halted the active controller, and would halt the next one too.
+    let is_unanswered = snapshot.constraints.incidents.get(&broker).is_some_and(|incident| incident.unanswered);
+    match policy.act.fast_failover {
+        FastFailover::Never => Some(NoFastFailover::SwitchedOff),
+        FastFailover::Tested if !snapshot.untested_releases.is_empty() => Some(NoFastFailover::UntestedRelease),
+        FastFailover::Tested | FastFailover::Always => is_unanswered.then_some(NoFastFailover::Unanswered),
+    }
+}
+
+/// Returns why one partition gets no fast failover.
 ///
-/// If it refused only the second list, the broker would no longer be a replica. Before Kafka 4.0, brokers do not say
-/// whether a missing broker is fenced or unregistered, so partitions with such a replica are left out.
-fn may_change(id: PartitionId, partition: &Partition, snapshot: &Snapshot) -> bool {
+/// A request that arrives late removes every replica that its first list lacks. So that list must lack only the failed broker,
+/// and the partition must still be safe without that replica.
+fn objection_to(
+    broker: BrokerId,
+    (id, partition, topic): PartitionWithTopic<'_>,
+    snapshot: &Snapshot,
+) -> Option<NoFastFailover> {
+    // A late request needs this broker in the ISR. A second request for the same broker changes only the order.
+    let of_others = snapshot.constraints.incidents.iter().filter(|(other, _)| **other != broker);
+    let mut open_requests = of_others.flat_map(|(_, incident)| &incident.open_requests);
+    // If Kafka refused only the lists with the failed broker, it would no longer be a replica. Before Kafka 4.0, brokers do not
+    // say whether a missing broker is fenced or unregistered.
     let is_known = |broker: &BrokerId| {
         let known = snapshot.topology.brokers.get(broker);
         known.is_some_and(|registration| registration.state != BrokerState::Unknown)
     };
-    partition.replicas.iter().all(is_known)
-        && kafka_accepts(&partition.replicas, snapshot)
-        && snapshot.knows_directory(&id, partition)
+    if open_requests.any(|request| request.partitions.contains(id)) {
+        Some(NoFastFailover::Unanswered)
+    } else if partition.reassigning || snapshot.reassigning.contains(id) {
+        Some(NoFastFailover::Reassigning)
+    } else if !partition.is_fully_in_sync() {
+        Some(NoFastFailover::ReplicaOutOfSync)
+    } else if !partition.replicas.iter().all(is_known) || !kafka_accepts(&partition.replicas, snapshot) {
+        Some(NoFastFailover::ReplicaRefused)
+    } else if partition.min_isr(topic).is_none() {
+        Some(NoFastFailover::MinIsrUnknown)
+    } else if !partition.has_spare_replica(topic) {
+        Some(NoFastFailover::TooFewReplicas)
+    } else {
+        (!snapshot.knows_directories(id, partition)).then_some(NoFastFailover::DirectoriesUnknown)
+    }
 }
 
 #[cfg(test)]

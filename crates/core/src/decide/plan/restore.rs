@@ -60,6 +60,7 @@ pub(super) fn restore(
         steps: steps.finish(),
         undo: restricted(undo, &moved),
         records_at_risk: records_at_risk(changes.iter().map(|change| leader_change(change, snapshot))),
+        left_in_isr: Vec::new(),
         choices: choices(&changes),
     })
 }

@@ -6,6 +6,7 @@ use super::{plan_digest, plan_for};
 use crate::decide::detect::detect;
 use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{PLAIN, REFUSED, crashed, parse, partition, refused, show, show_choices};
+use tanist_model::fast_failover::NoFastFailover;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::BrokerId;
 use tanist_model::plan::{Plan, Step};
@@ -140,9 +141,28 @@ fn broker_stays_in_the_isr_if_its_removal_could_halt_the_controllers() {
         let moved = |step: &Step| step.action.moves().iter().map(|moved| moved.partitions.len()).sum::<usize>();
         plan.steps.iter().map(|step| (step.action.name(), moved(step))).collect()
     };
-    assert_eq!(steps("unknown-dirs b1\nunknown-dirs b2\n"), [("RemoveFromIsr", 6)]);
-    let all_unknown = "unknown-dirs b1\nunknown-dirs b2\nunknown-dirs b3\n";
-    assert_eq!(steps(all_unknown), [("RemoveFromIsr", 1), ("ReorderAndElect", 5)], "b4 has one directory");
+    assert_eq!(steps("unknown-dirs b1\n"), [("RemoveFromIsr", 6)]);
+    let two_unknown = "unknown-dirs b1\nunknown-dirs b3\n";
+    assert_eq!(steps(two_unknown), [("RemoveFromIsr", 1), ("ReorderAndElect", 5)], "b4 has one directory");
+}
+
+#[test]
+fn fast_failover_risks_one_replica_at_most() {
+    for (change, why, count) in [
+        ("broker b4\np3 led b1 of 1,2,3,4 isr 1,2,3\n", NoFastFailover::ReplicaOutOfSync, 1),
+        ("p3 led b1 of 1,2 isr 1,2\n", NoFastFailover::TooFewReplicas, 1),
+        ("policy fast-failover never\n", NoFastFailover::SwitchedOff, 6),
+        ("untested-release\n", NoFastFailover::UntestedRelease, 6),
+        ("incident b1 inc-3 broker_crashed unanswered\n", NoFastFailover::Unanswered, 6),
+        ("incident b2 inc-3 broker_crashed acted\nopen-request b2 p0..p1 3\n", NoFastFailover::Unanswered, 2),
+    ] {
+        let plan = plan(&crashed(change));
+        let left: Vec<_> = plan.left_in_isr.iter().map(|left| (left.why, left.partitions.len())).collect();
+        assert_eq!(left, [(why, count)], "{change}");
+        let elected = plan.steps.last().map(|step| step.action.name());
+        assert_eq!(elected, Some("ReorderAndElect"), "{change}");
+    }
+    assert_eq!(plan(&crashed("untested-release\npolicy fast-failover always\n")).left_in_isr, []);
 }
 
 #[test]

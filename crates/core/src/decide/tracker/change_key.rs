@@ -72,7 +72,9 @@ impl AffectedBrokers {
             | Fact::NewConnection { .. }
             | Fact::Reassignments { .. }
             | Fact::TopicSettings { .. }
-            | Fact::BrokerSettings { .. } => Self::NoBroker,
+            | Fact::BrokerSettings { .. }
+            | Fact::Release { .. }
+            | Fact::LateAnswer(_) => Self::NoBroker,
             Fact::Ping { .. }
             | Fact::Connection { .. }
             | Fact::Topology(_)

@@ -170,7 +170,7 @@ impl<N: Network> Pinger<'_, N> {
 
     async fn handle_answer(&self, answer: Result<Reply, Cause>, sent_at: Timestamp) -> AfterPing<Greeted<N>> {
         match answer {
-            Ok(Reply::Pong(Pong { throttled_for: None, sent_at, round_trip })) => {
+            Ok(Reply::Pong(Pong { throttled_for: None, sent_at, round_trip, .. })) => {
                 self.report_answered(sent_at, round_trip).await;
                 AfterPing::Keep
             }
@@ -195,6 +195,9 @@ impl<N: Network> Pinger<'_, N> {
     }
 
     async fn report_opened(&self, greeting: Pong) {
+        let (broker, release) = (self.broker, greeting.release);
+        self.client.known.learn_release(broker, release);
+        self.client.network.report(Fact::Release { broker, release }).await;
         self.report_event(ConnectionEvent::Opened).await;
         self.report_answered(greeting.sent_at, greeting.round_trip).await;
     }

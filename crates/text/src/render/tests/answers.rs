@@ -234,7 +234,8 @@ fn refused_step_says_how_to_get_the_missing_right() {
         shows(&OperatorResponse::Record(Box::new(entry.clone())), expected);
     };
     let steps = vec![StepOutcome { step: 1, status: StepStatus::Refused(StepRefusal::Denied), kafka_message: None }];
-    let denied = Outcome { plan: PLAN, steps, status: OutcomeStatus::NotDone, timeline: Vec::new() };
+    let denied =
+        Outcome { plan: PLAN, steps, status: OutcomeStatus::NotDone, timeline: Vec::new(), open_requests: Vec::new() };
     shown(
         Body::Outcome(denied),
         expect![[r#"

@@ -245,6 +245,8 @@ fn status() -> StatusView {
             state: Some(IncidentState::WouldAct(PLAN)),
             failed_over: false,
             failback: None,
+            lost_replicas: 0,
+            open_requests: Vec::new(),
         }],
         plans: vec![PlanSummary { digest: PLAN, incident: IncidentId(4), state: PlanState::InFlight }],
         alerts: vec![alert()],

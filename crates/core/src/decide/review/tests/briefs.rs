@@ -100,6 +100,7 @@ fn plan(choices: Vec<LeaderChoice>) -> Plan {
         steps: vec![elect, Step { number: 2, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
         undo: Vec::new(),
         records_at_risk: vec![RecordsAtRisk { partitions: PartitionSet::from_iter([partition(0)]), records: Some(17) }],
+        left_in_isr: Vec::new(),
         choices,
     }
 }

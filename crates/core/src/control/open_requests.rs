@@ -1,0 +1,149 @@
+//! Watches the requests of fast failovers that can still cost replicas.
+//!
+//! The cancel behind such a request is usually enough. But a broker can die between the two, a new leader has lost the
+//! connection, and Kafka refuses to cancel while the ISR is empty. So until no broker can hold the request any more, the leader
+//! reads Kafka's reassignments and cancels each removal of the failed broker. Meanwhile, the guard holds back other changes of
+//! these partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::decide::detect::{has_no_process, reaches_controller};
+use crate::kafka::timing::OPEN_REQUEST_MAX;
+use tanist_model::change::ChangeStep;
+use tanist_model::fast_failover::{OpenRequest, RequestEnd};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::observation::ProbeRequest;
+use tanist_model::plan::Origin;
+use tanist_model::record::Body;
+use tanist_model::ruling::Ruling;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::PartitionSet;
+
+use super::changes::single_step;
+use super::decision::{DecisionContext, Proposal};
+use super::event::Effect;
+use super::records::IncidentRef;
+
+/// A broker that reaches the controller for this long holds no older request. It tries to forward one for 60 s. A new
+/// connection to the controller can add 30 s, and TCP some more.
+const HELD_FOR_MAX: Duration = Duration::from_mins(2);
+
+/// How often the reassignments are read. Kafka can end a removal two seconds after it has begun.
+const LIST_INTERVAL: Duration = Duration::from_millis(500);
+
+/// By then, the brokers' metadata shows whether the request has removed a replica.
+const VISIBLE_AFTER: Duration = Duration::from_secs(1);
+
+/// What this leader has seen of the open requests. The next leader begins again, which only takes longer.
+#[derive(Debug, Default)]
+pub(super) struct OpenRequests {
+    watches: BTreeMap<(IncidentId, OpenRequest), Watch>,
+    /// Kafka has answered these. The outcome of their plan may not be recorded yet.
+    answered: Vec<OpenRequest>,
+    list_due_at: Timestamp,
+}
+
+#[derive(Debug)]
+struct Watch {
+    since: Timestamp,
+    /// The brokers that may still hold the request, and since when each has reached the controller without a break.
+    held_by: BTreeMap<BrokerId, Option<Timestamp>>,
+    ended: Option<(Timestamp, RequestEnd)>,
+}
+
+impl OpenRequests {
+    pub(super) fn note_answer(&mut self, request: OpenRequest) {
+        self.answered.push(request);
+    }
+
+    /// Cancels the removals that open requests have started, and records the end of those that can do nothing more.
+    pub(super) fn watch(&mut self, round: &mut DecisionContext<'_, '_>) {
+        let (now, state) = (round.step.now.at, round.step.state);
+        let is_open = |id: &IncidentId, request: &OpenRequest| {
+            state.incidents.get(id).is_some_and(|incident| incident.open_requests.contains(request))
+        };
+        self.watches.retain(|(id, request), _| is_open(id, request));
+        for (id, incident) in &state.incidents {
+            for request in &incident.open_requests {
+                let watch = self.watches.entry((*id, request.clone())).or_insert_with(|| Watch::new(request, now));
+                let answer = self.answered.iter().position(|answered| answered == request);
+                watch.update(round, answer.map(|position| self.answered.remove(position)).is_some());
+                let removals = removals(incident.finding.broker, request, round);
+                if !removals.is_empty() {
+                    cancel(*id, &removals, round);
+                } else if let Some(why) = watch.visible_end(round) {
+                    round.records.write(IncidentRef::Open(*id), Body::RequestEnded { request: request.clone(), why });
+                }
+            }
+        }
+        if state.intents.is_empty() {
+            self.answered.clear();
+        }
+        if !self.watches.is_empty() && self.list_due_at <= now {
+            self.list_due_at = now.plus(LIST_INTERVAL);
+            let brokers = round.snapshot.topology.brokers.keys().copied();
+            let policy = &round.step.options.policy;
+            let mut excluded: BTreeSet<BrokerId> =
+                brokers.filter(|broker| !reaches_controller(*broker, round.snapshot, policy)).collect();
+            if excluded.len() == round.snapshot.topology.brokers.len() {
+                excluded.clear();
+            }
+            round.step.effects.push(Effect::Probe(ProbeRequest::Topology { excluded, attempt: 0 }));
+        }
+    }
+}
+
+impl Watch {
+    fn new(request: &OpenRequest, now: Timestamp) -> Self {
+        let held_by = request.held_by.iter().map(|broker| (*broker, None)).collect();
+        Self { since: now, held_by, ended: request.held_by.is_empty().then_some((now, RequestEnd::Answered)) }
+    }
+
+    fn update(&mut self, round: &DecisionContext<'_, '_>, is_answered: bool) {
+        let (now, snapshot, policy) = (round.step.now.at, round.snapshot, &round.step.options.policy);
+        self.held_by.retain(|broker, since| {
+            *since = reaches_controller(*broker, snapshot, policy).then(|| since.unwrap_or(now));
+            let has_passed_on = since.is_some_and(|since| HELD_FOR_MAX <= now.since(since));
+            !has_passed_on && !has_no_process(*broker, snapshot, policy)
+        });
+        let end = if is_answered {
+            Some(RequestEnd::Answered)
+        } else if self.held_by.is_empty() {
+            Some(RequestEnd::NoLongerHeld)
+        } else {
+            (OPEN_REQUEST_MAX <= now.since(self.since)).then_some(RequestEnd::GivenUp)
+        };
+        self.ended = self.ended.or(end.map(|why| (now, why)));
+    }
+
+    /// Returns why the request has ended, once the reassignments and the metadata are newer than that.
+    fn visible_end(&self, round: &DecisionContext<'_, '_>) -> Option<RequestEnd> {
+        let ((ended_at, why), readings) = (self.ended?, round.step.observations.tracker.readings());
+        let (listed_at, read_at) = (readings.reassigning.as_ref()?.0, readings.topology.as_ref()?.confirmed_at);
+        (ended_at.plus(VISIBLE_AFTER) <= listed_at.min(read_at)).then_some(why)
+    }
+}
+
+/// Returns the partitions of a request from which Kafka is removing the failed broker.
+fn removals(failed: BrokerId, request: &OpenRequest, round: &DecisionContext<'_, '_>) -> Vec<PartitionId> {
+    let ongoing = round.step.observations.tracker.readings().reassigning.iter().flat_map(|(_, ongoing)| ongoing);
+    let removals = ongoing.filter(|(_, ongoing)| ongoing.only_removes() && ongoing.removing.contains(&failed));
+    removals.map(|(id, _)| *id).filter(|id| request.partitions.contains(id)).collect()
+}
+
+fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionContext<'_, '_>) {
+    let snapshot = round.snapshot;
+    let has_isr = |id: &PartitionId| snapshot.topology.partitions.get(id).is_some_and(|known| !known.isr.is_empty());
+    let partitions: PartitionSet = removals.iter().copied().filter(has_isr).collect();
+    if partitions.is_empty() || round.predates_last_plan() {
+        return;
+    }
+    let origin = Origin::Undo { incident, by: Person::tanist() };
+    let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
+    let proposal = Proposal::restore(plan, snapshot, &round.step.options.policy);
+    // The incident has reasons of its own for waiting, and these matter more.
+    if proposal.ruling() == Some(&Ruling::Allowed) {
+        round.decide(IncidentRef::Open(incident), &proposal);
+    }
+}

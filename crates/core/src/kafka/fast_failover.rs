@@ -1,0 +1,177 @@
+//! Sends the request that takes a failed broker out of the ISRs. This is the most dangerous code in Tanist.
+//!
+//! The request names each partition three times, first without the failed broker, and has no condition. If another replica
+//! has left the ISR by the time at which Kafka runs it, Kafka does not fail over. It begins to remove the replica on the
+//! failed broker instead, and deletes it as soon as all others are in sync again. That can be two seconds later.
+//!
+//! So the request goes only through a broker that has just answered from the controller, and a cancel is written right behind
+//! it. A broker reads the next request of a connection only after it has answered the one before. However long it holds the
+//! first request, the cancel follows one round trip later, and changes nothing where the failover has worked. But a broker
+//! drops unread requests when the connection closes, so the connection must stay open until the cancel is answered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::join;
+use kafka_protocol::ResponseError;
+
+use super::network::{CallError, Cause, Network, Purpose};
+use super::preflight::ReadyPartition;
+use super::request::{Reassignment, ReplicationFactorChange, Reply, Request, is_denial};
+use super::step_sender::{ApplyError, Responder, SendLease, StepSender, refusal_from, refusals};
+use super::timing::OPEN_REQUEST_MAX;
+use tanist_model::fast_failover::OpenRequest;
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::observation::{Fact, ProbeError};
+use tanist_model::record::StepRefusal;
+use tanist_model::topology::PartitionSet;
+
+/// The partitions for which Kafka has begun to remove a replica instead of failing over.
+#[derive(Debug, Default)]
+struct Removals {
+    cancelled: Vec<PartitionId>,
+    in_progress: Vec<PartitionId>,
+}
+
+impl<N: Network> StepSender<N> {
+    /// Takes `failed` out of the ISRs of these partitions, and returns those for which Kafka has not done it.
+    ///
+    /// Sets `open_request` if the request can still cost replicas, whatever the result is.
+    pub(super) async fn remove_from_isr(
+        &self,
+        failed: BrokerId,
+        ready: &[ReadyPartition],
+        forwarder: &Responder<N::Connection>,
+        lease: SendLease,
+        open_request: &mut Option<OpenRequest>,
+    ) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
+        self.check_replica(failed, ready, forwarder, lease).await?;
+        let partitions: PartitionSet = ready.iter().map(|partition| partition.id).collect();
+        let request = reassign(ready.iter().flat_map(|partition| partition.without(failed)).collect());
+        let (client, connection, behind) =
+            (Arc::clone(&self.client), Arc::clone(&forwarder.connection), self.request_behind(&partitions));
+        let mut behind = async move { client.network.call(&connection, behind, OPEN_REQUEST_MAX).await }.boxed();
+        let within = self.remaining(lease)?;
+        let request = self.client.network.call(&forwarder.connection, request, within);
+        let (answer, answer_behind) = join(request, self.client.within(within, &mut behind)).await;
+        if let Err(CallError { may_have_arrived: false, message, .. }) = answer {
+            return Err(ApplyError::Unreachable(message));
+        }
+        let is_waiting = answer_behind.is_none();
+        let Some(removals) = answer_behind.and_then(|answer| read_removals(answer, &partitions)) else {
+            let open = OpenRequest { partitions, held_by: BTreeSet::from([forwarder.broker]) };
+            *open_request = Some(open.clone());
+            self.selector().timed_out(&forwarder.broker);
+            self.client.retire_connection(forwarder.broker, Purpose::Steps);
+            if is_waiting {
+                let client = Arc::clone(&self.client);
+                let keep_connection = async move {
+                    if read_removals(behind.await, &open.partitions).is_some() {
+                        client.network.report(Fact::LateAnswer(open)).await;
+                    }
+                };
+                self.client.network.spawn(keep_connection.boxed());
+            }
+            return Err(ApplyError::Unanswered(format!("{} has not answered the failover", forwarder.broker)));
+        };
+        if !removals.in_progress.is_empty() {
+            let partitions = removals.in_progress.iter().copied().collect();
+            *open_request = Some(OpenRequest { partitions, held_by: BTreeSet::new() });
+        }
+        let unmoved = removals.cancelled.into_iter().chain(removals.in_progress).map(|id| (id, StepRefusal::Stale));
+        let refused = refused_partitions(answer, &partitions)?.into_iter().map(|(why, id)| (id, why));
+        Ok(unmoved.chain(refused).collect::<BTreeMap<_, _>>().into_iter().map(|(id, why)| (why, id)).collect())
+    }
+
+    /// Returns the request that is written right behind the failover.
+    ///
+    /// A release that the project has not tested might treat the failover as a reassignment that adds the failed broker. A
+    /// cancel would then remove that broker. So there, Tanist first reads what Kafka does, and cancels only removals.
+    fn request_behind(&self, partitions: &PartitionSet) -> Request {
+        if self.client.known.are_releases_tested() {
+            reassign(partitions.iter().map(|partition| Reassignment { partition, replicas: None }).collect())
+        } else {
+            Request::ListReassignments
+        }
+    }
+
+    /// Makes sure that Kafka accepts the failed broker in a list of replicas.
+    ///
+    /// If it is cordoned or not registered, Kafka accepts only the list without it. Every partition would lose that replica at
+    /// once, and there would be nothing to cancel. Only the broker itself reports a cordon, so Tanist's data can be old.
+    async fn check_replica(
+        &self,
+        failed: BrokerId,
+        ready: &[ReadyPartition],
+        forwarder: &Responder<N::Connection>,
+        lease: SendLease,
+    ) -> Result<(), ApplyError> {
+        let Some(partition) = ready.iter().max_by_key(|partition| partition.replicas.len()) else { return Ok(()) };
+        let request = Request::CheckReplica { partition: partition.id, broker: failed };
+        let code = match self.client.network.call(&forwarder.connection, request, self.remaining(lease)?).await {
+            Ok(Reply::PartitionResults(results)) => results.get(&partition.id).copied().flatten(),
+            // Kafka before 4.1 cannot be asked, and has no cordons.
+            Err(CallError { cause: Cause::Other(ProbeError::Unsupported), .. }) => return Ok(()),
+            Err(CallError { cause: Cause::Kafka(code), .. }) => Some(code),
+            Ok(_) | Err(_) => None,
+        };
+        match code {
+            Some(ResponseError::InvalidReplicationFactor) => Ok(()),
+            Some(ResponseError::UnknownTopicOrPartition) => Err(ApplyError::Stale(StepRefusal::Stale)),
+            Some(code) if is_denial(code) => Err(ApplyError::Refused(refusal_from(code), code.to_string())),
+            Some(code @ ResponseError::InvalidReplicaAssignment) => {
+                Err(ApplyError::Refused(refusal_from(code), format!("{failed} is cordoned or not registered")))
+            }
+            _ => Err(ApplyError::Unreachable(format!("Kafka has not said whether it accepts {failed} as a replica"))),
+        }
+    }
+}
+
+fn reassign(reassignments: Vec<Reassignment>) -> Request {
+    Request::Reassign { reassignments, factor_change: ReplicationFactorChange::Allowed }
+}
+
+/// Reads the answer to the request behind the failover. Returns `None` if it does not prove that the failover has ended.
+fn read_removals(answer: Result<Reply, CallError>, partitions: &PartitionSet) -> Option<Removals> {
+    let mut removals = Removals::default();
+    match answer {
+        Ok(Reply::Reassignments(ongoing)) => {
+            let removing = ongoing.iter().filter(|(id, ongoing)| partitions.contains(id) && ongoing.only_removes());
+            removals.in_progress = removing.map(|(id, _)| *id).collect();
+        }
+        Ok(Reply::PartitionResults(results)) => {
+            for (id, error) in results {
+                match error {
+                    None => removals.cancelled.push(id),
+                    Some(ResponseError::NoReassignmentInProgress | ResponseError::UnknownTopicOrPartition) => {}
+                    Some(ResponseError::RequestTimedOut) => return None,
+                    // For example, Kafka refuses to cancel while the ISR is empty.
+                    Some(_) => removals.in_progress.push(id),
+                }
+            }
+        }
+        // The failover needs the same right.
+        Err(CallError { cause: Cause::Kafka(code), .. }) if is_denial(code) => {}
+        Ok(_) | Err(_) => return None,
+    }
+    Some(removals)
+}
+
+/// Returns the partitions for which Kafka has refused the failover.
+fn refused_partitions(
+    answer: Result<Reply, CallError>,
+    partitions: &PartitionSet,
+) -> Result<Vec<(StepRefusal, PartitionId)>, ApplyError> {
+    match answer {
+        Ok(Reply::PartitionResults(results)) => refusals(results),
+        Ok(other) => Err(ApplyError::Unanswered(format!("unexpected reply {other:?}"))),
+        Err(CallError { cause: Cause::Kafka(code), message, .. }) if is_denial(code) => {
+            Err(ApplyError::Refused(StepRefusal::Denied, message))
+        }
+        Err(CallError { cause: Cause::Kafka(code), .. }) if code != ResponseError::RequestTimedOut => {
+            Ok(partitions.iter().map(|id| (refusal_from(code), id)).collect())
+        }
+        Err(CallError { message, .. }) => Err(ApplyError::Unanswered(message)),
+    }
+}

@@ -1,0 +1,125 @@
+//! Fast failovers: Tanist takes a failed broker out of the ISRs, so that writes with `acks=all` need not wait for it.
+//!
+//! Kafka does not document the request for this. If it arrives late, it can cost a partition its replica on the failed
+//! broker. `docs/kafka-behaviour.md` explains the request, and how Tanist prevents that.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::ids::BrokerId;
+use super::topology::PartitionSet;
+
+/// The name of the setting.
+pub const FAST_FAILOVER: &str = "act.fast_failover";
+
+/// On which Kafka releases Tanist uses fast failovers. Later values are bolder.
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Default,
+    Serialize,
+    Deserialize,
+    JsonSchema,
+    strum::Display,
+    strum::EnumString,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum FastFailover {
+    /// Tanist sends only requests that Kafka documents.
+    Never,
+    /// On the releases that the project has tested.
+    #[default]
+    Tested,
+    Always,
+}
+
+/// A Kafka release, named by the highest `metadata.version` that a broker supports (KIP-778), or 0 if it names none.
+///
+/// Patch releases have the same number. The controllers can run another release than the brokers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct KafkaRelease(pub i16);
+
+impl KafkaRelease {
+    pub const V3_9: Self = Self(21);
+    pub const V4_1: Self = Self(27);
+    pub const V4_3: Self = Self(30);
+    pub const V4_4: Self = Self(33);
+
+    /// `make differential` has recorded what each of these does with the request.
+    pub const TESTED: [(Self, &str); 4] =
+        [(Self::V3_9, "3.9"), (Self::V4_1, "4.1"), (Self::V4_3, "4.3"), (Self::V4_4, "4.4")];
+
+    pub fn is_tested(self) -> bool {
+        Self::TESTED.iter().any(|(tested, _)| *tested == self)
+    }
+}
+
+impl fmt::Display for KafkaRelease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match Self::TESTED.iter().find(|(tested, _)| tested == self) {
+            Some((_, name)) => write!(f, "Kafka {name}"),
+            None if self.0 == 0 => f.write_str("a Kafka release that names no metadata.version"),
+            None => write!(f, "the Kafka release with metadata.version {}", self.0),
+        }
+    }
+}
+
+/// Partitions that get no fast failover. Their writes with `acks=all` wait until Kafka itself removes the failed broker
+/// from the ISR.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct LeftInIsr {
+    pub why: NoFastFailover,
+    pub partitions: PartitionSet,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NoFastFailover {
+    /// `act.fast_failover` is `never`.
+    SwitchedOff,
+    UntestedRelease,
+    /// Kafka has not answered an earlier request of this kind.
+    Unanswered,
+    Reassigning,
+    /// Kafka might refuse a list of these replicas, because a broker is cordoned or not registered.
+    ReplicaRefused,
+    /// A late request would also remove the replica that is out of sync.
+    ReplicaOutOfSync,
+    /// Fewer than `min.insync.replicas` would be left.
+    TooFewReplicas,
+    MinIsrUnknown,
+    /// Kafka's controllers may not know the log directories of the replicas yet, and could halt.
+    DirectoriesUnknown,
+    /// No other replica can lead.
+    NoOtherLeader,
+}
+
+/// The request of a fast failover that can still cost these partitions a replica.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct OpenRequest {
+    pub partitions: PartitionSet,
+    /// The brokers that may still pass the request on to the controllers. Empty if Kafka has answered it, but has begun
+    /// to remove replicas.
+    pub held_by: BTreeSet<BrokerId>,
+}
+
+/// Why an open request can no longer reach the controllers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RequestEnd {
+    Answered,
+    /// The brokers that may have held it have stopped, or have been connected to the controllers for long enough.
+    NoLongerHeld,
+    /// The broker that holds it has not worked for so long that repairs must not wait any more.
+    GivenUp,
+}

@@ -1,0 +1,99 @@
+//! Sentences about fast failovers: what they are, why partitions get none, and what can still happen after one.
+
+use std::collections::BTreeSet;
+
+use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover, KafkaRelease, LeftInIsr, NoFastFailover, RequestEnd};
+use tanist_model::ids::BrokerId;
+use tanist_model::operator::view::{IncidentState, IncidentView};
+use tanist_model::record::{Inaction, NoPlan};
+
+use super::formatting::{count_text, join_and, join_commas};
+
+/// What it is, what it gains, and what can go wrong. The README says the same.
+pub(super) const EXPLANATION: &str = "\
+A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with acks=all then \
+continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late, a partition can lose its replica \
+on the failed broker: Tanist then alerts you, and adds it again when that broker is healthy.";
+
+pub(super) const SWITCH_OFF: &str = "To send only documented requests: tanist change setting act.fast_failover=never";
+
+/// Completes "..., because".
+pub(super) fn reason(why: NoFastFailover) -> &'static str {
+    match why {
+        NoFastFailover::SwitchedOff => "act.fast_failover is \"never\"",
+        NoFastFailover::UntestedRelease => "fast failovers are not tested on this Kafka release",
+        NoFastFailover::Unanswered => "Kafka has not answered an earlier failover",
+        NoFastFailover::Reassigning => "a reassignment is in progress",
+        NoFastFailover::ReplicaRefused => "a broker is cordoned or not registered",
+        NoFastFailover::ReplicaOutOfSync => "another replica is out of sync",
+        NoFastFailover::TooFewReplicas => "fewer than min.insync.replicas would be left",
+        NoFastFailover::MinIsrUnknown => "Tanist does not know min.insync.replicas",
+        NoFastFailover::DirectoriesUnknown => "Kafka's controllers may not know the log directories yet",
+        NoFastFailover::NoOtherLeader => "no other replica can lead",
+    }
+}
+
+/// Says how many partitions get no fast failover, and why.
+pub(super) fn left_in_isr(left: &[LeftInIsr]) -> String {
+    let count: usize = left.iter().map(|left| left.partitions.len()).sum();
+    format!(
+        "acks=all writes to {} wait until Kafka removes the broker from the ISR, because {}",
+        count_text(count, "partition"),
+        join_and(left.iter().map(|left| reason(left.why)))
+    )
+}
+
+/// Says what the setting means on releases that the project has not tested.
+pub(super) fn untested_releases(releases: &BTreeSet<KafkaRelease>, setting: FastFailover) -> Option<String> {
+    let consequence = match setting {
+        _ if releases.is_empty() => return None,
+        FastFailover::Never => return None,
+        FastFailover::Tested => format!(
+            "So after a failure, acks=all writes wait until Kafka fences the broker. To use them anyway: tanist change \
+             setting {FAST_FAILOVER}=always"
+        ),
+        FastFailover::Always => format!("Tanist uses them anyway, because {FAST_FAILOVER} is \"always\"."),
+    };
+    let tested = join_commas(KafkaRelease::TESTED.map(|(_, name)| name));
+    Some(format!("Fast failovers are not tested on {} (tested: {tested}). {consequence}", join_and(releases)))
+}
+
+/// Says what the failovers of an incident have cost, can still cost, or have left undone.
+pub(super) fn consequences(incident: &IncidentView) -> Vec<String> {
+    let IncidentView { broker, state, lost_replicas, open_requests, .. } = incident;
+    let mut clauses = Vec::new();
+    if 0 < *lost_replicas {
+        clauses.push(format!("{broker} has lost its replica of {}", count_text(*lost_replicas, "partition")));
+    }
+    if let Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(left)))) = state {
+        clauses.push(left_in_isr(left));
+    }
+    clauses.extend(open_requests.iter().map(|request| {
+        format!(
+            "{}, so their failback and other changes wait",
+            open_request(request.partitions.len(), &request.held_by)
+        )
+    }));
+    clauses
+}
+
+/// Says why partitions can still lose a replica. `held_by` may hold the request.
+pub fn open_request(partitions: usize, held_by: &BTreeSet<BrokerId>) -> String {
+    let partitions = count_text(partitions, "partition");
+    match held_by.first() {
+        None => format!("a failover has begun to remove a replica of {partitions}, and Tanist cancels that"),
+        Some(only) if held_by.len() == 1 => format!("{only} may still pass a failover of {partitions} on to Kafka"),
+        Some(_) => format!("a broker may still pass a failover of {partitions} on to Kafka"),
+    }
+}
+
+pub fn request_end(partitions: usize, why: RequestEnd) -> String {
+    let failover = format!("the failover of {}", count_text(partitions, "partition"));
+    match why {
+        RequestEnd::Answered => format!("Kafka has answered {failover}, and removes no replica now"),
+        RequestEnd::NoLongerHeld => format!("no broker can hold {failover} any more"),
+        RequestEnd::GivenUp => format!(
+            "Tanist no longer waits for {failover}: restart the broker that holds it, instead of letting it continue"
+        ),
+    }
+}
