@@ -40,14 +40,17 @@ const fn spec(
 /// How many seconds the solver may take for a plan. If it needs more, its lower bound counts.
 const SECONDS_MAX: u32 = 5;
 
+/// A cluster without a known solution compares nothing. On a slow machine, that could be all of them.
+const COMPARED_PERCENT_MIN: usize = 60;
+
 #[test]
 fn plans_are_close_to_the_best_possible_ones() {
     let Some(solver) = solver() else {
         return skip::skip("the optimiser against an exact solver", "HiGHS is missing; run `make setup`");
     };
-    let seeds = if cfg!(feature = "soak") { 1..=5 } else { 1..=1 };
+    let seed_count = if cfg!(feature = "soak") { 5 } else { 1 };
     let mut fullest_percents = Vec::new();
-    for (spec, seed) in seeds.flat_map(|seed| CLUSTERS.iter().map(move |spec| (spec, seed))) {
+    for (spec, seed) in (1..).take(seed_count).flat_map(|seed| CLUSTERS.iter().map(move |spec| (spec, seed))) {
         let cluster = generate(spec, seed);
         let name = format!("{} brokers, {} partitions, seed {seed}", spec.brokers, spec.partitions);
 
@@ -75,6 +78,11 @@ fn plans_are_close_to_the_best_possible_ones() {
         let all = replicas.sum::<u64>() >> 20;
         assert!(copied <= best + all / 8, "{name}: of {all} MiB");
     }
+    let (compared, all) = (fullest_percents.len(), CLUSTERS.len() * seed_count);
+    assert!(
+        COMPARED_PERCENT_MIN * all <= 100 * compared,
+        "the solver has solved only {compared} of {all} clusters in time"
+    );
     assert!(
         fullest_percents.iter().filter(|percent| 112 < **percent).count() <= fullest_percents.len() / 10,
         "{fullest_percents:?}"
