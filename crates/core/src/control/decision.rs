@@ -13,7 +13,7 @@ use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::observation::Reachability;
 use tanist_model::plan::{CandidateResult, Ineligible, Origin, Plan, PlanDigest};
 use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Resolution, Withdrawal};
-use tanist_model::review::ReviewOutcome;
+use tanist_model::review::{ProceedReason, ReviewOutcome};
 use tanist_model::ruling::Ruling;
 use tanist_model::snapshot::{MissingData, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
@@ -263,14 +263,16 @@ impl DecisionContext<'_, '_> {
                     true => awaited_outcome(self.step, self.incidents, subject)?,
                     false => review_outcome(self.step, self.incidents, subject),
                 };
-                let verdict = match outcome {
+                let act = act_verdict(policy, self.snapshot.taken_at);
+                Some(match outcome {
                     // A person decides about a plan that the language model doubts.
                     ReviewOutcome::Hold(_) if can_wait => {
-                        self.approval_verdict(subject, 1, policy.act.approval_expires)?
+                        (self.approval_verdict(subject, 1, policy.act.approval_expires)?, Some(outcome))
                     }
-                    _ => act_verdict(policy, self.snapshot.taken_at),
-                };
-                Some((verdict, Some(outcome)))
+                    // The doubt is about an earlier attempt of this failover. It holds back the failback instead.
+                    ReviewOutcome::Hold(_) => (act, Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview))),
+                    ReviewOutcome::Proceed(_) => (act, Some(outcome)),
+                })
             }
         }
     }
