@@ -52,10 +52,13 @@ impl State {
             }
             ChangeRequest::Promote { brokers } if is_done => self.end_demotions(brokers),
             ChangeRequest::Promote { .. } => {}
-            // A promotion must not take back what somebody has requested since.
+            // A promotion must not take back what somebody has requested since. But a failback that is still to come would
+            // leave the broker at the end for good.
             _ => {
                 for moved in moved_partitions(&plan) {
-                    self.orders_before_demotion.remove(&moved.partition);
+                    if !self.original_orders.contains_key(&moved.partition) {
+                        self.orders_before_demotion.remove(&moved.partition);
+                    }
                 }
             }
         }
