@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use crate::kafka::spec::Version;
 use crate::scenario::{ChangeAction, Command, ExternalChange, OperatorAction};
 use crate::sim_rng::SimRng;
 use tanist_model::change::BalanceGoal;
@@ -53,10 +52,7 @@ fn has_changes(plan: &RandomWorld) -> bool {
 
 pub(super) fn draw_changes(plan: &RandomWorld) -> Vec<Episode> {
     let (mut rng, mut episodes, mut drained) = (SimRng::for_purpose(plan.seed, "changes"), Vec::new(), None);
-    let setting = plan.settings();
-    // In Kafka 3.9, the metadata of all brokers can be 0.5 s old. A failover just after Tanist has
-    // stopped a copy still sees the new replica, and keeps it.
-    if !has_changes(plan) || setting.version == Version::V3_9 {
+    if !has_changes(plan) {
         return episodes;
     }
     if draw_writes(plan) == WRITES {

@@ -27,8 +27,8 @@ struct Known {
     topology: Option<Arc<Topology>>,
     min_isr: Arc<BTreeMap<TopicId, u16>>,
     reassigning: Arc<BTreeSet<PartitionId>>,
-    /// The old and new replicas of reassignments that replace some by others, and when Kafka last listed them.
-    replacing: BTreeMap<PartitionId, (Vec<BrokerId>, Timestamp)>,
+    /// The reassignments that add replicas, and when Kafka last listed them.
+    adding: BTreeMap<PartitionId, (OngoingReassignment, Timestamp)>,
     takeover: TakeoverPause,
 }
 
@@ -187,21 +187,24 @@ impl KnownCluster {
     pub(super) fn learn_reassigning(&self, ongoing: &BTreeMap<PartitionId, OngoingReassignment>, now: Timestamp) {
         let mut known = self.known();
         known.reassigning = Arc::new(ongoing.keys().copied().collect());
-        known.replacing.retain(|id, (_, at)| !ongoing.contains_key(id) && now.since(*at) < METADATA_DELAY_MAX);
-        let replacing = ongoing.iter().filter(|(_, it)| !it.adding.is_empty() && !it.removing.is_empty());
-        known.replacing.extend(replacing.map(|(id, it)| (*id, (it.replicas.clone(), now))));
+        known.adding.retain(|id, (_, at)| !ongoing.contains_key(id) && now.since(*at) < METADATA_DELAY_MAX);
+        let adding = ongoing.iter().filter(|(_, it)| !it.adding.is_empty());
+        known.adding.extend(adding.map(|(id, it)| (*id, (it.clone(), now))));
     }
 
     /// Returns the partitions that are being reassigned, as far as this topology knows.
     ///
     /// The controller lists reassignments, and a broker's metadata can be older. It then still shows old and new replicas
-    /// together, and a failover would take these for the regular ones.
+    /// together, or a new replica whose copy was cancelled. A failover would take these for the regular ones, and keep them.
     pub(super) fn reassigning_in(&self, topology: &Topology, now: Timestamp) -> Arc<BTreeSet<PartitionId>> {
         let known = self.known();
         let mut reassigning = Arc::clone(&known.reassigning);
-        for (id, (replicas, listed_at)) in known.replacing.iter().filter(|(id, _)| !known.reassigning.contains(id)) {
-            let shows_both = topology.partitions.get(id).is_some_and(|it| has_same_brokers(&it.replicas, replicas));
-            if shows_both && now.since(*listed_at) < METADATA_DELAY_MAX {
+        for (id, (listed, listed_at)) in known.adding.iter().filter(|(id, _)| !known.reassigning.contains(id)) {
+            let is_outdated = topology.partitions.get(id).is_some_and(|shown| {
+                let has_ended = listed.removing.is_empty() && listed.adding.iter().all(|new| shown.isr.contains(new));
+                has_same_brokers(&shown.replicas, &listed.replicas) && !has_ended
+            });
+            if is_outdated && now.since(*listed_at) < METADATA_DELAY_MAX {
                 Arc::make_mut(&mut reassigning).insert(*id);
             }
         }

@@ -284,6 +284,7 @@ impl<N: Network> StepSender<N> {
         };
         let (forwarder, reassignments) =
             self.first_answer(preference, &Request::ListReassignments, read, lease).await?;
+        self.client.known.learn_reassigning(&reassignments, self.client.network.now());
         self.selector().responded(&forwarder.broker);
         preference.responsive = vec![forwarder.broker];
         Ok((forwarder, reassignments))
