@@ -137,6 +137,12 @@ pub enum ProbeRequest {
         /// How many such requests have gone unanswered. Each attempt goes to other brokers.
         attempt: usize,
     },
+    /// Only the reassignments in progress, from one broker that is not excluded.
+    Reassignments {
+        excluded: BTreeSet<BrokerId>,
+        /// Each turn goes to the next broker.
+        turn: usize,
+    },
     /// `ListOffsets`, sent to all brokers that are not excluded.
     Offsets {
         excluded: BTreeSet<BrokerId>,

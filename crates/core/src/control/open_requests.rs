@@ -42,6 +42,7 @@ pub(super) struct OpenRequests {
     /// Kafka has answered these. The outcome of their plan may not be recorded yet.
     answered: Vec<OpenRequest>,
     list_due_at: Timestamp,
+    lists: usize,
 }
 
 #[derive(Debug)]
@@ -89,7 +90,9 @@ impl OpenRequests {
             if excluded.len() == round.snapshot.topology.brokers.len() {
                 excluded.clear();
             }
-            round.step.effects.push(Effect::Probe(ProbeRequest::Topology { excluded, attempt: 0 }));
+            // More requests would use up the brokers' rate limits, and the regular probes would starve.
+            self.lists = self.lists.wrapping_add(1);
+            round.step.effects.push(Effect::Probe(ProbeRequest::Reassignments { excluded, turn: self.lists }));
         }
     }
 }

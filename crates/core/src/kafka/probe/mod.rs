@@ -42,6 +42,10 @@ impl<N: Network> Client<N> {
                 self.spawn(|client| client.probe_topology(brokers.clone()));
                 self.spawn(|client| client.probe_reassignments(brokers));
             }
+            ProbeRequest::Reassignments { excluded, turn } => {
+                let broker = self.known.candidate_brokers(turn, &excluded).into_iter().take(1).collect();
+                self.spawn(|client| client.probe_reassignments(broker));
+            }
             ProbeRequest::Offsets { excluded, partitions } => {
                 self.spawn(async move |client| client.probe_log_ends(&excluded, &partitions))
             }
