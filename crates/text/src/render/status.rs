@@ -99,8 +99,11 @@ fn summary(view: &StatusView) -> String {
     let knows_all = !view.brokers.is_empty()
         && !view.missing.contains(&MissingData::Topology)
         && !view.unavailable_probes.iter().any(|probe| probe.probe == ProbeKind::Metadata);
+    let writes_wait = view.incidents.iter().any(|incident| {
+        matches!(incident.state, Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_)))))
+    });
     let clients = match view.works_again_for {
-        _ if !view.impacts.is_empty() || !knows_all => String::new(),
+        _ if !view.impacts.is_empty() || writes_wait || !knows_all => String::new(),
         Some(calm) => {
             format!("clients can use all partitions again, but noticed a failure until {} ago; ", duration_text(calm))
         }
