@@ -140,9 +140,15 @@ impl Truth<'_> {
         (since <= now).then(|| now.since(since))
     }
 
-    /// Returns by how much the slowest broker uses changes of the metadata later than usual.
+    /// Returns by how much the slowest broker uses changes of the metadata later than usual. After a delay has ended,
+    /// new changes still wait behind those that it has delayed.
     pub fn metadata_delay_max(&self) -> Duration {
-        self.kafka.brokers.values().map(|broker| broker.metadata_delay).max().unwrap_or_default()
+        self.kafka
+            .brokers
+            .values()
+            .map(|broker| broker.metadata_delay.max(broker.busy_until.since(self.kafka.now)))
+            .max()
+            .unwrap_or_default()
     }
 
     /// Returns for how long a broker has been unable to read the metadata log.
