@@ -41,8 +41,20 @@ pub enum InjectedBug {
     SendsAfterLease,
     /// The actuator does not add a failed broker to the replicas again after it has removed it from the ISR.
     DropsFailedReplica,
-    /// The actuator does not stop a reassignment that the removal of a failed broker has started.
+    /// The actuator cancels no removal that a fast failover has started.
     KeepsRemovals,
+    /// The actuator closes the connection when a step ends, although the cancel behind its fast failover has no answer yet.
+    ClosesBeforeCancel,
+    /// The actuator sends a fast failover through a broker without checking that it reaches the controller.
+    SkipsForwardCheck,
+    /// The actuator does not ask Kafka whether it accepts the failed broker as a replica.
+    SkipsReplicaCheck,
+    /// A fast failover leaves two replicas out of its first list.
+    RisksTwoReplicas,
+    /// The actuator does not report that a broker may still hold a fast failover.
+    ForgetsOpenRequests,
+    /// Every Kafka release counts as tested.
+    TrustsEveryRelease,
     /// The actuator asks for unclean elections.
     UncleanElections,
     /// The actuator does not check Kafka's state again before a write.

@@ -12,17 +12,19 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::channel::oneshot;
+use kafka_protocol::ResponseError;
 
 use super::executor::Executor;
 use super::injected_bug::InjectedBug;
-use super::kafka::protocol::{CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint};
+use super::kafka::fast_failover::{cancelled_partitions, failover_partitions};
+use super::kafka::protocol::{Answer, CallId, ClientEvent, ClusterRequest, ConnectionId, Delivery, Endpoint};
 use super::network::{Answered, Call, SimulatedNetwork};
 use super::process_io::{CheckEvent, ProcessContext, ProcessInput};
 use tanist_core::control::event::{Event, NodeRole, OperationId, StepResult};
+use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_core::kafka::timing::PollIntervals;
-use tanist_core::kafka::{
-    CallError, Cause, Client, ElectionKind, Network, Purpose, Reassignment, Reply, Request, StepSender,
-};
+use tanist_core::kafka::{CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender};
+use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, Listener, Term};
 use tanist_model::plan::Step;
 use tanist_model::time::Timestamp;
@@ -112,9 +114,12 @@ impl KafkaRunner {
             self.planned = Arc::new(planned_topology(&step));
         }
         let within = if self.bug == InjectedBug::SendsAfterLease { within + LEASE_OVERRUN } else { within };
-        let actuator = Arc::clone(&self.actuator);
+        let (actuator, bug) = (Arc::clone(&self.actuator), self.bug);
         self.tasks.spawn(operation.0, async move {
-            let result = actuator.apply(&step, term, within).await;
+            let mut result = actuator.apply(&step, term, within).await;
+            if bug == InjectedBug::ForgetsOpenRequests {
+                result.open_request = None;
+            }
             Some(Event::StepFinished { operation, result: StepResult::new(&step, result) })
         });
         self.run(context);
@@ -162,7 +167,12 @@ impl KafkaRunner {
         let call = delivery.call;
         let answered = match delivery.event {
             ClientEvent::Opened => (Reply::Done.into(), None),
-            ClientEvent::Answered { answer, throttle_time } => (*answer, throttle_time),
+            ClientEvent::Answered { answer, throttle_time } => match (*answer, self.bug) {
+                (Answer::ApiVersions(_), InjectedBug::TrustsEveryRelease) => {
+                    (Answer::ApiVersions(KafkaRelease::V4_4), throttle_time)
+                }
+                (answer, _) => (answer, throttle_time),
+            },
             lost @ (ClientEvent::Refused | ClientEvent::Closed) => {
                 let cause = if lost == ClientEvent::Refused { Cause::ConnectionRefused } else { Cause::Closed };
                 if let Some((number, _)) = self.connections.iter().find(|(_, open)| open.opened_by == call) {
@@ -237,6 +247,8 @@ impl KafkaRunner {
                     return;
                 };
                 let is_request = request.is_some();
+                let closes_early = self.bug == InjectedBug::ClosesBeforeCancel && purpose == Purpose::Steps;
+                let within = if closes_early { within.min(PLAN_VALID_FOR) } else { within };
                 let call = match request {
                     None => opened_by,
                     Some(ClusterRequest::Shared(request)) if purpose == Purpose::Steps => {
@@ -303,6 +315,12 @@ impl KafkaRunner {
                 reassignments.dedup_by_key(|reassignment| reassignment.partition);
                 Request::Reassign { reassignments, factor_change }
             }
+            (InjectedBug::RisksTwoReplicas, mut request) if failover_partitions(&request).next().is_some() => {
+                if let Request::Reassign { reassignments, .. } = &mut request {
+                    reassignments.first_mut().and_then(|first| first.replicas.as_mut()?.pop());
+                }
+                request
+            }
             (_, request) => request,
         }
     }
@@ -313,17 +331,19 @@ impl KafkaRunner {
             (InjectedBug::SkipsPreflight, Request::Metadata(topics)) if !topics.is_empty() => {
                 Some(Reply::Metadata(Arc::clone(&self.planned)))
             }
-            (InjectedBug::SkipsPreflight, Request::ListReassignments) => Some(Reply::Reassignments(BTreeMap::new())),
-            (InjectedBug::KeepsRemovals, Request::Reassign { reassignments, .. }) if is_cancel(reassignments) => {
+            (InjectedBug::SkipsPreflight | InjectedBug::SkipsForwardCheck, Request::ListReassignments) => {
+                Some(Reply::Reassignments(BTreeMap::new()))
+            }
+            (
+                InjectedBug::SkipsForwardCheck | InjectedBug::SkipsReplicaCheck,
+                Request::CheckReplica { partition, .. },
+            ) => Some(Reply::PartitionResults([(*partition, Some(ResponseError::InvalidReplicationFactor))].into())),
+            (InjectedBug::KeepsRemovals, _) if cancelled_partitions(request).next().is_some() => {
                 Some(Reply::PartitionResults(BTreeMap::new()))
             }
             _ => None,
         }
     }
-}
-
-fn is_cancel(reassignments: &[Reassignment]) -> bool {
-    reassignments.iter().all(|reassignment| reassignment.replicas.is_none())
 }
 
 /// Returns the partitions of a step as they were when the plan was made.

@@ -266,6 +266,7 @@ fn table(ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyhow::Result<
     writeln!(to, "audit records: {}", list(&ran.records))?;
     let found = detection_counts(ran).map(|(what, count)| format!("{what} {count}")).join(", ");
     writeln!(to, "detected faults: {found}")?;
+    writeln!(to, "failovers that cost replicas in a race: {}", ran.statistics.unavoidable_losses)?;
     let steps = ran.statistics.node_steps;
     writeln!(
         to,
@@ -298,6 +299,7 @@ fn json(seed: u64, ran: &RandomRun, took: Duration, to: &mut dyn Write) -> anyho
         "faults": ran.faults,
         "records": ran.records,
         "found": detection_counts(ran).into_iter().collect::<BTreeMap<_, _>>(),
+        "unavoidable_losses": ran.statistics.unavoidable_losses,
         "probes": ran.check_counts,
         "violation": ran.violation.as_ref().map(ToString::to_string),
     });

@@ -2,6 +2,7 @@
 """Plays random simulated clusters on all cores: random_worlds.py TANIST SEEDS [MINUTES].
 
 Each seed must keep every invariant. A seed that fails is printed as a scenario. Ends with a summary of all worlds.
+The run also fails if all worlds together have too many false alarms, or too many failovers that cost replicas.
 """
 
 import collections
@@ -11,6 +12,13 @@ import subprocess
 import sys
 import tempfile
 import time
+
+# A finding about a broker that has had no fault.
+FALSE_ALARMS_MAX = 0
+
+# Check S10 lets a lost replica pass only after certain races (simulations/src/checks/fast_failover.rs). Two of five worlds try
+# to cause one.
+WORLDS_PER_LOSS_MIN = 100
 
 tanist, seeds, minutes = sys.argv[1], int(sys.argv[2]), (sys.argv[3:] or ["10"])[0]
 cores = os.cpu_count() or 1
@@ -39,4 +47,10 @@ for key in ("faults", "records", "found"):
 for run in runs:
     if run["violation"]:
         print(f"seed {run['seed']} breaks an invariant: {run['violation']}")
+for what, counts, limit in [
+    ("false alarms", {run["seed"]: run["found"]["wrong"] for run in runs}, FALSE_ALARMS_MAX),
+    ("failovers that cost replicas", {run["seed"]: run["unavoidable_losses"] for run in runs}, seeds // WORLDS_PER_LOSS_MIN),
+]:
+    print(f"{what}: {sum(counts.values())}, at most {limit} may occur; seeds: {[seed for seed in counts if counts[seed]]}")
+    failed |= limit < sum(counts.values())
 sys.exit(failed or len(runs) < seeds)

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::kafka::protocol::Request;
+use crate::kafka::fast_failover::cancelled_partitions;
+use crate::kafka::truth::RemovedReplica;
 use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
 use tanist_model::change::{
@@ -15,14 +16,6 @@ use tanist_model::topology::has_same_brokers;
 
 use super::kafka_requests::SentRequest;
 use super::{Checks, Scene, Violation};
-
-/// A failover can start the removal of a replica by mistake, and Tanist then cancels it. If Kafka ends it sooner than this,
-/// Tanist can only add the replica again later, and the check of the replicas at the end covers that.
-const CANCELLED_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
-
-/// The same holds if a broker is cut off from the controllers. It shows old metadata, and forwards a failover when it is
-/// connected again, long after Tanist has stopped waiting.
-const LATE_REQUEST_ENDS_WITHIN: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// What the records say about a change.
 #[derive(Debug)]
@@ -82,7 +75,7 @@ impl Checks {
                 lost.map(|change| format!("removes a replica of {} without a request for that", change.partition))
             }
             ChangeStep::CancelReassignments { .. } => {
-                let lost = cancelled(sent.request).find(|id| loses_last_replica(scene, node, *id));
+                let lost = cancelled_partitions(sent.request).find(|id| loses_last_replica(scene, node, *id));
                 lost.map(|id| format!("removes the only replica of {id} that works"))
             }
             _ => None,
@@ -92,19 +85,6 @@ impl Checks {
 
     pub(crate) fn note_reassignment_by_others(&mut self, partition: PartitionId) {
         self.reassigned_by_others.insert(partition);
-    }
-
-    /// Returns whether Tanist cannot know how many replicas this partition should have, and has asked people. That happens
-    /// if another tool has taken one away, or if a change has stopped halfway.
-    pub(crate) fn waits_for_people(&self, scene: Scene<'_>, partition: PartitionId) -> bool {
-        let changes = self.plans.values().filter(|(_, plan)| matches!(plan.origin, Origin::Change { .. }));
-        let mut actions = changes.flat_map(|(_, plan)| &plan.steps).map(|step| &step.action);
-        let has_stopped =
-            actions.any(|action| matches!(action, Action::Change(ChangeStep::CancelReassignments { .. })));
-        scene.inbox.active().filter(|alert| alert.key == "lost-replicas").any(|alert| {
-            let adds_none = alert.details.iter().any(|sentence| sentence.starts_with("Tanist adds none"));
-            self.reassigned_by_others.contains(&partition) || has_stopped && adds_none
-        })
     }
 
     /// Checks that somebody wanted to remove each replica that Kafka has removed.
@@ -126,15 +106,8 @@ impl Checks {
             self.reassigned_by_others.contains(id)
                 || steps().any(|step| matches!(&step.action, Action::Change(change) if removes(change)))
         };
-        let lost = new.iter().find(|removed| {
-            let was_too_quick = removed.cancellable_for.is_some_and(|span| span < CANCELLED_WITHIN);
-            let was_unseen = scene.fault_history.had_controller_cut(scene.now, LATE_REQUEST_ENDS_WITHIN);
-            !was_too_quick && !was_unseen && !is_wanted(&removed.partition, &removed.broker)
-        });
-        lost.map_or(Ok(()), |removed| {
-            let (id, broker) = (removed.partition, removed.broker);
-            scene.fail("S10", None, format!("{id} has lost its replica on {broker}, although no change removes it"))
-        })
+        let unwanted: Vec<&RemovedReplica> = new.iter().filter(|it| !is_wanted(&it.partition, &it.broker)).collect();
+        unwanted.into_iter().try_for_each(|removed| self.on_replica_lost(scene, removed))
     }
 
     fn may_remove_replicas(&self, plan: &Plan) -> bool {
@@ -184,17 +157,6 @@ impl Checks {
         let (owner, name) = truth.changed_settings().find(is_left)?;
         scene.violation("L9", format!("{name} of {owner:?} stays although no change runs"))
     }
-}
-
-fn cancelled(request: &Request) -> impl Iterator<Item = PartitionId> {
-    let reassignments = match request {
-        Request::Reassign { reassignments, .. } => reassignments.as_slice(),
-        _ => &[],
-    };
-    reassignments
-        .iter()
-        .filter(|reassignment| reassignment.replicas.is_none())
-        .map(|reassignment| reassignment.partition)
 }
 
 /// Returns whether only a new replica works, and the node knows that the brokers of all old ones have failed.

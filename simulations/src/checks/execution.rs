@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use crate::kafka::protocol::{CallId, ElectionKind, Reassignment, ReplicationFactorChange, Request};
+use crate::kafka::fast_failover::failover_partitions;
+use crate::kafka::protocol::{CallId, ElectionKind, ReplicationFactorChange, Request};
 use tanist_core::control::event::{CommittedRecord, OperationId};
 use tanist_core::decide::policy::Mode;
 use tanist_model::change::SettingOwner;
@@ -196,7 +197,9 @@ impl Checks {
             let what = format!("sends in term {} while {other} leads term {term}", permit.term);
             scene.fail("S1", Some(node), what)?;
         }
-        self.check_request(scene, node, SentRequest { request, permit: &permit, step, step_started_at: since })
+        let sent = SentRequest { request, permit: &permit, step, step_started_at: since };
+        self.check_request(scene, node, sent)?;
+        self.check_fast_failovers(scene, node, call, sent)
     }
 
     /// Checks that a request that may have changed Kafka is not sent again.
@@ -257,9 +260,8 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
 }
 
 fn request_kind(request: &Request) -> &'static str {
-    let is_named_again = |pair: &[Reassignment]| matches!(pair, [one, next] if one.partition == next.partition);
     match request {
-        Request::Reassign { reassignments, .. } if reassignments.windows(2).any(is_named_again) => "removal",
+        _ if failover_partitions(request).next().is_some() => "removal",
         Request::Reassign { factor_change: ReplicationFactorChange::Allowed, .. } => "reassignment",
         Request::Reassign { .. } => "reorder",
         Request::ElectLeaders { .. } => "election",

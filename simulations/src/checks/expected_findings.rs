@@ -154,6 +154,9 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
         | FaultKind::ClientThrottle(..)
         | FaultKind::ClientCap(_)
         | FaultKind::MetadataDelay(_)
+        | FaultKind::StopAtFailover
+        | FaultKind::CutAtFailover
+        | FaultKind::Cordon
         | FaultKind::ReplicationFreeze(_) => &[],
     }
 }

@@ -217,14 +217,10 @@ impl Checks {
         let Some(state) = leader.and_then(|id| scene.state_of(*id)) else {
             return scene.violation("L1", "no Tanist node leads".to_owned());
         };
-        let waits_for_people = |id: &IncidentId| {
-            let mut orders = state.original_orders.iter().filter(|(_, order)| order.incident == *id);
-            orders.any(|(partition, _)| self.waits_for_people(scene, *partition))
-        };
-        let incident = state.incidents.iter().find(|(id, _)| !waits_for_people(id)).and_then(|(id, incident)| {
+        let incident = state.incidents.iter().next().and_then(|(id, incident)| {
             let what = format!("incident {id} ({} of {}) stays open", incident.finding.kind, incident.finding.broker);
             scene.violation("L3", what)
         });
-        incident.or_else(|| Self::unfinished_change(scene, state))
+        incident.or_else(|| Self::unfinished_change(scene, state)).or_else(|| self.missing_replica(scene))
     }
 }

@@ -133,8 +133,8 @@ impl Checks {
         })
     }
 
-    /// Checks that the request names each partition three times: first with replicas that are in sync, then with all replicas
-    /// in two different orders. Otherwise Kafka would wait for the failed broker, or drop it from the replicas.
+    /// Checks that the request names each partition three times: first with all other replicas, which must be in sync, then
+    /// with all replicas in two different orders. Otherwise Kafka would wait for the failed broker, or drop replicas.
     fn check_removal(
         &mut self,
         scene: Scene<'_>,
@@ -155,7 +155,7 @@ impl Checks {
                     *all == planned.new_replicas
                         && other != all
                         && has_same_brokers(other, all)
-                        && !in_sync.contains(&broker)
+                        && has_same_brokers(&[in_sync, &[broker][..]].concat(), all)
                         && in_sync.iter().all(|member| truth.was_in_sync(id, *member, step_started_at))
                 }
                 _ => false,

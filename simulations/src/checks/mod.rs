@@ -11,6 +11,7 @@ mod decisions;
 mod detection;
 mod execution;
 mod expected_findings;
+mod fast_failover;
 mod incidents;
 mod kafka_requests;
 mod schedule;
@@ -87,7 +88,14 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("S7", "all nodes have the same records and derive the same state from them"),
     ("S8", "queues, logs and tables stay within their limits"),
     ("S9", "a change removes only replicas that somebody wanted to remove, and never the last one that works"),
-    ("S10", "no partition loses a replica unless somebody wanted that, or Tanist could not see it in time"),
+    (
+        "S10",
+        "no partition loses a replica unless somebody wanted that, apart from counted races that no request can win",
+    ),
+    (
+        "S11",
+        "a fast failover is allowed by the settings, takes a way that has just worked, and is overtaken by no other change",
+    ),
     ("L1", "the Tanist nodes have a leader at most 3 s after a majority of them is healthy"),
     ("L2", "each fault is reported before the deadline for its kind"),
     ("L3", "each incident is closed"),
@@ -145,8 +153,6 @@ pub(crate) struct FaultHistory {
     /// When a fault last started or ended.
     pub(crate) last_changes: BTreeMap<Option<BrokerId>, Timestamp>,
     pub(crate) last_durations: BTreeMap<Option<BrokerId>, Duration>,
-    /// How many faults cut brokers off from the controllers now, and when the last one ended.
-    pub(crate) controller_cuts: (u32, Option<Timestamp>),
     pub(crate) trio_changed_at: Timestamp,
     pub(crate) pause_files: BTreeMap<NodeId, Timestamp>,
 }
@@ -154,12 +160,6 @@ pub(crate) struct FaultHistory {
 impl FaultHistory {
     pub(crate) fn is_active(&self, key: Option<BrokerId>) -> bool {
         self.active.get(&key).is_some_and(|count| 0 < *count)
-    }
-
-    /// Returns whether a broker was cut off from the controllers within this time.
-    pub(crate) fn had_controller_cut(&self, now: Timestamp, within: Duration) -> bool {
-        let (active, ended_at) = self.controller_cuts;
-        0 < active || ended_at.is_some_and(|at| now.since(at) < within)
     }
 
     /// Returns whether the broker and Kafka as a whole have had no fault for this long.
@@ -257,6 +257,7 @@ pub(crate) struct Checks {
     schedule: schedule::CheckSchedule,
     losses_reported: usize,
     removed_replicas_checked: usize,
+    fast_failovers: fast_failover::FastFailovers,
     /// Partitions to which another tool has given other replicas.
     reassigned_by_others: BTreeSet<PartitionId>,
     /// How often each check has run. A check that never ran proves nothing.
@@ -310,6 +311,7 @@ impl Checks {
         self.permits.remove(&node);
         self.operations.retain(|(owner, _), _| *owner != node);
         self.schedule.on_process_exit(node);
+        self.fast_failovers.on_process_exit(node);
         // The next process counts its operations from 1 again.
         self.sent_writes.retain(|write| write.node != node);
     }

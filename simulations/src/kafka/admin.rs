@@ -47,6 +47,7 @@ impl Kafka {
             ClusterRequest::Shared(Request::ListReassignments) => (self.reassignments(), None),
             request => {
                 let (answer, records) = self.execute(request);
+                self.note_late_failovers(forwarded.socket, request);
                 // The controller waits for no commit if it has changed no partition.
                 let is_unchanged = records == 0 && matches!(answer, Answer::Reply(Reply::PartitionResults(_)));
                 (answer, (!is_unchanged).then_some(records))
@@ -80,6 +81,7 @@ impl Kafka {
         {
             return self.retry_forwarding(forwarded);
         }
+        self.connections.entry(forwarded.socket).and_modify(|connection| connection.forwarded_at = Some(self.now));
         self.finish_request(forwarded.socket, answer);
     }
 
@@ -226,14 +228,19 @@ impl Kafka {
         Ok(change.reassign_to(wanted).build().map(|state| (index, state)))
     }
 
-    /// Checks that each replica is listed once and registered. It may be fenced.
+    /// Checks that each replica is listed once, registered and not cordoned (KAFKA-20832). It may be fenced.
     fn check_replicas(&self, wanted: &[BrokerId]) -> Result<(), ResponseError> {
         let distinct: BTreeSet<&BrokerId> = wanted.iter().collect();
-        let known = wanted.iter().all(|broker| self.registrations.contains_key(broker));
+        let known = wanted.iter().all(|broker| self.registrations.contains_key(broker) && !self.is_cordoned(*broker));
         if wanted.is_empty() || distinct.len() != wanted.len() || !known {
             return Err(ResponseError::InvalidReplicaAssignment);
         }
         Ok(())
+    }
+
+    /// Returns whether all log directories of the broker are cordoned (KIP-1066).
+    pub(super) fn is_cordoned(&self, id: BrokerId) -> bool {
+        Version::V4_3 <= self.version && self.brokers.get(&id).is_some_and(|broker| broker.is_cordoned)
     }
 
     fn reassignments(&self) -> Answer {

@@ -42,6 +42,9 @@ impl ControllerEffect {
             | FaultKind::ClientThrottle(..)
             | FaultKind::ClientCap(_)
             | FaultKind::MetadataDelay(_)
+            | FaultKind::StopAtFailover
+            | FaultKind::CutAtFailover
+            | FaultKind::Cordon
             | FaultKind::ReplicationFreeze(_) => None,
         }
     }

@@ -96,6 +96,12 @@ pub enum FaultKind {
     ControllerFreeze(Direction),
     /// The path from the target to all controllers resets connections and refuses new ones.
     ControllerCut,
+    /// [`Self::Stop`], from the moment when a fast failover arrives at the target. Only simulated clusters have this fault.
+    StopAtFailover,
+    /// [`Self::ControllerCut`], from that moment. Only simulated clusters have this fault.
+    CutAtFailover,
+    /// All log directories of the target are cordoned, from Kafka 4.3 on. Only simulated clusters have this fault.
+    Cordon,
     /// The file system of the log directory is frozen (`fsfreeze`): writers block at once.
     DiskFreeze,
     /// The block device of the log directory stops answering: writers block at the next flush.
@@ -184,6 +190,15 @@ impl FaultKind {
         matches!(self, Self::Kill | Self::DiskFail)
     }
 
+    /// Returns the fault that begins when a fast failover arrives, if this one waits for that.
+    pub(crate) fn at_failover(self) -> Option<Self> {
+        match self {
+            Self::StopAtFailover => Some(Self::Stop),
+            Self::CutAtFailover => Some(Self::ControllerCut),
+            _ => None,
+        }
+    }
+
     /// Returns whether only a live process can have this fault.
     pub(crate) fn needs_live_process(self) -> bool {
         matches!(self, Self::Kill | Self::Terminate | Self::Stop | Self::DiskFail)
@@ -239,6 +254,9 @@ impl FaultKind {
             | Self::Terminate
             | Self::Stop
             | Self::ControllerCut
+            | Self::StopAtFailover
+            | Self::CutAtFailover
+            | Self::Cordon
             | Self::DiskFreeze
             | Self::DiskStall
             | Self::DiskFail => none,

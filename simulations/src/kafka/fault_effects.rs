@@ -47,6 +47,10 @@ impl Kafka {
                 self.set_controller_link(id, Connectivity::Frozen(direction))
             }
             (FaultTarget::Broker(id), FaultKind::ControllerCut) => self.set_controller_link(id, Connectivity::Cut),
+            (FaultTarget::Broker(id), FaultKind::StopAtFailover | FaultKind::CutAtFailover) => {
+                self.set_fault_at_failover(id, kind.at_failover());
+            }
+            (FaultTarget::Broker(id), FaultKind::Cordon) => self.change_broker(id, |broker| broker.is_cordoned = true),
             (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::start_fault),
             (FaultTarget::Controller(id), FaultKind::Kill) => {
                 self.end_controller(id, timing::QUORUM_FETCH_TIMEOUT, timing::QUORUM_ELECTION);
@@ -80,6 +84,11 @@ impl Kafka {
             (FaultTarget::Broker(id), FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut) => {
                 self.set_controller_link(id, Connectivity::Open);
             }
+            (FaultTarget::Broker(id), FaultKind::StopAtFailover | FaultKind::CutAtFailover) => {
+                self.set_fault_at_failover(id, None);
+                kind.at_failover().into_iter().for_each(|begun| self.heal_fault(begun, target));
+            }
+            (FaultTarget::Broker(id), FaultKind::Cordon) => self.change_broker(id, |broker| broker.is_cordoned = false),
             (FaultTarget::Broker(id), _) => self.change_listeners(id, kind, PathState::end_fault),
             (FaultTarget::Controller(id), FaultKind::Kill | FaultKind::Terminate) => self.start_controller(id),
             (FaultTarget::Controller(id), FaultKind::Stop) => self.continue_controller(id),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::events::BrokerTask;
+use super::fast_failover::LateFailover;
 use super::partition_change::PartitionState;
 use super::protocol::FetchPosition;
 use super::spec::Version;
@@ -41,12 +42,19 @@ impl Kafka {
                 let (id, before) = (partition.id, std::mem::replace(&mut partition.state, Arc::clone(state)));
                 let is_removed =
                     |broker: &&BrokerId| !state.replicas.contains(broker) && !before.adding.contains(broker);
-                let since = self.cancellable_since.remove(&id);
-                if !state.removing.is_empty() && state.leader.is_some() {
-                    self.cancellable_since.insert(id, since.unwrap_or(self.now));
+                let cause = self.late_failovers.remove(&id);
+                if let Some(late) = cause
+                    && !state.removing.is_empty()
+                {
+                    let cancellable_since = (!state.isr.is_empty()).then(|| late.cancellable_since.unwrap_or(self.now));
+                    self.late_failovers.insert(id, LateFailover { cancellable_since, ..late });
                 }
-                let cancellable_for = (!before.removing.is_empty()).then(|| self.now.since(since.unwrap_or(self.now)));
-                let removed = |broker: &BrokerId| RemovedReplica { partition: id, broker: *broker, cancellable_for };
+                let removed = |broker: &BrokerId| RemovedReplica {
+                    partition: id,
+                    broker: *broker,
+                    had: before.replicas.len(),
+                    cause,
+                };
                 self.removed_replicas.extend(before.replicas.iter().filter(is_removed).map(removed));
                 self.recent_states.add_state(self.now, *index, before);
             }

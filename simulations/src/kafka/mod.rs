@@ -9,6 +9,7 @@ mod build;
 mod combined;
 mod consume;
 mod events;
+pub mod fast_failover;
 pub mod fault;
 mod fault_effects;
 mod follower_fetch;
@@ -85,8 +86,8 @@ pub struct Kafka {
     lost_ranges: Vec<state::LostRange>,
     /// All replicas that partitions have lost, except for those that were still being added.
     removed_replicas: Vec<state::RemovedReplica>,
-    /// Since when each reassignment that removes replicas can be cancelled. For that, its partition needs a leader.
-    cancellable_since: BTreeMap<PartitionId, Timestamp>,
+    /// The removals that fast failovers have begun, until they end or are cancelled.
+    late_failovers: BTreeMap<PartitionId, fast_failover::LateFailover>,
     recent_states: recent_state::RecentStates,
     /// Records that only the leader had acknowledged (`acks=1`) and that were lost when another broker became leader.
     lost_unreplicated: u64,

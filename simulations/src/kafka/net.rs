@@ -1,7 +1,8 @@
 //! Connections between clients and servers: opening, sending, closing, and the effects of network faults.
 //!
 //! A frozen path loses nothing: held data arrives when the path opens, like a TCP retransmission. A request that
-//! changes the cluster is executed even if its client has closed the connection.
+//! changes the cluster is executed even if its client has closed the connection. Requests behind it are not: the broker
+//! notices the closed connection when it writes the answer.
 
 use std::collections::VecDeque;
 
@@ -87,6 +88,7 @@ impl Kafka {
             held_answers: Vec::new(),
             last_request_arrival: self.now,
             last_delivery: self.now,
+            forwarded_at: None,
         };
         self.connections.insert(socket, connection);
         self.open_sockets.insert(connection_id, socket);
@@ -117,6 +119,8 @@ impl Kafka {
         connection.in_flight.retain(|(_, request)| request.changes_cluster());
         connection.received.retain(|(_, request)| request.changes_cluster());
         let busy = connection.serving.as_ref().is_some_and(|(_, request)| request.changes_cluster());
+        connection.received.truncate(usize::from(!busy));
+        connection.in_flight.truncate(usize::from(!busy && connection.received.is_empty()));
         let left = busy || !connection.in_flight.is_empty() || !connection.received.is_empty();
         if connection.state == ConnectionState::Open && left {
             connection.state = ConnectionState::ClosedByClient;
@@ -163,8 +167,9 @@ impl Kafka {
         if connection.state == ConnectionState::ClosedByServer {
             return;
         }
-        if let Some(request) = connection.in_flight.pop_front() {
-            connection.received.push_back(request);
+        if let Some((call, request)) = connection.in_flight.pop_front() {
+            self.start_fault_at_failover(connection_id.endpoint, &request);
+            self.connections.entry(socket).and_modify(|connection| connection.received.push_back((call, request)));
             self.serve_next(socket);
         }
     }

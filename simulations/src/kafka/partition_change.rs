@@ -172,7 +172,9 @@ impl<'a> PartitionChange<'a> {
             // KAFKA-15665: the ISR must contain the whole new list.
             Version::V3_9 | Version::V4_1 => all_of(&replicas),
             // KAFKA-19975: the ISR must contain all added replicas, and the whole new list only if it is shorter.
-            Version::V4_3 => all_of(&self.next.adding) && (before <= replicas.len() || all_of(&replicas)),
+            Version::V4_3 | Version::V4_4 | Version::Next => {
+                all_of(&self.next.adding) && (before <= replicas.len() || all_of(&replicas))
+            }
         };
         if !isr.is_empty() && complete {
             self.next.isr = isr;

@@ -204,7 +204,7 @@ pub struct FetchPosition {
 /// The contents of a broker's only log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDirs {
-    /// See [`LogDirState`](tanist_model::observation::LogDirState). The simulation never cordons a directory.
+    /// See [`LogDirState`](tanist_model::observation::LogDirState).
     pub cordoned: Option<bool>,
     pub replica_bytes: BTreeMap<PartitionId, u64>,
 }

@@ -121,7 +121,7 @@ impl Kafka {
             (None, Version::V3_9, Some((contact, _))) => {
                 contact.plus(session).since(self.now).max(timing::SESSION_RECHECK)
             }
-            (None, Version::V3_9 | Version::V4_1 | Version::V4_3, _) => self.session_check_interval(),
+            (None, _, _) => self.session_check_interval(),
         };
         self.schedule_controller_task(next, ControllerTask::CheckSessions);
     }

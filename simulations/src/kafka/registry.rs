@@ -80,7 +80,7 @@ impl Kafka {
                 let backoff = timing::REGISTER_BACKOFF.saturating_mul(2_u32.saturating_pow(attempt));
                 backoff.min(self.settings.session_timeout)
             }
-            Version::V4_1 | Version::V4_3 => self.settings.heartbeat_interval,
+            Version::V4_1 | Version::V4_3 | Version::V4_4 | Version::Next => self.settings.heartbeat_interval,
         }
     }
 
@@ -95,7 +95,7 @@ impl Kafka {
         let active = self.now < registration.last_heartbeat.plus(self.settings.session_timeout);
         match self.version {
             Version::V3_9 => active && registration.fence == FenceState::Unfenced,
-            Version::V4_1 | Version::V4_3 => active,
+            Version::V4_1 | Version::V4_3 | Version::V4_4 | Version::Next => active,
         }
     }
 

@@ -200,7 +200,7 @@ impl Kafka {
         if self.brokers.get(&id).is_some_and(|broker| broker.disk == DiskState::Blocked) {
             return self.wait_for_disk(socket, id);
         }
-        let cordoned = (Version::V4_3 <= self.version).then_some(false);
+        let cordoned = (Version::V4_3 <= self.version).then(|| self.is_cordoned(id));
         let mut dirs = LogDirs { cordoned, replica_bytes: BTreeMap::new() };
         for index in self.hosted(id) {
             self.append_writes_until_now(index);

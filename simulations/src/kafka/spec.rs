@@ -54,13 +54,17 @@ pub enum Version {
     V3_9,
     /// 4.1.0: ELR, `AllowReplicationFactorChange` (KIP-860).
     V4_1,
-    /// 4.3.1 and 4.4.0: like 4.1, but reassignments complete as in KAFKA-19975.
+    /// 4.3.1: like 4.1, but reassignments complete as in KAFKA-19975, and log directories can be cordoned (KIP-1066).
     V4_3,
+    /// 4.4.0: `make differential` shows no difference from 4.3.
+    V4_4,
+    /// A later release, which the project has not tested. It behaves like 4.4.
+    Next,
 }
 
 impl Version {
     pub fn from_release(release: &str) -> Option<Self> {
-        let all = [("3.9.", Self::V3_9), ("4.1.", Self::V4_1), ("4.3.", Self::V4_3), ("4.4.", Self::V4_3)];
+        let all = [("3.9.", Self::V3_9), ("4.1.", Self::V4_1), ("4.3.", Self::V4_3), ("4.4.", Self::V4_4)];
         all.into_iter().find(|(begins, _)| release.starts_with(begins)).map(|(_, version)| version)
     }
 
@@ -70,6 +74,8 @@ impl Version {
             Self::V3_9 => KafkaRelease::V3_9,
             Self::V4_1 => KafkaRelease::V4_1,
             Self::V4_3 => KafkaRelease::V4_3,
+            Self::V4_4 => KafkaRelease::V4_4,
+            Self::Next => KafkaRelease(99),
         }
     }
 
@@ -81,7 +87,7 @@ impl Version {
     pub(super) fn metadata_delay(self) -> timing::Range {
         match self {
             Self::V3_9 => timing::METADATA_DELAY_3_9,
-            Self::V4_1 | Self::V4_3 => timing::METADATA_DELAY,
+            Self::V4_1 | Self::V4_3 | Self::V4_4 | Self::Next => timing::METADATA_DELAY,
         }
     }
 }

@@ -55,6 +55,9 @@ pub(super) struct Broker {
     pub(super) metadata_read_session: u64,
     /// How much longer than usual the broker takes to use a change of the metadata.
     pub(super) metadata_delay: Duration,
+    pub(super) is_cordoned: bool,
+    /// The fault that begins when a fast failover arrives here.
+    pub(super) fault_at_failover: Option<super::fault::FaultKind>,
     pub(super) unapplied_metadata: VecDeque<Arc<MetadataBatch>>,
     pub(super) busy_until: Timestamp,
     /// The metadata that the broker still uses, if it is outdated.
@@ -221,8 +224,10 @@ pub(super) struct Partition {
 pub struct RemovedReplica {
     pub partition: PartitionId,
     pub broker: BrokerId,
-    /// For how long somebody could have cancelled the reassignment. `None` if the request itself removed the replica.
-    pub cancellable_for: Option<std::time::Duration>,
+    /// How many replicas the partition had before.
+    pub had: usize,
+    /// `None` if no fast failover has begun the removal, or if it has removed the replica at once.
+    pub cause: Option<super::fast_failover::LateFailover>,
 }
 
 #[derive(Debug)]
@@ -281,6 +286,8 @@ pub(super) struct Connection {
     pub(super) held_answers: Vec<(CallId, Box<Answer>)>,
     pub(super) last_request_arrival: Timestamp,
     pub(super) last_delivery: Timestamp,
+    /// When the server last passed on an answer of the active controller.
+    pub(super) forwarded_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

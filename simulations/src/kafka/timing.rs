@@ -142,9 +142,9 @@ pub(super) const FIND_CONTROLLER: Range = millis(50, 600);
 pub(super) const CONTROLLER_START: Range = millis(1_200, 2_500);
 /// How often a forwarded request is tried again while no controller is active: `NodeToControllerRequestThread.doWork`.
 pub(super) const FORWARD_RETRY: Duration = Duration::from_millis(100);
-/// When a broker stops forwarding a request, or a controller without a majority gives up: the clients'
-/// `request.timeout.ms`.
-pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a broker tries to forward a request, from the time when it reads it: a constant in `BrokerServer`. So a frozen
+/// broker holds an unread request without limit. Measured: a request ran after 57 s, and none after 63 s.
+pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the controller looks for expired sessions within one session timeout (4.x):
 /// `QuorumController.maybeFenceStaleBrokerPeriodNs`. Recorded: a dead broker is fenced after 7.2–10.0 s with a timeout
 /// of 9 s, and after 2.6–3.4 s with 3 s.

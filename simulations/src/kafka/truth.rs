@@ -7,8 +7,9 @@ use super::Kafka;
 use super::combined::ControllerEffect;
 use super::fault::{FaultKind, FaultTarget, Listener};
 use super::partition_change::PartitionState;
-use super::protocol::{Acks, Client, RecordId};
+use super::protocol::{Acks, CallId, Client, RecordId};
 use super::recent_state::KEPT_FOR;
+use super::spec::Version;
 use super::state::{BrokerRegistration, DiskState, Partition, ProcessState};
 pub use super::state::{LostRange, RemovedReplica};
 use tanist_model::change::SettingOwner;
@@ -234,6 +235,21 @@ impl Truth<'_> {
     /// Returns all replicas that partitions have lost, in this order.
     pub fn removed_replicas(&self) -> &[RemovedReplica] {
         &self.kafka.removed_replicas
+    }
+
+    /// Returns a broker that can still forward a fast failover of this partition, or repeat one.
+    pub fn holder_of_failover(&self, partition: PartitionId) -> Option<BrokerId> {
+        self.kafka.holder_of_failover(partition)
+    }
+
+    /// Returns whether a call has just been written on a connection that has carried no answer of the active controller since
+    /// this time.
+    pub fn takes_untried_way(&self, call: CallId, since: Timestamp) -> bool {
+        self.kafka.connection_of(call).is_some_and(|connection| connection.forwarded_at < Some(since))
+    }
+
+    pub fn version(&self) -> Version {
+        self.kafka.version
     }
 
     /// Returns the ranges of these records, in the order in which they were lost.

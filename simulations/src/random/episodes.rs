@@ -37,6 +37,11 @@ const TOPIC_DELETE_PERMILLE: u64 = 40;
 const SLOW_METADATA_PERMILLE: u64 = 250;
 const METADATA_DELAY: (Duration, Duration) = (Duration::from_millis(300), Duration::from_secs(8));
 
+const LATE_FAILOVER_PERMILLE: u64 = 400;
+
+/// Kafka fences a broker after 9 s, and a broker tries to forward a request for 60 s.
+const REQUEST_HELD_FOR: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(80));
+
 /// Undo requests name one of the first incidents. Most simulations have had this many by half-time.
 const UNDO_INCIDENT_MAX: u64 = 8;
 
@@ -74,7 +79,34 @@ pub(super) fn draw_episodes(plan: &RandomWorld) -> Vec<Episode> {
             episodes.push(episode);
         }
     }
+    for episode in draw_late_failover(plan) {
+        episodes.retain(|known| !known.conflicts_with(&episode));
+        episodes.push(episode);
+    }
     episodes
+}
+
+/// Returns the death of a broker, and a second fault that can make its failover cost replicas. Chance would rarely bring the
+/// two together. These episodes use their own stream of random numbers too.
+fn draw_late_failover(plan: &RandomWorld) -> Vec<Episode> {
+    let mut rng = SimRng::for_purpose(plan.seed, "late failover");
+    if !rng.true_with_permille(LATE_FAILOVER_PERMILLE) || plan.brokers < 3 {
+        return Vec::new();
+    }
+    let at = truncate_to_ms(rng.duration_in((Duration::ZERO, plan.span)));
+    let [dead_for, lasts] = [LONG_EPISODE, REQUEST_HELD_FOR]
+        .map(|range| truncate_to_ms(rng.duration_in(range)).min(plan.span.saturating_sub(at)));
+    let mut others: Vec<FaultTarget> = (1..=i32::from(plan.brokers)).map(|id| BrokerId(id).into()).collect();
+    let victim = others.remove(usize::try_from(rng.below(plan.brokers.into())).unwrap_or(0));
+    let (kind, targets) = match rng.below(4) {
+        0 => (FaultKind::ControllerCut, rng.choose(&others).copied().into_iter().collect()),
+        1 => (FaultKind::StopAtFailover, others.into_iter().collect()),
+        2 => (FaultKind::CutAtFailover, others.into_iter().collect()),
+        _ => (FaultKind::Cordon, [victim].into()),
+    };
+    let fault = Fault { kind, targets };
+    let second = Episode { at, begin: Command::Inflict(fault.clone()), end: Some((lasts, vec![Command::Heal(fault)])) };
+    vec![second, fault_episode(FaultKind::Kill, victim, at, dead_for)]
 }
 
 /// Returns when brokers use changes of the metadata late, as on busy machines. These episodes use their own stream of random
@@ -122,9 +154,9 @@ impl Episode {
         }
         match (&self.begin, &other.begin) {
             (Command::Inflict(one), Command::Inflict(two)) => {
-                // Slow metadata matters only during another fault, and ends by itself.
-                let is_delay = |fault: &Fault| matches!(fault.kind, FaultKind::MetadataDelay(_));
-                !is_delay(one) && !is_delay(two) && one.targets.iter().any(|target| two.targets.contains(target))
+                // These matter only during another fault, and end by themselves.
+                let is_aside = |fault: &Fault| matches!(fault.kind, FaultKind::MetadataDelay(_) | FaultKind::Cordon);
+                !is_aside(one) && !is_aside(two) && one.targets.iter().any(|target| two.targets.contains(target))
             }
             (Command::Node(one, _), Command::Node(two, _)) => one == two,
             (Command::Link(..), Command::Link(..) | Command::Node(..)) | (Command::Node(..), Command::Link(..)) => true,

@@ -63,7 +63,7 @@ const CONTROLLER_ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 impl RandomWorld {
     pub fn settings(&self) -> WorldSettings {
         let mut rng = SimRng::for_purpose(self.seed, "setting");
-        let versions = [Version::V4_3, Version::V4_3, Version::V4_1, Version::V3_9];
+        let versions = [Version::V4_4, Version::V4_3, Version::V4_1, Version::V3_9];
         let (usual, rare) = (WorldSettings::default(), RareSettings::draw(self));
         let version = rng.choose(&versions).copied().unwrap_or(Version::V4_3);
         WorldSettings {
@@ -72,7 +72,8 @@ impl RandomWorld {
             partitions: self.partitions,
             replication: rare.replication,
             min_isr: rare.min_isr,
-            version,
+            version: if rare.is_untested && version == Version::V4_4 { Version::Next } else { version },
+            fast_failover: rare.fast_failover,
             tuned: rng.true_with_permille(300),
             // Short enough to see failbacks in a run of ten minutes.
             failback_after: Duration::from_secs(60),

@@ -11,6 +11,7 @@ use crate::net::Cut;
 use crate::scenario::NodeAction;
 use crate::sim_rng::SimRng;
 use tanist_core::decide::policy::Mode;
+use tanist_model::fast_failover::FastFailover;
 use tanist_model::ids::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +19,9 @@ pub(super) struct RareSettings {
     pub(super) combined: bool,
     pub(super) elr: bool,
     pub(super) mode: Mode,
+    pub(super) fast_failover: FastFailover,
+    /// Whether the newest release of Kafka is one that the project has not tested.
+    pub(super) is_untested: bool,
     pub(super) operator_interval: Option<Duration>,
     pub(super) replication: u16,
     pub(super) min_isr: Option<u16>,
@@ -38,6 +42,8 @@ const OPERATOR_PERMILLE: u64 = 750;
 const TWO_REPLICAS_PERMILLE: u64 = 60;
 const MIN_ISR_ONE_PERMILLE: u64 = 80;
 const ACKS_ONE_PERMILLE: u64 = 150;
+const NO_FAST_FAILOVER_PERMILLE: u64 = 40;
+const UNTESTED_PERMILLE: u64 = 120;
 const FINAL_NODE_FAULT_PERMILLE: u64 = 300;
 
 /// How often an operator checks for work, in seconds. The upper end is excluded.
@@ -74,7 +80,21 @@ impl RareSettings {
         let replication = plan.brokers.min(replicas);
         let final_node_fault =
             later_rng.true_with_permille(FINAL_NODE_FAULT_PERMILLE).then(|| draw_final_node_fault(&mut later_rng));
-        Self { combined, elr, mode, operator_interval, replication, min_isr, writes_acks_one, final_node_fault }
+        let is_off = later_rng.true_with_permille(NO_FAST_FAILOVER_PERMILLE);
+        let fast_failover = if is_off { FastFailover::Never } else { FastFailover::Tested };
+        let is_untested = later_rng.true_with_permille(UNTESTED_PERMILLE);
+        Self {
+            combined,
+            elr,
+            mode,
+            fast_failover,
+            is_untested,
+            operator_interval,
+            replication,
+            min_isr,
+            writes_acks_one,
+            final_node_fault,
+        }
     }
 }
 
@@ -104,6 +124,8 @@ mod tests {
             count(|world| world.mode == Mode::Approve),
             count(|world| world.mode == Mode::Observe),
             count(|world| world.operator_interval.is_some_and(|every| every < TICKET_READ_AFTER)),
+            count(|world| world.fast_failover == FastFailover::Never),
+            count(|world| world.version == crate::kafka::spec::Version::Next),
             count(|world| world.replication == 2),
             count(|world| world.min_isr == Some(1)),
             count(|world| 0 < world.writes_acks_one),

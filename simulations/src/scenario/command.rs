@@ -16,12 +16,24 @@ use tanist_model::operator::view::Mode;
 
 use super::settings::WorldSettings;
 
+/// What a scenario can wait for, to start a fault in the middle of a plan. A fixed time would miss that moment as soon as Tanist
+/// becomes a little faster or slower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Moment {
+    /// Tanist has committed a plan that it will run.
+    Plan,
+    /// Tanist has sent a change to Kafka.
+    Request,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Command {
     World(Box<WorldSettings>),
     Run(Duration),
     /// Lets time pass until this time since the start.
     Until(Duration),
+    UntilNext(Moment),
     Inflict(Fault),
     Heal(Fault),
     Node(NodeId, NodeAction),
@@ -162,6 +174,7 @@ impl fmt::Display for Command {
             Self::World(setting) => write!(f, "world {setting}"),
             Self::Run(span) => write!(f, "run {}", Span(*span)),
             Self::Until(span) => write!(f, "until {}", Span(*span)),
+            Self::UntilNext(moment) => write!(f, "until {moment}"),
             Self::Inflict(fault) => fault.fmt(f),
             Self::Heal(fault) => write!(f, "heal {fault}"),
             Self::Node(node, what) => write_node_action(f, *node, *what),

@@ -170,13 +170,21 @@ impl CommandParser {
 
     fn time(&mut self, at: usize, verb: &str, rest: &[&str]) -> Result<Command, ScenarioError> {
         let [word] = rest else { return Err(parse_error(at, rest.get(1).unwrap_or(&""), "one span such as 10s")) };
+        if let ("until", Ok(moment)) = (verb, word.parse()) {
+            self.now = None;
+            return Ok(Command::UntilNext(moment));
+        }
         let span = parse_duration(at, word)?;
         if verb == "run" {
             self.now = self.now.map(|now| now.saturating_add(span));
             return Ok(Command::Run(span));
         }
         let Some(now) = self.now else {
-            return Err(parse_error(at, word, "`run SPAN`, because the time is unknown after `must converge`"));
+            return Err(parse_error(
+                at,
+                word,
+                "`run SPAN`, because the time is unknown after `must converge`, `until plan` and `until request`",
+            ));
         };
         if span < now {
             return Err(parse_error(at, word, format!("{} or later", Span(now))));

@@ -16,11 +16,11 @@ use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{NodeId, PartitionId, RecordIndex, TopicId};
 use tanist_model::operator::{DigestPrefix, OperatorResponse, Reason, RequestBody, TopicName};
-use tanist_model::record::Record;
+use tanist_model::record::{Body, DecisionVerdict, Record};
 use tanist_model::time::Timestamp;
 use tanist_text::render::{ReadFrom, Style, add_leadership, answer, why};
 
-use super::command::{ChangeAction, Command, Expectation, ExternalChange, NodeAction, OperatorAction};
+use super::command::{ChangeAction, Command, Expectation, ExternalChange, Moment, NodeAction, OperatorAction, Span};
 use super::settings::WorldSettings;
 use super::timeline::Timeline;
 
@@ -29,6 +29,9 @@ const CONVERGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often a person looks at the tickets while a scenario waits for everything to end.
 const TICKET_INTERVAL: Duration = Duration::from_mins(6);
+
+/// How long `until plan` and `until request` wait. A failback begins after five minutes.
+const MOMENT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// How long to wait for the effect of a request before the next command.
 const REQUEST_TIME: Duration = Duration::from_millis(200);
@@ -199,6 +202,15 @@ impl Player {
             Command::Until(span) => {
                 let end = self.start.plus(*span);
                 self.note_violation(world.run_for(end.since(world.now())))
+            }
+            Command::UntilNext(moment) => {
+                match world.run_until_event(|event| is_moment(*moment, event), MOMENT_TIMEOUT) {
+                    Ok(true) => None,
+                    Ok(false) => {
+                        Some(self.note_failure(format!("there is no {moment} within {}", Span(MOMENT_TIMEOUT))))
+                    }
+                    Err(violation) => self.note_violation(Err(violation)),
+                }
             }
             Command::Inflict(fault) => Some(match world.inflict(fault) {
                 Ok(()) => format!("begins: {fault}"),
@@ -396,6 +408,16 @@ impl Player {
         let reason =
             last.map_or_else(|| "the time limit is zero".to_owned(), |violation| violation.description.clone());
         Some(self.note_failure(format!("not ended within {}s: {reason}", within.as_secs())))
+    }
+}
+
+fn is_moment(moment: Moment, event: &TimelineEvent) -> bool {
+    match (moment, event) {
+        (Moment::Plan, TimelineEvent::RecordCommitted(_, record)) => {
+            matches!(&record.body, Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }))
+        }
+        (Moment::Request, TimelineEvent::ChangeRequestSent(..)) => true,
+        _ => false,
     }
 }
 

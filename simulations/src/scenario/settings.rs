@@ -11,6 +11,7 @@ use crate::kafka::spec::{ClusterSpec, Settings, Version, WriteRate, isolated_con
 use crate::reviewer::SimulatedReviewer;
 use crate::world::WorldSetup;
 use tanist_core::decide::policy::{Mode, Policy};
+use tanist_model::fast_failover::FastFailover;
 use tanist_model::ids::{BrokerId, ControllerId};
 
 use super::command::Span;
@@ -30,6 +31,7 @@ pub struct WorldSettings {
     /// `min.insync.replicas` of the topic. `None` means the default, which is 2.
     pub min_isr: Option<u16>,
     pub mode: Mode,
+    pub fast_failover: FastFailover,
     pub version: Version,
     /// Whether Kafka has shorter timeouts than by default.
     pub tuned: bool,
@@ -64,6 +66,7 @@ impl Default for WorldSettings {
             replication: 3,
             min_isr: None,
             mode: Mode::Auto,
+            fast_failover: policy.act.fast_failover,
             version: Version::V4_3,
             tuned: false,
             combined: false,
@@ -82,7 +85,7 @@ impl Default for WorldSettings {
 }
 
 pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, tuned, combined, elr, \
-                               reviewer, failback-after, cool-down, writes, writes-one, consumers, \
+                               fast-failover, reviewer, failback-after, cool-down, writes, writes-one, consumers, \
                                leader, operator, injected-bug";
 
 impl WorldSettings {
@@ -105,6 +108,7 @@ impl WorldSettings {
         }
         let mut plan = WorldSetup::new(self.seed, kafka);
         plan.policy.mode = self.mode;
+        plan.policy.act.fast_failover = self.fast_failover;
         plan.policy.act.failback_after = self.failback_after;
         plan.policy.limits.cool_down_max = self.cool_down;
         plan.reviewer = self.reviewer;
@@ -188,9 +192,12 @@ impl WorldSettings {
                     "3.9" => Version::V3_9,
                     "4.1" => Version::V4_1,
                     "4.3" => Version::V4_3,
-                    _ => return Err("3.9, 4.1 or 4.3".to_owned()),
+                    "4.4" => Version::V4_4,
+                    "next" => Version::Next,
+                    _ => return Err("3.9, 4.1, 4.3, 4.4 or next".to_owned()),
                 }
             }
+            "fast-failover" => self.fast_failover = value.parse().map_err(|_| "tested, always or never".to_owned())?,
             "tuned" => self.tuned = switch(value)?,
             "combined" => self.combined = switch(value)?,
             "elr" => self.elr = switch(value)?,
@@ -251,6 +258,11 @@ impl fmt::Display for WorldSettings {
             Version::V3_9 => f.write_str(" version=3.9")?,
             Version::V4_1 => f.write_str(" version=4.1")?,
             Version::V4_3 => {}
+            Version::V4_4 => f.write_str(" version=4.4")?,
+            Version::Next => f.write_str(" version=next")?,
+        }
+        if self.fast_failover != usual.fast_failover {
+            write!(f, " fast-failover={}", self.fast_failover)?;
         }
         for (key, value, default) in [
             ("tuned", self.tuned, usual.tuned),

@@ -76,7 +76,11 @@ impl Validator {
             Command::Heal(fault) => self.heal(at, fault),
             Command::Node(node, what) => self.node_action(at, *node, *what),
             Command::ExternalChange(what) => self.external_change(at, line, what),
-            Command::Link(..) | Command::Operator { .. } | Command::Ask(_) | Command::Expect(_) => Ok(()),
+            Command::UntilNext(_)
+            | Command::Link(..)
+            | Command::Operator { .. }
+            | Command::Ask(_)
+            | Command::Expect(_) => Ok(()),
         }
     }
 

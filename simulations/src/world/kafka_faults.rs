@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::checks::{AFTEREFFECTS_MAX, ExpectedFinding, finding_deadlines};
-use crate::kafka::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault};
+use crate::kafka::fault::{Fault, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
 use crate::node::Machine;
 use tanist_core::decide::policy::DetectPolicy;
@@ -40,9 +40,6 @@ impl World {
             self.fault_history.last_changes.insert(key, self.now);
             self.fault_history.last_durations.remove(&key);
         }
-        if cuts_off_controllers(fault) {
-            self.fault_history.controller_cuts.0 = self.fault_history.controller_cuts.0.saturating_add(1);
-        }
         if let Some((broker, expected)) = expected {
             self.checks.expect_finding(broker, expected);
         }
@@ -66,10 +63,6 @@ impl World {
             }
             let before = self.fault_history.last_changes.insert(*key, self.now);
             self.fault_history.last_durations.insert(*key, before.map_or(Duration::MAX, |began| self.now.since(began)));
-        }
-        if cuts_off_controllers(fault) {
-            self.fault_history.controller_cuts =
-                (self.fault_history.controller_cuts.0.saturating_sub(1), Some(self.now));
         }
         for broker in keys.into_iter().flatten() {
             self.checks.on_fault_ended(broker, self.now);
@@ -139,7 +132,8 @@ impl World {
         let truth = self.kafka.truth();
         let of = |target: &FaultTarget| {
             let broker = truth.broker_in_process(*target);
-            let whole = broker.is_none_or(|broker| truth.affected_controller(fault.kind, broker).is_some());
+            let kind = fault.kind.at_failover().unwrap_or(fault.kind);
+            let whole = broker.is_none_or(|broker| truth.affected_controller(kind, broker).is_some());
             [broker].into_iter().chain(whole.then_some(None))
         };
         fault.targets.iter().flat_map(of).collect()
@@ -158,10 +152,6 @@ impl World {
         let most = self.machines.values().filter_map(timeout).max().unwrap_or_default();
         most.saturating_sub(DetectPolicy::default().timeout)
     }
-}
-
-fn cuts_off_controllers(fault: &Fault) -> bool {
-    matches!(fault.kind, FaultKind::ControllerCut | FaultKind::ControllerFreeze(_))
 }
 
 #[cfg(test)]

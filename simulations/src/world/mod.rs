@@ -143,6 +143,8 @@ pub struct Statistics {
     pub reads: u64,
     /// acks=1 records that were lost with their leader. Kafka allows this.
     pub lost_acks_one: u64,
+    /// Fast failovers that have cost replicas in a race that Tanist cannot win. Check S10 lets them pass.
+    pub unavoidable_losses: u64,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -225,6 +227,25 @@ impl World {
             result?;
         }
         self.run_until(end)
+    }
+
+    /// Lets time pass until the timeline gets such an event, and returns whether it has within `span`.
+    ///
+    /// Errors: the first invariant that is violated.
+    pub fn run_until_event(
+        &mut self,
+        is_wanted: impl Fn(&TimelineEvent) -> bool,
+        span: Duration,
+    ) -> Result<bool, Violation> {
+        let (end, known) = (self.now.plus(span), self.timeline.len());
+        while self.now < end {
+            let next = [self.event_queue.next_at(), self.kafka.next_due()].into_iter().flatten().fold(end, Ord::min);
+            self.run_for(next.since(self.now))?;
+            if self.timeline.iter().skip(known).any(|(_, event)| is_wanted(event)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn run_until(&mut self, end: Timestamp) -> Result<(), Violation> {
@@ -344,7 +365,7 @@ impl World {
 
     pub fn statistics(&self) -> Statistics {
         let (reads, lost_acks_one) = (self.consumers.fetches(), self.kafka.truth().lost_unreplicated());
-        Statistics { reads, lost_acks_one, ..self.statistics }
+        Statistics { reads, lost_acks_one, unavoidable_losses: self.checks.unavoidable_losses(), ..self.statistics }
     }
 
     /// Returns whether no acks=all record is lost, and no record that a consumer has read.
@@ -409,10 +430,8 @@ impl World {
             let replicas = truth.replicas(*id)?;
             // A failback leaves a demoted broker at the end.
             let has_demoted = demotions.is_some_and(|all| replicas.iter().any(|broker| all.contains_key(broker)));
-            (!has_demoted
-                && !self.checks.waits_for_people(scene, *id)
-                && !self.checks.has_wanted_replicas(*id, order, replicas))
-            .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
+            (!has_demoted && !self.checks.has_wanted_replicas(*id, order, replicas))
+                .then(|| format!("{id} has the replica order {replicas:?} instead of {order:?}"))
         });
         wrong.and_then(|what| scene.violation("L5", what))
     }
