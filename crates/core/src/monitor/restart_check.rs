@@ -22,6 +22,9 @@ use tanist_model::topology::{PartitionWithTopic, Topology};
 /// Until then, the readings may show only a part of a failure.
 const CAUSE_UNCLEAR_FOR_MS: u64 = 30_000;
 
+/// A broker without replicas that has been down for this long is taken to be retired.
+const RETIRED_AFTER: Duration = Duration::from_mins(30);
+
 /// What a restart would do to the partitions of a broker.
 #[derive(Default)]
 struct RestartEffect {
@@ -85,6 +88,15 @@ impl Monitor {
             reasons
                 .extend(status.brokers.iter().filter(lags).map(|other| RestartObjection::MayHang { broker: other.id }));
         }
+        if !is_down && relieved.is_empty() && reasons.is_empty() {
+            reasons.extend(
+                status
+                    .brokers
+                    .iter()
+                    .filter(|other| other.id != broker)
+                    .filter_map(|other| objection_about(other, status)),
+            );
+        }
         reasons.extend(self.controller_objection(ControllerId(broker.0), check.interruption));
         let running = status.plans.iter().filter(|plan| plan.state == PlanState::InFlight);
         reasons.extend(running.map(|plan| RestartObjection::PlanRunning { plan: plan.digest }));
@@ -134,6 +146,19 @@ impl Monitor {
             self.readings.silent_controllers().into_iter().filter(|id| *id != own).collect();
         let left = voters.len() - 1 - not_following.len();
         (left <= voters.len() / 2).then_some(RestartObjection::ControllerMajority { not_following })
+    }
+}
+
+/// Objects to a restart while another broker is down or has an incident, even if the two share no partition.
+fn objection_about(other: &BrokerView, status: &StatusView) -> Option<RestartObjection> {
+    let incident = status.incidents.iter().find(|incident| incident.broker == other.id);
+    let is_retired = other.replicas == 0 && incident.is_none_or(|incident| RETIRED_AFTER <= incident.open_for);
+    if is_retired {
+        None
+    } else if other.is_unreachable() || other.state.is_out_of_service() {
+        Some(RestartObjection::OtherDown { broker: other.id })
+    } else {
+        incident.map(|incident| RestartObjection::OpenIncident { broker: other.id, incident: incident.id })
     }
 }
 

@@ -10,7 +10,7 @@ use super::impact::Impact;
 use super::replication::Lag;
 use super::risk::TopicCounts;
 use crate::change::ChangeId;
-use crate::ids::{BrokerId, ControllerId};
+use crate::ids::{BrokerId, ControllerId, IncidentId};
 use crate::plan::PlanDigest;
 use crate::time::OptionalMillis;
 
@@ -59,6 +59,10 @@ pub enum RestartObjection {
     },
     /// This other broker lags in the metadata log. That is the first sign of a disk that hangs.
     MayHang { broker: BrokerId },
+    /// This other broker is down. Whatever has stopped it, such as new settings, may stop the next one too.
+    OtherDown { broker: BrokerId },
+    /// The incident of this other broker is open, although it answers.
+    OpenIncident { broker: BrokerId, incident: IncidentId },
     /// Tanist has no majority, so it may not know about incidents.
     NoMajority,
     /// Tanist does not know `min.insync.replicas` of these topics.

@@ -57,6 +57,12 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> String {
         RestartObjection::MayHang { broker: other } => {
             format!("{other} lags in the metadata log, so its disk may hang: see `tanist status`")
         }
+        RestartObjection::OtherDown { broker: other } => {
+            format!("{other} is down, and whatever has stopped it may stop this broker too: see `tanist why {other}`")
+        }
+        RestartObjection::OpenIncident { broker: other, incident } => {
+            format!("the incident of {other} is still open: see `tanist why {incident}`")
+        }
         RestartObjection::NoMajority => {
             "Tanist has no majority, so it may not know which brokers work: see `tanist status`".to_owned()
         }
