@@ -11,7 +11,7 @@ use crate::kafka::protocol::{
 };
 use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_core::control::event::PauseFile;
-use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
+use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus, PartitionCount};
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{NodeId, PartitionId, RecordIndex, TopicId};
@@ -395,6 +395,7 @@ impl Player {
             if TICKET_INTERVAL <= world.now().since(looked_at_tickets) {
                 looked_at_tickets = world.now();
                 repeat_failed_failback(world);
+                repeat_rejected_return(world);
             }
             if let Some(answer) = self.note_violation(world.run_for(CONVERGE_POLL_INTERVAL)) {
                 return Some(answer);
@@ -458,13 +459,27 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
     Some(ChangeCommand::Propose { request })
 }
 
-/// Runs `tanist undo` for a failback that has failed, as its ticket asks people to.
+/// Runs `tanist undo` for a failback that has failed or was rejected, as its ticket asks people to.
 fn repeat_failed_failback(world: &mut World) {
     let Some(leader) = world.leader() else { return };
     let incidents = world.state_of(leader).into_iter().flat_map(|state| &state.incidents);
-    let failed = incidents.filter(|(_, incident)| incident.failed_failback.is_some()).map(|(id, _)| *id).min();
+    let failed = incidents
+        .filter(|(_, incident)| incident.failed_failback.is_some() || !incident.rejected_plans.is_empty())
+        .map(|(id, _)| *id)
+        .min();
     if let Some(incident) = failed {
         world.send_operator_request(leader, "bob", RequestBody::Undo { incident });
+    }
+}
+
+/// Runs `tanist change return` if somebody has rejected that request, as the ticket about the lost replicas asks people to.
+fn repeat_rejected_return(world: &mut World) {
+    let Some(leader) = world.leader() else { return };
+    let changes = world.state_of(leader).into_iter().flat_map(|state| state.changes.values());
+    let newest = changes.rev().find(|change| matches!(change.plan.request, ChangeRequest::Return { .. }));
+    let rejected = newest.filter(|change| matches!(change.status, ChangeStatus::Rejected { .. }));
+    if let Some(request) = rejected.map(|change| change.plan.request.clone()) {
+        world.send_operator_request(leader, "bob", RequestBody::Change(ChangeCommand::Propose { request }));
     }
 }
 
