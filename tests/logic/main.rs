@@ -12,4 +12,5 @@ mod differential;
 mod injected_bugs;
 mod layers;
 mod recorded;
+mod second_failures;
 mod simulation;

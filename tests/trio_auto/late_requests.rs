@@ -14,7 +14,6 @@ use tanist_model::operator::view::StatusView;
 use tanist_model::plan::Action;
 use tanist_model::record::{Body, StepStatus};
 
-use crate::faults::BEFORE_KAFKA;
 use crate::replicas::{Replicas, await_replicas, replicas};
 use crate::testbed::{LoadedTopic, PATIENCE, Testbed, VICTIM, intents, until};
 
@@ -24,6 +23,12 @@ const ROUNDS: usize = 10;
 const SHORT: Duration = Duration::from_secs(5);
 const UNTIL_FENCED: Duration = Duration::from_secs(13);
 const LONG: Duration = Duration::from_secs(70);
+
+/// The read-back waits a second for the broker that is cut off. Waiting for its answer to the request would take 7 s.
+const DELAY_MAX: Duration = Duration::from_secs(4);
+
+/// See `control/open_requests.rs`.
+const HELD_FOR_MAX: Duration = Duration::from_mins(2);
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -64,7 +69,8 @@ async fn kill_during_cut(testbed: &Testbed, name: &str, cut_off: BrokerId, cut_f
     let outcome = first.outcome.as_ref().unwrap();
     assert!(matches!(outcome.steps[0].status, StepStatus::Done { .. }), "{outcome:?}");
     let took = outcome.verified_after().expect("the failover was verified");
-    assert!(took < BEFORE_KAFKA, "{cut_off} has delayed the failover: {took:?}");
+    assert!(took < DELAY_MAX, "{cut_off} has delayed the failover: {took:?}");
+    assert_no_repair(testbed, &loaded).await;
     println!("{name}: all replicas kept, failover verified after {took:?}");
     testbed.end(loaded).await;
 }
@@ -93,16 +99,28 @@ async fn freeze_with_request(testbed: &Testbed, name: &str) {
         testbed.cluster.heal(&kill).unwrap();
     })
     .await;
+    assert_no_repair(testbed, &loaded).await;
     println!("{name}: all replicas kept");
     testbed.end(loaded).await;
 }
 
+/// The metadata cannot always be read during the faults. A loss at such a time would still need a change.
+async fn assert_no_repair(testbed: &Testbed, loaded: &LoadedTopic) {
+    let records = testbed.records(1, loaded).await;
+    let repair = records.iter().find(|entry| matches!(entry.record.body, Body::Change(_)));
+    assert!(repair.is_none(), "Tanist had to repair something: {repair:?}");
+}
+
+/// Only the node that has sent the request gets its answer. If another one leads by then, it waits until no broker can hold it.
 async fn await_late_answer(testbed: &Testbed, loaded: &LoadedTopic) {
-    testbed
-        .await_records(1, loaded, "the late answer", |records| {
-            records.iter().any(|entry| matches!(entry.record.body, Body::RequestEnded { .. })).then_some(())
-        })
-        .await;
+    let has = async |is_wanted: fn(&Body) -> bool| {
+        testbed.records(1, loaded).await.iter().any(|entry| is_wanted(&entry.record.body))
+    };
+    let has_ended = async || has(|body| matches!(body, Body::RequestEnded { .. })).await;
+    if has(|body| matches!(body, Body::LeaderElected)).await {
+        tokio::time::sleep(HELD_FOR_MAX).await;
+    }
+    until("the end of the request", async || has_ended().await.then_some(())).await;
 }
 
 /// Plays faults, which must all end, and waits until everything is as before. Panics as soon as a partition lacks a replica.

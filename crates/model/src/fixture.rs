@@ -189,6 +189,7 @@ fn snapshot() -> Snapshot {
         cordoned: BTreeSet::new(),
         known_directories: BTreeMap::new(),
         untested_releases: BTreeSet::new(),
+        just_unfenced: BTreeSet::new(),
         constraints: ActiveConstraints::default(),
         missing: BTreeSet::new(),
     }

@@ -49,7 +49,7 @@ pub enum Objection {
     ReassignmentInProgress(PartitionSet),
     Maintenance(BrokerId),
     Paused,
-    /// Too little time has passed since an earlier change.
+    /// Only in records before version 5: an earlier incident had changed the broker.
     CoolDown {
         broker: BrokerId,
         /// The incident that caused the cool-down.

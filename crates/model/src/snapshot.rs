@@ -57,6 +57,9 @@ pub struct Snapshot {
     /// The releases of brokers on which the project has not tested fast failovers.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub untested_releases: BTreeSet<KafkaRelease>,
+    /// Brokers that Kafka has unfenced some seconds ago. They may not have opened their client ports yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub just_unfenced: BTreeSet<BrokerId>,
     /// Constraints from Tanist's own replicated state.
     pub constraints: ActiveConstraints,
     pub missing: BTreeSet<MissingData>,
@@ -93,7 +96,7 @@ pub struct BrokerLoad {
 pub struct ActiveConstraints {
     /// Also `true` if a node cannot read its pause file.
     pub paused: bool,
-    /// Brokers that other incidents must not change yet.
+    /// Empty, except in records before version 5.
     pub cool_downs: BTreeMap<BrokerId, CoolDown>,
     /// Brokers that lost leadership through Tanist recently. They are the last choice as new leaders.
     pub deprioritized: BTreeMap<BrokerId, CoolDown>,
@@ -127,7 +130,7 @@ pub struct OpenIncident {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CoolDown {
-    /// The incident that caused the cool-down. It may still act itself.
+    /// The incident that caused the cool-down.
     pub incident: IncidentId,
     pub until: LogTime,
 }

@@ -7,9 +7,11 @@ use std::time::Duration;
 use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
 use tanist_model::chain::ChainHead;
-use tanist_model::ids::{BrokerId, NodeId, PartitionId};
+use tanist_model::ids::{BrokerId, IncidentId, NodeId, PartitionId, Person};
 use tanist_model::plan::{ExpectedState, Origin, Plan};
-use tanist_model::record::{Body, DecisionVerdict, FailoverStage, Outcome, OutcomeStatus, Record, StepStatus};
+use tanist_model::record::{
+    Body, DecisionVerdict, FailoverStage, Outcome, OutcomeStatus, Record, Resolution, StepStatus,
+};
 use tanist_model::time::LogTime;
 use tanist_model::topology::has_same_brokers;
 
@@ -104,17 +106,20 @@ impl Checks {
                 self.maintenance.extend(brokers.iter().map(|broker| (*broker, (record.at, record.at.plus(*lasts)))));
             }
             Body::MaintenanceEnded { brokers, .. } => self.maintenance.retain(|broker, _| !brokers.contains(broker)),
-            Body::IncidentClosed { .. } => {
+            Body::IncidentClosed { resolution } => {
+                if *resolution == Resolution::FailedBack {
+                    self.cool_downs.retain(|_, (incident, _)| Some(*incident) != record.incident);
+                }
                 self.pending_undos.retain(|_, (incident, _)| Some(*incident) != record.incident)
             }
             Body::Decided(decision) => {
-                let (DecisionVerdict::Act { cool_down_until, .. }, Some(plan), Some(incident_id)) =
+                let (DecisionVerdict::Act { deprioritized_until, .. }, Some(plan), Some(incident_id)) =
                     (&decision.verdict, &decision.plan, record.incident)
                 else {
                     return;
                 };
                 if let Origin::Finding { broker, .. } = &plan.origin {
-                    self.cool_downs.insert(*broker, *cool_down_until);
+                    self.cool_downs.insert(*broker, (incident_id, *deprioritized_until));
                     for order in &plan.undo {
                         for id in order.partitions.iter() {
                             let fresh = || (incident_id, order.replicas.clone());
@@ -159,7 +164,12 @@ impl Checks {
         {
             self.pending_undos.retain(|id, _| !change.reduced.contains(id));
         }
-        let gives_back = matches!(plan.origin, Origin::Failback { .. } | Origin::Undo { .. });
+        let gives_back = match &plan.origin {
+            Origin::Failback { .. } => true,
+            // Tanist's own undo cancels a removal, or takes a failback back. The original order is still to be restored.
+            Origin::Undo { by, .. } => *by != Person::tanist(),
+            Origin::Finding { .. } | Origin::Change { .. } => false,
+        };
         for (id, step) in done_partitions(outcome, &plan) {
             if step == ExpectedState::ReplicaOrderAndLeader {
                 self.count_move(scene, incident, &plan.origin, id)?;
@@ -189,8 +199,8 @@ impl Checks {
         if let Some(digest) = lost {
             return Some(format!("the intent {} is forgotten", digest.short()));
         }
-        let runs = |(_, until): &(&BrokerId, &LogTime)| state.last_record_at < **until;
-        let missing = self.cool_downs.iter().filter(runs).find(|(broker, _)| !state.cool_downs.contains_key(broker));
+        let runs = |(_, (_, until)): &(&BrokerId, &(IncidentId, LogTime))| state.last_record_at < *until;
+        let missing = self.cool_downs.iter().filter(runs).find(|(broker, _)| !state.deprioritized.contains_key(broker));
         if let Some((broker, _)) = missing {
             return Some(format!("the cool-down of {broker} is forgotten"));
         }

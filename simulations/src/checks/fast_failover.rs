@@ -16,6 +16,9 @@ use super::{Checks, Scene, Violation};
 /// Without the cancel behind a request, Tanist must first see the removal. It looks twice a second.
 const WATCH_DELAY_MAX: Duration = Duration::from_secs(1);
 
+/// In one world. `tests/setup/random_worlds.py` also limits the sum of all worlds.
+const UNAVOIDABLE_LOSSES_MAX: u64 = 1;
+
 #[derive(Debug, Default)]
 pub(super) struct FastFailovers {
     /// The requests whose senders still run.
@@ -83,6 +86,9 @@ impl Checks {
         }
         self.fast_failovers.costly.insert(late.call);
         self.fast_failovers.replicas_due.insert(partition, had);
+        if UNAVOIDABLE_LOSSES_MAX < self.unavoidable_losses() {
+            return scene.fail("S10", None, format!("{} failovers have cost replicas", self.unavoidable_losses()));
+        }
         Ok(())
     }
 
@@ -120,7 +126,13 @@ fn partitions_that_must_wait(scene: Scene<'_>, sent: SentRequest<'_>) -> Vec<Par
         Origin::Failback { .. } | Origin::Change { .. } => true,
     };
     match sent.request {
-        Request::UnregisterBroker(_) => scene.kafka.truth().partitions().collect(),
+        Request::UnregisterBroker(broker) => {
+            let truth = scene.kafka.truth();
+            truth
+                .partitions()
+                .filter(|id| truth.replicas(*id).is_some_and(|replicas| replicas.contains(broker)))
+                .collect()
+        }
         Request::Reassign { reassignments, .. } if can_wait => {
             reassignments.iter().filter(|entry| entry.replicas.is_some()).map(|entry| entry.partition).collect()
         }

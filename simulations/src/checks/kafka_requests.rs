@@ -424,7 +424,7 @@ mod tests {
         assert_eq!(cluster.removed(&[&[2, 3], other, &[3, 2, 1]]), wrong, "not as planned");
         cluster.strike("kill b3", 15);
         assert_eq!(cluster.removed(&[&[2, 3], other, &[2, 3, 1]]), wrong, "b3 is not in sync");
-        assert_eq!(cluster.removed(&[&[2], other, &[2, 3, 1]]), None);
+        assert_eq!(cluster.removed(&[&[2], other, &[2, 3, 1]]), wrong, "a late request would remove two replicas");
     }
 
     #[test]

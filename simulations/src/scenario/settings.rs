@@ -42,7 +42,7 @@ pub struct WorldSettings {
     pub reviewer: SimulatedReviewer,
     /// How long a broker must be healthy before it gets leadership back.
     pub failback_after: Duration,
-    /// Time between two incidents that may change the same broker.
+    /// How long a broker is the last choice as a new leader after a failover.
     pub cool_down: Duration,
     /// acks=all records per second for each partition.
     pub writes: u32,

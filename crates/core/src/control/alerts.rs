@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::detect::{
-    answers, detect_broker, has_paused, is_unreachable, keeps_pausing, new_connection_error, slow_answers,
+    answers, current_kind, detect_broker, has_paused, is_unreachable, keeps_pausing, new_connection_error, slow_answers,
 };
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition, is_in_sync};
 use crate::decide::policy::{Mode, Policy};
@@ -20,11 +20,11 @@ use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, Person};
 use tanist_model::login::LoginProblems;
 use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::observation::{ProbeError, ProbeKind, Reachability};
+use tanist_model::observation::{ProbeError, ProbeKind};
 use tanist_model::operator::impact::{Availability, BrokerTrouble};
 use tanist_model::operator::view::BrokerView;
 use tanist_model::plan::Origin;
-use tanist_model::record::{ChangesDenied, Inaction, NoPlan, OutcomeStatus};
+use tanist_model::record::{ChangesDenied, Inaction, NoPlan};
 use tanist_model::restart::RestartStatus;
 use tanist_model::snapshot::{ActiveConstraints, MissingData, Snapshot};
 use tanist_model::time::Timestamp;
@@ -372,14 +372,7 @@ fn failed_broker(incident: &Incident, Situation { snapshot, state, policy, .. }:
     let has_returned = incident.finding.kind.has_stopped() && answers(broker, snapshot, policy);
     let has_other_problem =
         |finding: &Finding| matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning);
-    let kind = match &found {
-        Some(finding) if has_returned && has_other_problem(finding) => finding.kind,
-        // A process that has ended refuses connections. This one runs again, and may only be slow.
-        Some(finding) if finding.kind == FindingKind::BrokerCrashed && has_timed_out(finding) => {
-            FindingKind::BrokerUnresponsive
-        }
-        _ => incident.finding.kind,
-    };
+    let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
     let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
         // If it has paused again, it will answer soon.
         Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
@@ -390,12 +383,6 @@ fn failed_broker(incident: &Incident, Situation { snapshot, state, policy, .. }:
         _ => Recovery::CatchingUp,
     };
     FailedBroker { broker, kind, failures: incident.failures, recovery }
-}
-
-/// Returns whether the nodes wait for answers of the broker, and none finds its port closed.
-fn has_timed_out(finding: &Finding) -> bool {
-    let is_seen = |seen| finding.votes.values().any(|vote| vote.reachability == Some(seen));
-    is_seen(Reachability::TimedOut) && !is_seen(Reachability::Refused)
 }
 
 /// Returns the partitions whose move cannot end until a broker that is down returns. A move that replaces the replica on
@@ -443,9 +430,11 @@ fn response<'a>(
     if let Some((_, incident)) = incidents.iter().find(|(_, incident)| incident.failed_failback.is_some()) {
         return Response::FailbackFailed(incident.finding.broker);
     }
-    let has_failed =
-        |incident: &Incident| matches!(incident.last_plan, Some((_, Some(status))) if status != OutcomeStatus::Done);
-    if incidents.iter().any(|(_, incident)| has_failed(incident)) {
+    // Once the broker is back, only a failback that has just failed matters. Every later decision sets `inaction`.
+    let has_failed = |((_, incident), broker): (&(IncidentId, &Incident), &FailedBroker)| {
+        incident.has_plan_failed && (broker.recovery == Recovery::Down || incident.inaction.is_none())
+    };
+    if incidents.iter().zip(brokers).any(has_failed) {
         return Response::PlanFailed;
     }
     // If partitions have lost replicas, the failback waits for those, and they have an alert of their own.

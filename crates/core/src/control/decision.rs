@@ -326,7 +326,7 @@ impl DecisionContext<'_, '_> {
 
     /// Closes an incident, unless a late request can still cost replicas. Only the incident remembers where they were.
     pub(super) fn close_incident(&mut self, id: IncidentId, resolution: Resolution) {
-        if self.step.state.incidents.get(&id).is_some_and(|incident| !incident.open_requests.is_empty()) {
+        if self.step.state.awaits_open_request(id) {
             return;
         }
         let incident = IncidentRef::Open(id);

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use crate::decide::detect::keeps_pausing;
 use crate::decide::partition_health::is_in_sync;
-use crate::decide::plan::{healthy_for, is_stable, plan_failback, plan_undo};
+use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback, plan_undo};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::plan::OriginalAssignment;
 use tanist_model::record::{Body, Inaction, NoPlan, Resolution};
-use tanist_model::snapshot::Snapshot;
 
 use super::decision::{DecisionContext, Proposal};
 use super::incident::{InactionLog, InactionUpdate};
@@ -37,7 +36,8 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
     };
     // Until all its replicas are in sync, the loss of another broker can stop partitions.
     let is_in_sync = is_in_sync(broker, &snapshot.topology);
-    if original.is_empty() {
+    // An operator's undo leaves out the partitions whose order is right already.
+    if original.is_empty() || incident.restored == Restored::ByOperator && is_all_restored(&original, snapshot) {
         // A broker that keeps pausing is not healthy yet.
         if is_in_sync && !keeps_pausing(broker, snapshot, policy) {
             round.close_incident(id, resolution);
@@ -60,7 +60,9 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) if !is_in_sync || awaits_lost_replicas(round, id) => {}
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {
             // Kafka or an operator may have restored the leaders.
-            let is_failback = incident.restored == Restored::No && is_restored(&original, snapshot);
+            let mut partitions = original.iter().flat_map(|original| original.partitions.iter());
+            let exists = partitions.any(|id| snapshot.topology.partitions.contains_key(&id));
+            let is_failback = incident.restored == Restored::No && exists && is_all_restored(&original, snapshot);
             round.close_incident(id, if is_failback { Resolution::FailedBack } else { resolution });
         }
         Err(why) => record_waiting(round, id, Inaction::NoPlan(why)),
@@ -98,18 +100,6 @@ fn take_back(
         Err(_) => record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied)),
     }
     true
-}
-
-/// Returns whether every partition has its original replica order and leader.
-fn is_restored(original: &[OriginalAssignment], snapshot: &Snapshot) -> bool {
-    original.iter().all(|original| {
-        original.partitions.iter().all(|id| {
-            let partition = snapshot.topology.partitions.get(&id);
-            partition.is_some_and(|partition| {
-                partition.replicas == original.replicas && partition.leader == original.replicas.first().copied()
-            })
-        })
-    })
 }
 
 /// Records why a failback or a change has to wait, at first and then now and then.

@@ -290,7 +290,14 @@ impl Leader {
         if result.is_complete()
             && let Some(topology) = Topology::merge_answers(result.topologies.iter().cloned().map(Arc::new))
         {
-            let outcome = reconciled_outcome(&intent.plan, digest, &topology);
+            let mut outcome = reconciled_outcome(&intent.plan, digest, &topology);
+            // A broker that was down already cannot have got the request, and may never return.
+            let failed_at = context.state.incidents.get(&intent.incident).map(|incident| incident.failed_at);
+            let was_down = |broker: &BrokerId| {
+                let own = context.state.incident_of(*broker);
+                !topology.is_active(*broker) && own.is_some_and(|(_, own)| Some(own.failed_at) < failed_at)
+            };
+            outcome.open_requests.iter_mut().for_each(|request| request.held_by.retain(|broker| !was_down(broker)));
             self.records.write(IncidentRef::Open(intent.incident), Body::Outcome(outcome));
         } else {
             self.reconcile(context, digest);

@@ -46,9 +46,8 @@ const PLANNING_TIME_MAX: Duration = Duration::from_secs(10);
 pub(super) fn switch_off_fast_failover(context: &StepContext<'_>, records: &mut RecordWriter) -> bool {
     let state = context.state;
     let is_switched_since = |incident: IncidentId| {
-        let mut later =
-            state.changes.range(ChangeId(incident)..).filter_map(|(_, change)| change.plan.tanist_setting());
-        later.any(|(name, ..)| name == FAST_FAILOVER)
+        let own = state.changes.range(ChangeId(incident)..).filter(|(_, change)| change.by == Person::tanist());
+        own.filter_map(|(_, change)| change.plan.tanist_setting()).any(|(name, ..)| name == FAST_FAILOVER)
     };
     let mut harmed = state.incidents.iter().filter(|(_, incident)| incident.removed_replicas_at_once);
     let Some((incident, _)) = harmed.find(|(id, _)| !is_switched_since(**id)) else { return false };
@@ -91,7 +90,7 @@ impl LostReplicas {
             return None;
         }
         self.return_check_due_at = now.plus(RETURN_CHECK_INTERVAL);
-        let lost = state.lost_replicas(&snapshot.topology);
+        let lost = state.replicas_to_return(&snapshot.topology);
         self.brokers =
             lost.into_keys().map(|broker| (broker, self.brokers.get(&broker).copied().unwrap_or(now))).collect();
         let is_due = |(broker, since): &(&BrokerId, &Timestamp)| {
@@ -101,7 +100,7 @@ impl LostReplicas {
                 && !snapshot.constraints.maintenance.contains(broker);
             is_healthy && (state.incident_of(**broker).is_some() || LOST_FOR <= now.since(**since))
         };
-        let due = self.brokers.iter().filter(is_due).filter(|(broker, _)| !state.drained_brokers().contains(broker));
+        let due = self.brokers.iter().filter(is_due);
         let mut requests = due.map(|(broker, _)| ChangeRequest::Return { broker: *broker });
         // A return after an earlier drain says nothing about this one.
         let since = ChangeId(*state.incidents.keys().next()?);

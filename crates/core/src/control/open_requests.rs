@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::decide::detect::{has_no_process, reaches_controller};
+use crate::decide::detect::{reaches_controller, seems_dead};
 use crate::kafka::timing::OPEN_REQUEST_MAX;
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::{OpenRequest, RequestEnd};
@@ -48,7 +48,7 @@ pub(super) struct OpenRequests {
 #[derive(Debug)]
 struct Watch {
     since: Timestamp,
-    /// The brokers that may still hold the request, and since when each has reached the controller without a break.
+    /// The brokers that may still hold the request, and since when each has reached the controller or been dead.
     held_by: BTreeMap<BrokerId, Option<Timestamp>>,
     ended: Option<(Timestamp, RequestEnd)>,
 }
@@ -106,9 +106,11 @@ impl Watch {
     fn update(&mut self, round: &DecisionContext<'_, '_>, is_answered: bool) {
         let (now, snapshot, policy) = (round.step.now.at, round.snapshot, &round.step.options.policy);
         self.held_by.retain(|broker, since| {
-            *since = reaches_controller(*broker, snapshot, policy).then(|| since.unwrap_or(now));
-            let has_passed_on = since.is_some_and(|since| HELD_FOR_MAX <= now.since(since));
-            !has_passed_on && !has_no_process(*broker, snapshot, policy)
+            // A firewall can make a live broker look dead, so that counts only after the same time.
+            let holds_none_for_long =
+                reaches_controller(*broker, snapshot, policy) || seems_dead(*broker, snapshot, policy);
+            *since = holds_none_for_long.then(|| since.unwrap_or(now));
+            since.is_none_or(|since| now.since(since) < HELD_FOR_MAX)
         });
         let end = if is_answered {
             Some(RequestEnd::Answered)

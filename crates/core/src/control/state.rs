@@ -17,14 +17,14 @@ use crate::decide::review::apply_review;
 use tanist_model::canonical_json::{CanonicalError, from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::ChainHead;
 use tanist_model::chain::chunk::Assembler;
-use tanist_model::change::{Change, ChangeId};
+use tanist_model::change::{Change, ChangeId, ChangeStep};
 use tanist_model::demotion::{Demotions, ReplicaOrders};
-use tanist_model::finding::Finding;
+use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex, RequestId};
 use tanist_model::maintenance::{Maintenance, Maintenances};
 use tanist_model::notification::Notification;
 use tanist_model::operator::view::Mode;
-use tanist_model::plan::{Origin, OriginalAssignment, Plan, PlanDigest};
+use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, PlanDigest};
 use tanist_model::record::{
     Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, PauseFile, RECORD_VERSION, Record, Resolution,
     StepRefusal, StepStatus, Withdrawal,
@@ -98,8 +98,6 @@ pub struct State {
     pub intents: BTreeMap<PlanDigest, Intent>,
     /// The replica orders from before Tanist changed them, until they are restored.
     pub original_orders: BTreeMap<PartitionId, OriginalPartitionOrder>,
-    /// Cool-downs by broker.
-    pub cool_downs: BTreeMap<BrokerId, CoolDown>,
     /// Brokers that lost leadership through a plan. Until then, they are the last choice as leaders.
     #[serde(alias = "demoted")]
     pub deprioritized: BTreeMap<BrokerId, CoolDown>,
@@ -223,7 +221,7 @@ impl State {
         });
         ActiveConstraints {
             paused: self.operator_pause.is_some() || is_paused_by_file,
-            cool_downs: self.cool_downs.clone(),
+            cool_downs: BTreeMap::new(),
             deprioritized: self.deprioritized.clone(),
             maintenance: self.active_maintenance(now),
             demoted: self.demotions.keys().copied().collect(),
@@ -282,6 +280,15 @@ impl State {
         orders.any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
     }
 
+    /// Returns whether a late request can still cost replicas that only this incident remembers. It may be the request of
+    /// another incident.
+    pub(super) fn awaits_open_request(&self, id: IncidentId) -> bool {
+        let is_own = |partition| self.original_orders.get(&partition).is_some_and(|order| order.incident == id);
+        self.incidents.iter().any(|(other, incident)| {
+            incident.open_requests.iter().any(|request| *other == id || request.partitions.iter().any(is_own))
+        })
+    }
+
     /// Returns whether a plan of this incident runs, or has no recorded outcome yet.
     pub(super) fn has_intent(&self, incident: IncidentId) -> bool {
         self.intents.values().any(|intent| intent.incident == incident)
@@ -307,7 +314,7 @@ impl State {
                 incident.began_wall_ms = began_wall_ms(record, finding);
                 (incident.last_plan, incident.inaction, incident.failed_over_after) = (None, None, None);
                 (incident.failed_failback, incident.doubted, incident.planned) = (None, false, PartitionSet::default());
-                incident.unanswered = false;
+                (incident.unanswered, incident.has_plan_failed) = (false, false);
             }),
             Body::IncidentReclassified { from, to } => self.update_incident(record.incident, |incident| {
                 incident.note_finding(to);
@@ -394,7 +401,6 @@ impl State {
     fn drop_expired(&mut self) {
         let now = self.last_record_at;
         self.maintenance.retain(|_, maintenance| now < maintenance.until);
-        self.cool_downs.retain(|_, cool_down| now < cool_down.until);
         self.deprioritized.retain(|_, cool_down| now < cool_down.until);
     }
 
@@ -414,6 +420,7 @@ impl State {
             failed_at: record.at,
             failed_over_after: None,
             last_plan: None,
+            has_plan_failed: false,
             planned: PartitionSet::default(),
             unanswered: false,
             open_requests: Vec::new(),
@@ -440,14 +447,10 @@ impl State {
             self.withdrawn_plans.retain(|withdrawn| Some(withdrawn.digest) != decision.plan_digest);
         }
         match (&decision.verdict, decision.plan.as_ref().zip(decision.plan_digest), record.incident) {
-            (
-                DecisionVerdict::Act { cool_down_until, deprioritized_until, .. },
-                Some((plan, digest)),
-                Some(incident),
-            ) => {
+            (DecisionVerdict::Act { deprioritized_until, .. }, Some((plan, digest)), Some(incident)) => {
                 let (term, node) = (record.term, record.written_by);
                 let intent = Intent { incident, plan: plan.clone(), term, node, record: self.head.index };
-                self.apply_intent(intent, digest, *cool_down_until, *deprioritized_until);
+                self.apply_intent(intent, digest, *deprioritized_until);
             }
             (DecisionVerdict::AwaitApproval { expires_at, approvals_needed }, Some((plan, digest)), Some(incident)) => {
                 let pending = PendingApproval {
@@ -472,13 +475,7 @@ impl State {
         }
     }
 
-    fn apply_intent(
-        &mut self,
-        intent: Intent,
-        digest: PlanDigest,
-        cool_down_until: LogTime,
-        deprioritized_until: LogTime,
-    ) {
+    fn apply_intent(&mut self, intent: Intent, digest: PlanDigest, deprioritized_until: LogTime) {
         let incident = intent.incident;
         self.hold_change(Some(incident), None);
         if let Origin::Finding { broker, .. } = &intent.plan.origin {
@@ -498,11 +495,10 @@ impl State {
                 let planned = intent.plan.partitions_in_undo();
                 incident.planned = incident.planned.iter().chain(planned).collect();
             });
-            self.cool_downs.insert(*broker, CoolDown { incident, until: cool_down_until });
             self.deprioritized.insert(*broker, CoolDown { incident, until: deprioritized_until });
         }
         self.update_incident(Some(incident), |incident| {
-            incident.last_plan = Some((digest, None));
+            (incident.last_plan, incident.has_plan_failed) = (Some((digest, None)), false);
             incident.attempts = incident.attempts.saturating_add(1);
             incident.inaction = None;
         });
@@ -514,12 +510,27 @@ impl State {
         let Some(intent) = self.intents.remove(&outcome.plan) else { return };
         // A failback that restored something is not a failed attempt, even if it needs another plan.
         let has_failed_back = matches!(intent.plan.origin, Origin::Failback { .. }) && outcome.changed_something();
-        let is_uncounted = outcome.changed_nothing() || has_failed_back;
+        // Nor is the cancel of a removal, which must not use up the attempts of the failover.
+        let only_cancels = intent
+            .plan
+            .steps
+            .iter()
+            .all(|step| matches!(step.action, Action::Change(ChangeStep::CancelReassignments { .. })));
+        let is_uncounted = outcome.changed_nothing() || has_failed_back || only_cancels && outcome.has_worked();
         self.update_incident(Some(intent.incident), |incident| {
             incident.last_plan = Some((outcome.plan, Some(outcome.status)));
+            incident.has_plan_failed = outcome.status != OutcomeStatus::Done && !outcome.was_only_outdated();
             incident.note_fast_failovers(&intent.plan, outcome);
             incident.attempts = incident.attempts.saturating_sub(u16::from(is_uncounted));
-            if outcome.status == OutcomeStatus::Done && matches!(intent.plan.origin, Origin::Finding { .. }) {
+            let answers_failure = match intent.plan.origin {
+                // Otherwise, Kafka has given it partitions long after the failure began.
+                Origin::Finding { kind: FindingKind::ClientListenerUnreachable, .. } => {
+                    0 < incident.finding.partitions_led
+                }
+                Origin::Finding { .. } => true,
+                Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => false,
+            };
+            if outcome.status == OutcomeStatus::Done && answers_failure && !outcome.was_all_left_out() {
                 incident.failed_over_after = incident.failed_over_after.or_else(|| outcome.verified_after());
             }
         });

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::decide::detect::keeps_pausing;
-use crate::decide::plan::healthy_for;
+use crate::decide::detect::{current_kind, keeps_pausing};
+use crate::decide::plan::{healthy_for, is_all_restored};
 use tanist_model::canonical_json::{CanonicalError, to_canonical_bytes};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, TopicId};
@@ -148,14 +148,18 @@ fn broker_views(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<BrokerVie
 }
 
 fn incident_view(context: &StepContext<'_>, id: IncidentId, incident: &Incident, snapshot: &Snapshot) -> IncidentView {
+    let (broker, recorded) = (incident.finding.broker, incident.finding.kind);
+    let kind = current_kind(broker, recorded, snapshot, &context.options.policy);
+    // A broker that is back with another problem gets no failback yet.
+    let failback = (kind == recorded).then(|| failback_view(context, id, broker, snapshot)).flatten();
     IncidentView {
         id,
-        kind: incident.finding.kind,
-        broker: incident.finding.broker,
+        kind,
+        broker,
         open_for: snapshot.taken_at.since(incident.failed_at),
         state: latest_action(context, id, incident),
         failed_over: incident.failed_over_after.is_some() || !context.state.original_orders_of(id).is_empty(),
-        failback: failback_view(context, id, incident.finding.broker, snapshot),
+        failback,
         lost_replicas: context
             .state
             .lost_replicas(&snapshot.topology)
@@ -172,7 +176,7 @@ fn failback_view(
     broker: BrokerId,
     snapshot: &Snapshot,
 ) -> Option<FailbackView> {
-    if context.state.original_orders_of(id).is_empty() {
+    if is_all_restored(&context.state.original_orders_of(id), snapshot) {
         return None;
     }
     let policy = &context.options.policy;

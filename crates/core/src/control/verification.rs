@@ -72,7 +72,8 @@ fn add_partitions<K: Ord>(
 
 /// Returns which effects of the sent steps are missing in a topology.
 ///
-/// The last step that changes a partition determines its expected state. Partitions that Kafka refused do not count.
+/// The last step that changes a partition determines its expected state. Partitions that Kafka refused count only if
+/// they have lost a replica: Kafka can accept the first list of a fast failover, and refuse the others.
 pub(super) fn missing_effects(sent: &[(&Step, &StepStatus)], topology: &Topology) -> MissingEffects {
     let (mut checked, mut missing) = (BTreeSet::new(), MissingEffects::default());
     for (step, status) in sent.iter().rev() {
@@ -83,7 +84,13 @@ pub(super) fn missing_effects(sent: &[(&Step, &StepStatus)], topology: &Topology
             continue;
         }
         let (_, unchanged) = split_by_effect(step, topology);
-        let unchanged = unchanged.iter().filter(|id| !checked.contains(id) && !is_refused(id, status));
+        let counts = |id: &PartitionId| match refusal_of(id, status) {
+            None => !checked.contains(id),
+            // It was left out, or its removal was cancelled.
+            Some(StepRefusal::Stale) => false,
+            Some(_) => lasting_difference(step, *id, topology) == Some(StepRefusal::ReplicaLost),
+        };
+        let unchanged = unchanged.iter().filter(counts);
         missing.add(step.number, unchanged, |id| lasting_difference(step, *id, topology));
         checked.extend(step.action.moves().iter().flat_map(|moved| moved.partitions.iter()));
     }
@@ -108,8 +115,9 @@ fn lasting_difference(step: &Step, id: PartitionId, topology: &Topology) -> Opti
     })
 }
 
-fn is_refused(id: &PartitionId, status: &StepStatus) -> bool {
-    matches!(status, StepStatus::Done { refused, .. } if refused.iter().any(|(_, set)| set.contains(id)))
+fn refusal_of(id: &PartitionId, status: &StepStatus) -> Option<StepRefusal> {
+    let StepStatus::Done { refused, .. } = status else { return None };
+    refused.iter().find(|(_, set)| set.contains(id)).map(|(why, _)| *why)
 }
 
 /// Returns the partitions of a step with the expected state, and those without it.

@@ -15,6 +15,9 @@ use tanist_model::snapshot::{ActiveConstraints, BrokerLoad, MissingData, Receive
 use tanist_model::time::{LogTime, Timestamp, truncate_to_ms};
 use tanist_model::topology::{PartitionSet, Topology};
 
+/// A broker opens its client ports right after Kafka has unfenced it. This leaves time for a busy machine.
+const PORTS_OPEN_WITHIN: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Clone, Copy)]
 pub struct SnapshotInputs<'a> {
     pub now: Timestamp,
@@ -51,6 +54,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         bytes_in_per_sec: per_replica(&readings.log_dirs, |dirs| dirs.rates()),
         reassigning: readings.moving_partitions(),
         cordoned: cordoned(readings),
+        just_unfenced: just_unfenced(readings, inputs.now),
         known_directories: known_directories(readings),
         untested_releases: untested_releases(readings),
         constraints: inputs.constraints.clone(),
@@ -97,6 +101,15 @@ fn known_directories(readings: &Readings) -> BTreeMap<BrokerId, Arc<PartitionSet
 fn untested_releases(readings: &Readings) -> BTreeSet<KafkaRelease> {
     let brokers = readings.topology.iter().flat_map(|topology| topology.topology.brokers.keys());
     brokers.filter_map(|broker| readings.releases.get(broker).copied()).filter(|release| !release.is_tested()).collect()
+}
+
+fn just_unfenced(readings: &Readings, now: Timestamp) -> BTreeSet<BrokerId> {
+    readings
+        .unfenced_at
+        .iter()
+        .filter(|(_, at)| now.since(**at) < PORTS_OPEN_WITHIN)
+        .map(|(broker, _)| *broker)
+        .collect()
 }
 
 fn cordoned(readings: &Readings) -> BTreeSet<BrokerId> {

@@ -16,7 +16,7 @@ use super::votes::{self, VoteCount};
 use tanist_model::finding::{CatchUpResult, Finding, FindingKind};
 use tanist_model::ids::BrokerId;
 use tanist_model::login::LoginFailure;
-use tanist_model::observation::{MetadataLagState, ProbeError};
+use tanist_model::observation::{MetadataLagState, ProbeError, Reachability};
 use tanist_model::snapshot::{BrokerLoad, OpenIncident, Snapshot};
 use tanist_model::topology::BrokerState;
 
@@ -32,6 +32,7 @@ struct BrokerEvidence {
     is_topology_recent: bool,
     /// Whether it was in no ISR that it could have given up.
     was_catching_up: bool,
+    is_just_unfenced: bool,
 }
 
 /// Kafka never fences a broker this soon after its last heartbeat.
@@ -39,6 +40,13 @@ struct BrokerEvidence {
 /// So a broker that is out of all ISRs by then has completed a controlled shutdown, even if older metadata first made
 /// it look crashed. Before Kafka 4.0, brokers learn of a change up to half a second late.
 const KAFKA_FENCE_DELAY_MIN: Duration = Duration::from_secs(2);
+
+/// By default, Kafka has fenced a broker this long after its process has ended. Until then, the registration may be that of the
+/// old process.
+const KAFKA_FENCE_DELAY_MAX: Duration = Duration::from_secs(10);
+
+/// A broker that has fetched this many metadata records in time has run for some seconds.
+const RUNNING_RECORDS_MIN: u32 = 6;
 
 /// A broker that answered this long after a failure had worked again. Shortly after a failure, some nodes may still get
 /// answers.
@@ -77,13 +85,19 @@ fn is_recovering(evidence: &BrokerEvidence) -> bool {
         && evidence.was_fenced_or_lagging()
         && evidence.catch_up.state == MetadataLagState::CaughtUp
         && 2 <= evidence.catch_up.caught_up_records
+        && !evidence.has_started()
 }
 
 /// The broker refuses connections, but it had given up all its leaderships and ISR memberships before.
+///
+/// A broker without replicas has nothing to give up. But a controlled shutdown fences it at once, and a crash only seconds later.
 fn is_shut_down(evidence: &BrokerEvidence) -> bool {
     let left_all_isrs = evidence.load.partitions_led == 0 && evidence.load.shared_isrs == 0;
-    let could_leave = !evidence.was_catching_up || evidence.load.replicas == 0;
-    evidence.confirmed_refused() && left_all_isrs && could_leave && evidence.is_topology_recent
+    let has_left = match evidence.load.replicas {
+        0 => evidence.broker_state != BrokerState::Active,
+        _ => left_all_isrs && !evidence.was_catching_up,
+    };
+    evidence.confirmed_refused() && has_left && evidence.is_topology_recent && !evidence.has_started()
 }
 
 /// A leader is unreachable, and it is not yet known whether it still follows the metadata log.
@@ -111,14 +125,9 @@ fn is_client_listener_unreachable(evidence: &BrokerEvidence) -> bool {
 
 /// The broker answers, but does not follow the metadata log.
 fn is_metadata_lagging(evidence: &BrokerEvidence) -> bool {
-    let far_behind = match evidence.catch_up.state {
-        MetadataLagState::Lagging(records) => LAG_RECORDS_MIN <= records,
-        MetadataLagState::Missing => true,
-        MetadataLagState::Unknown | MetadataLagState::CaughtUp => false,
-    };
     // Kafka fences such a broker after its session timeout. A broker that is starting does not answer yet.
     let registered = matches!(evidence.broker_state, BrokerState::Active | BrokerState::Fenced | BrokerState::Unknown);
-    evidence.votes.is_reachable_for_majority() && far_behind && registered
+    evidence.votes.is_reachable_for_majority() && evidence.is_far_behind() && registered
 }
 
 fn is_unregistered_but_running(evidence: &BrokerEvidence) -> bool {
@@ -147,6 +156,23 @@ impl BrokerEvidence {
     /// Whether the broker was fenced, or lagged at any time since it became unreachable.
     fn was_fenced_or_lagging(&self) -> bool {
         self.broker_state == BrokerState::Fenced || self.catch_up.lagged_since_unreachable
+    }
+
+    fn is_far_behind(&self) -> bool {
+        match self.catch_up.state {
+            MetadataLagState::Lagging(records) => LAG_RECORDS_MIN <= records,
+            MetadataLagState::Missing => true,
+            MetadataLagState::Unknown | MetadataLagState::CaughtUp => false,
+        }
+    }
+
+    /// Whether an unreachable broker runs, and has had time to open its client ports since Kafka has unfenced it.
+    fn has_started(&self) -> bool {
+        self.broker_state == BrokerState::Active
+            && !self.is_just_unfenced
+            && self.catch_up.state == MetadataLagState::CaughtUp
+            && RUNNING_RECORDS_MIN <= self.catch_up.caught_up_records
+            && KAFKA_FENCE_DELAY_MAX <= self.votes.unreachable_for
     }
 
     fn confirmed_refused(&self) -> bool {
@@ -178,9 +204,9 @@ pub fn has_exited(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> boo
     votes.confirmed_unreachable() && (votes.mostly_refused() || !snapshot.topology.is_active(broker))
 }
 
-/// Returns `true` if the broker's process has certainly ended: it refuses connections, and no longer follows the metadata log.
-/// Kafka also fences a process that is only frozen.
-pub fn has_no_process(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+/// Returns `true` if the broker refuses connections, and no longer follows the metadata log. Unlike in [`has_exited`], a frozen
+/// process that Kafka has fenced does not count.
+pub fn seems_dead(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     is_crashed(&broker_evidence(broker, snapshot, policy))
 }
 
@@ -203,14 +229,42 @@ pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     votes.needed <= votes.answered
 }
 
-/// Returns `true` if the broker of an open incident has worked again since it failed, and is unreachable once more.
+/// Returns `true` if the broker of an open incident is unreachable for a new reason.
+///
+/// Either it has answered in between, or its process has started or ended while the nodes could not reach it.
 pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let Some(incident) = snapshot.constraints.incidents.get(&broker) else { return false };
     let Some(failed_at) = incident.failed_at.filter(|_| incident.kind.has_stopped()) else { return false };
     let answers = votes::broker_observations(broker, snapshot, policy);
     let last_answer = answers.filter_map(|observation| observation.last_success_sent_ago).min();
-    last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at))
-        && is_unreachable(broker, snapshot, policy)
+    let has_answered =
+        last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at));
+    let evidence = broker_evidence(broker, snapshot, policy);
+    let runs_without_clients = evidence.has_started() && is_client_listener_unreachable(&evidence);
+    let has_changed = match incident.kind {
+        FindingKind::BrokerCrashed | FindingKind::BrokerShutDown | FindingKind::BrokerRecovering => {
+            runs_without_clients
+        }
+        // If only its disk hangs, a silent broker follows the metadata log too.
+        FindingKind::BrokerUnresponsive => runs_without_clients && evidence.votes.mostly_refused(),
+        FindingKind::ClientListenerUnreachable => evidence.is_far_behind(),
+        _ => false,
+    };
+    (has_answered || has_changed) && evidence.votes.confirmed_unreachable()
+}
+
+/// Returns what is wrong with the broker of an incident now. The incident itself keeps the name of the failure that began it.
+pub fn current_kind(broker: BrokerId, recorded: FindingKind, snapshot: &Snapshot, policy: &Policy) -> FindingKind {
+    let Some(finding) = detect_broker(broker, snapshot, policy) else { return recorded };
+    let is_seen = |seen| finding.votes.values().any(|vote| vote.reachability == Some(seen));
+    match finding.kind {
+        FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning => finding.kind,
+        // A process that has ended refuses connections. This one runs again, and may only be slow.
+        FindingKind::BrokerCrashed if is_seen(Reachability::TimedOut) && !is_seen(Reachability::Refused) => {
+            FindingKind::BrokerUnresponsive
+        }
+        _ => recorded,
+    }
 }
 
 /// Returns `true` if a majority has seen several long pauses of the broker in the last minutes.
@@ -294,6 +348,7 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
         catch_up,
         load: snapshot.loads.get(&broker).copied().unwrap_or_default(),
         broker_state: snapshot.topology.brokers.get(&broker).map_or(BrokerState::Unknown, |known| known.state),
+        is_just_unfenced: snapshot.just_unfenced.contains(&broker),
         was_catching_up: votes::is_catching_up(broker, snapshot, policy),
         votes,
     }
@@ -301,7 +356,7 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
 
 /// Returns the name of the finding.
 ///
-/// An incident keeps its name until the broker is healthy, unless more becomes known. After Tanist has taken a
+/// A failure keeps its name until the broker is healthy or [fails again](has_failed_again), unless more becomes known. After Tanist has taken a
 /// broker out of every ISR, this must not look like a controlled shutdown.
 fn incident_kind(incident: Option<&OpenIncident>, evidence: &BrokerEvidence) -> Option<FindingKind> {
     // Kafka fences a dead broker after a while, which removes it from all ISRs too.

@@ -155,6 +155,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         topology_sources: snapshot.topology_sources.clone(),
         loads: snapshot.loads.clone(),
         cordoned: snapshot.cordoned.clone(),
+        just_unfenced: snapshot.just_unfenced.clone(),
         known_directories: snapshot.known_directories.iter().map(known_directories).collect(),
         untested_releases: snapshot.untested_releases.clone(),
         constraints: snapshot.constraints.clone(),

@@ -143,6 +143,7 @@ impl SnapshotBuilder {
             cordoned: BTreeSet::new(),
             known_directories: BTreeMap::new(),
             untested_releases: BTreeSet::new(),
+            just_unfenced: BTreeSet::new(),
             constraints: ActiveConstraints::default(),
             missing: BTreeSet::new(),
         };
@@ -258,9 +259,6 @@ impl SnapshotBuilder {
         };
         match *words {
             ["paused"] => constraints.paused = true,
-            ["cool-down", broker, incident, until] => {
-                constraints.cool_downs.insert(broker.parse().ok()?, cool_down(incident, until));
-            }
             ["demoted", broker, incident, until] => {
                 constraints.deprioritized.insert(broker.parse().ok()?, cool_down(incident, until));
             }

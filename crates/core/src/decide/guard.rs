@@ -17,10 +17,10 @@ use super::policy::{Mode, Policy};
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::ids::{BrokerId, PartitionId, Person};
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Risk, Step};
 use tanist_model::ruling::{Objection, Ruling};
-use tanist_model::snapshot::{CoolDown, Snapshot};
+use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::PartitionSet;
 
 /// How many different people must approve what can lose records.
@@ -37,7 +37,6 @@ pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy
     if let Some(incident) = snapshot.constraints.in_flight {
         objections.insert(Objection::PlanInFlight(incident));
     }
-    check_cool_downs(plan, &context, &mut objections);
     check_open_requests(plan, &context, &mut objections);
     check_origin(plan, finding, &context, &mut objections);
     moves::check_moves(plan, &context, &mut objections);
@@ -51,8 +50,7 @@ pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy
     if objections.is_empty() { required_approval(plan, policy) } else { Ruling::Held(objections.into_iter().collect()) }
 }
 
-/// Checks one step just before it is sent. The running plan and its cool-downs do not count as objections to its own
-/// steps.
+/// Checks one step just before it is sent. The running plan does not count as an objection to its own steps.
 pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<Objection> {
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
@@ -124,21 +122,10 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
     }
 }
 
-fn check_cool_downs(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
-    let Some(broker) = plan_broker(plan) else { return };
-    let cool_down = context.snapshot.constraints.cool_downs.get(&broker);
-    if let Some(CoolDown { incident, until }) = cool_down.copied()
-        && context.snapshot.taken_at < until
-        && Some(incident) != own_incident(plan, context.snapshot)
-    {
-        objections.insert(Objection::CoolDown { broker, incident, until });
-    }
-}
-
 /// A failover that arrives late sets the replicas that its partitions had. It would undo a failback, and turn a reassignment
 /// into the loss of replicas. If its failed broker is unregistered by then, that broker loses all of them.
 ///
-/// Plans that bring partitions back do not wait.
+/// Elections and cancels that answer a failure do not wait.
 fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let can_wait = match &plan.origin {
         Origin::Finding { .. } => false,
@@ -146,7 +133,10 @@ fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut
         Origin::Failback { .. } | Origin::Change { .. } => true,
     };
     let conflicts = |step: &Step, open: &PartitionSet| match &step.action {
-        Action::Unregister { .. } => true,
+        Action::Unregister { broker } => {
+            let partitions = &context.snapshot.topology.partitions;
+            open.iter().any(|id| partitions.get(&id).is_some_and(|partition| partition.replicas.contains(broker)))
+        }
         Action::Change(ChangeStep::Reassign { partitions }) => {
             partitions.iter().any(|change| open.contains(&change.partition))
         }
@@ -241,20 +231,5 @@ fn check_precondition(expected: &Precondition, context: &GuardContext<'_>, objec
             }
         }
         Precondition::MovesStillValid | Precondition::AllInSync | Precondition::NotReassigning => {}
-    }
-}
-
-fn plan_broker(plan: &Plan) -> Option<BrokerId> {
-    match &plan.origin {
-        Origin::Finding { broker, .. } | Origin::Failback { broker, .. } => Some(*broker),
-        Origin::Undo { .. } | Origin::Change { .. } => None,
-    }
-}
-
-fn own_incident(plan: &Plan, snapshot: &Snapshot) -> Option<IncidentId> {
-    match &plan.origin {
-        Origin::Finding { broker, .. } => snapshot.constraints.incidents.get(broker).map(|incident| incident.id),
-        Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => Some(*incident),
-        Origin::Change { change, .. } => Some(change.0),
     }
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
 use self::remove::Removals;
 use self::restore::{RestoreCondition, restore};
-pub use self::restore::{healthy_for, is_stable, is_written};
+pub use self::restore::{healthy_for, is_all_restored, is_stable, is_written};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::{Policy, digest_of};
 use tanist_model::finding::{Finding, FindingKind};

@@ -217,10 +217,8 @@ impl Policy {
         unflatten(settings)
     }
 
-    /// Returns how long Tanist does not act on a broker because of another incident after it has acted on it. During
-    /// this time, the broker is also the last choice as a new leader.
-    ///
-    /// It ends at the latest when the broker leads again, so that Tanist can act if the broker fails then.
+    /// Returns how long a broker is the last choice as a new leader after it has lost its leadership. This ends at the latest
+    /// when it leads again.
     pub fn cool_down(&self) -> Duration {
         self.limits.cool_down_max.min(self.act.failback_after)
     }

@@ -70,6 +70,8 @@ pub struct Readings {
     pub broker_settings: BTreeMap<BrokerId, Arc<BrokerSettings>>,
     /// The release that each broker ran when it last answered.
     pub releases: BTreeMap<BrokerId, KafkaRelease>,
+    /// When this node last saw each broker become active. Brokers that were active from the start are missing.
+    pub unfenced_at: BTreeMap<BrokerId, Timestamp>,
     /// Cluster-wide probes without a result, and since when.
     pub probe_errors: BTreeMap<ProbeKind, (Timestamp, ProbeError)>,
     pub broker_probe_errors: BTreeMap<(ProbeKind, BrokerId), ProbeError>,
@@ -155,6 +157,11 @@ impl Readings {
             _ => Arc::new(broker_loads(&topology)),
         };
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
+        self.unfenced_at.retain(|broker, _| topology.is_active(*broker));
+        if let Some(before) = &self.topology {
+            let is_new = |broker: &&BrokerId| topology.is_active(**broker) && !before.topology.is_active(**broker);
+            self.unfenced_at.extend(topology.brokers.keys().filter(is_new).map(|broker| (*broker, confirmed_at)));
+        }
         self.topology = Some(CurrentTopology { topology, sources, confirmed_at, loads });
     }
 

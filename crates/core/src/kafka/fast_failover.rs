@@ -20,7 +20,7 @@ use super::network::{CallError, Cause, Network, Purpose};
 use super::preflight::ReadyPartition;
 use super::request::{Reassignment, ReplicationFactorChange, Reply, Request, is_denial};
 use super::step_sender::{ApplyError, Responder, SendLease, StepSender, refusal_from, refusals};
-use super::timing::OPEN_REQUEST_MAX;
+use super::timing::CANCEL_KEPT_FOR;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::{Fact, ProbeError};
@@ -51,7 +51,7 @@ impl<N: Network> StepSender<N> {
         let request = reassign(ready.iter().flat_map(|partition| partition.without(failed)).collect());
         let (client, connection, behind) =
             (Arc::clone(&self.client), Arc::clone(&forwarder.connection), self.request_behind(&partitions));
-        let mut behind = async move { client.network.call(&connection, behind, OPEN_REQUEST_MAX).await }.boxed();
+        let mut behind = async move { client.network.call(&connection, behind, CANCEL_KEPT_FOR).await }.boxed();
         let within = self.remaining(lease)?;
         let request = self.client.network.call(&forwarder.connection, request, within);
         let (answer, answer_behind) = join(request, self.client.within(within, &mut behind)).await;
@@ -79,7 +79,8 @@ impl<N: Network> StepSender<N> {
             let partitions = removals.in_progress.iter().copied().collect();
             *open_request = Some(OpenRequest { partitions, held_by: BTreeSet::new() });
         }
-        let unmoved = removals.cancelled.into_iter().chain(removals.in_progress).map(|id| (id, StepRefusal::Stale));
+        let unmoved = removals.cancelled.into_iter().map(|id| (id, StepRefusal::Stale));
+        let unmoved = unmoved.chain(removals.in_progress.into_iter().map(|id| (id, StepRefusal::NotConfirmed)));
         let refused = refused_partitions(answer, &partitions)?.into_iter().map(|(why, id)| (id, why));
         Ok(unmoved.chain(refused).collect::<BTreeMap<_, _>>().into_iter().map(|(id, why)| (why, id)).collect())
     }

@@ -194,7 +194,8 @@ impl<N: Network> StepSender<N> {
         {
             let refused = self.remove_from_isr(*broker, &ready, &forwarder, lease, open_request).await?;
             // If a release refuses the request, only the leadership moves. Writes with acks=all then wait for Kafka.
-            let is_refused = refused.len() == ready.len() && refused.iter().all(|(why, _)| *why != StepRefusal::Stale);
+            let has_run = |why: &StepRefusal| matches!(why, StepRefusal::Stale | StepRefusal::NotConfirmed);
+            let is_refused = refused.len() == ready.len() && !refused.iter().any(|(why, _)| has_run(why));
             let led = moves.iter().filter(|moved| {
                 is_refused && moved.leader == Some(*broker) && moved.new_replicas.first() == Some(&moved.new_leader)
             });

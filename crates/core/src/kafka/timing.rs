@@ -131,6 +131,9 @@ pub const RECHECK_TIMEOUT: Duration = Duration::from_millis(300);
 /// time. But until then, Tanist cannot move the replicas of a broker that never returns.
 pub const OPEN_REQUEST_MAX: Duration = Duration::from_mins(30);
 
+/// How long the connection with the cancel behind that request stays open. It protects replicas even when Tanist no longer waits.
+pub const CANCEL_KEPT_FOR: Duration = Duration::from_hours(7 * 24);
+
 /// How much later than the controller a broker may show that a reassignment has ended. If it still shows old and new replicas
 /// after this time, somebody wants all of them.
 pub const METADATA_DELAY_MAX: Duration = Duration::from_secs(30);

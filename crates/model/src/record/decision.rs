@@ -37,7 +37,7 @@ pub enum DecisionVerdict {
         /// How long after the commit the first step may be sent.
         #[serde(with = "Millis", rename = "valid_for_ms")]
         valid_for: Duration,
-        /// Until then, other incidents must not change the broker.
+        /// The same as `deprioritized_until`. Nodes that write records before version 5 need it.
         cool_down_until: LogTime,
         /// Until then, the broker is the last choice as a new leader, because it lost its leadership.
         deprioritized_until: LogTime,

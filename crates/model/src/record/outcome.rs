@@ -50,6 +50,24 @@ impl Outcome {
         matches!(self.status, OutcomeStatus::Done | OutcomeStatus::Partial)
     }
 
+    /// Returns `true` if the plan was about partitions, and has changed none of them.
+    pub fn was_all_left_out(&self) -> bool {
+        let is_left_out = |step: &StepOutcome| matches!(&step.status, StepStatus::Done { applied, refused } if applied.is_empty() && !refused.is_empty());
+        self.steps.iter().all(is_left_out)
+    }
+
+    /// Returns `true` if every step was done, or was left out because the cluster had changed since the plan was made.
+    pub fn was_only_outdated(&self) -> bool {
+        self.steps.iter().all(|step| match &step.status {
+            StepStatus::Done { refused, .. } => refused.iter().all(|(why, _)| *why == StepRefusal::Stale),
+            StepStatus::Refused(why) => *why == StepRefusal::Stale,
+            StepStatus::NotSent(why) => {
+                matches!(why, NotSentReason::PreconditionFailed | NotSentReason::EarlierStepFailed)
+            }
+            StepStatus::Unanswered | StepStatus::NotConfirmed | StepStatus::DryRun => false,
+        })
+    }
+
     /// Returns `true` if Kafka refused a step for a reason that remains, such as a missing right.
     pub fn is_refused(&self) -> bool {
         let refused =

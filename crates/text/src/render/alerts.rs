@@ -344,7 +344,7 @@ fn response(outage: &Outage<'_>) -> Option<String> {
     Some(match &outage.response {
         Response::None => return None,
         Response::FailedOver { partitions: 0, after } => {
-            format!("Tanist removed it from the ISRs after {}, so that writes continue.", duration_text(*after))
+            format!("The failover took {}.", duration_text(*after))
         }
         Response::FailedOver { partitions, after } => {
             format!("Its {} had new leaders after {}.", count_text(*partitions, "partition"), duration_text(*after))

@@ -443,8 +443,8 @@ pub fn refusal(why: StepRefusal) -> String {
         }
         StepRefusal::TopicExists => "a topic with this name exists".to_owned(),
         StepRefusal::PolicyViolation => "a policy of the Kafka cluster forbids it".to_owned(),
-        StepRefusal::InvalidReplicas => "Kafka cannot assign these replicas, for example because a broker is not \
-                                         registered"
+        StepRefusal::InvalidReplicas => "Kafka cannot assign these replicas, for example because a broker is \
+                                         cordoned or not registered"
             .to_owned(),
         StepRefusal::InvalidSetting => "Kafka does not accept a setting".to_owned(),
         StepRefusal::KafkaError(code) => {

@@ -182,12 +182,20 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> String {
     let IncidentView { id, kind, broker, open_for, state, failback, .. } = incident;
     let answers = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
     let text = match (state, failback) {
-        (Some(IncidentState::NoAction(Inaction::NothingToDo(_))), None) if kind.has_stopped() && answers => {
+        (Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), None) if kind.has_stopped() && answers => {
             format!("{broker} answers again; this incident ends when it has been healthy for a while")
         }
         (Some(IncidentState::InFlight(_)), Some(_)) => format!("{broker} is back; Tanist is returning its leadership"),
         // A plan that waits for people, or that the guard stops, says more than the time that is left.
-        (Some(IncidentState::PendingApproval(_) | IncidentState::NoAction(Inaction::Held(_))), _) | (_, None) => {
+        (Some(IncidentState::PendingApproval(plan)), Some(_)) => format!(
+            "{broker} is back; the plan that returns its leadership waits for your approval: tanist plan show {}",
+            plan.short()
+        ),
+        (Some(IncidentState::NoAction(why @ Inaction::Held(_))), Some(failback)) if failback.remaining.is_zero() => {
+            let why = sentences::inaction(why, &TopicNames::default());
+            format!("{broker} is back; Tanist does not return its leadership yet: {why}")
+        }
+        (_, None) => {
             let next = state
                 .as_ref()
                 .map_or_else(|| "Tanist has not decided yet".to_owned(), |state| next_text(incident, state));

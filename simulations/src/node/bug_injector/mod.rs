@@ -86,7 +86,7 @@ impl BugInjector {
         }
         let mut state = state.clone();
         match self.bug {
-            InjectedBug::ForgetsCoolDowns => state.cool_downs.clear(),
+            InjectedBug::ForgetsCoolDowns => state.deprioritized.clear(),
             InjectedBug::ForgetsIntents => state.intents.clear(),
             InjectedBug::ForgetsPause => state.operator_pause = None,
             _ => return None,

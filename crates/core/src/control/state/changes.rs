@@ -13,7 +13,7 @@ use tanist_model::plan::{Action, Plan};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, Record, StepStatus};
 use tanist_model::tanist_setting::ChangedSetting;
 use tanist_model::time::LogTime;
-use tanist_model::topology::has_same_brokers;
+use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
 
 use super::State;
 
@@ -61,9 +61,17 @@ impl State {
         carried_out.map(|(id, change)| (*id, Arc::clone(&change.plan))).collect()
     }
 
-    /// Returns the brokers that people have drained, or have begun to.
-    pub(in crate::control) fn drained_brokers(&self) -> BTreeSet<BrokerId> {
-        drains(self.past_changes().iter().map(|(id, plan)| (*id, plan))).into_keys().collect()
+    /// Returns the lost replicas that should return. A drain during the open incidents may have taken a broker's replicas away on
+    /// purpose. An earlier one cannot: the incidents remember only what the broker had afterwards.
+    pub(in crate::control) fn replicas_to_return(&self, topology: &Topology) -> BTreeMap<BrokerId, PartitionSet> {
+        let mut lost = self.lost_replicas(topology);
+        let since = self.incidents.values().map(|incident| incident.opened_at).min();
+        for (broker, drain) in drains(self.past_changes().iter().map(|(id, plan)| (*id, plan))) {
+            if self.changes.get(&drain).is_some_and(|drain| drain.ended_at.is_none() || since <= drain.ended_at) {
+                lost.remove(&broker);
+            }
+        }
+        lost
     }
 
     /// Returns whether assistants may suggest another change now. A plan can take a megabyte of the audit log, and an

@@ -25,8 +25,14 @@ impl State {
         };
         let mut orders_before_demotion = self.orders_before_demotion.clone();
         orders_before_demotion.retain(|id, order| !awaits_failback(id, order));
-        let demoted = self.demotions.keys().copied().collect();
-        let lost_replicas = topology.map(|topology| self.lost_replicas(topology)).unwrap_or_default();
+        let mut demoted: BTreeSet<BrokerId> = self.demotions.keys().copied().collect();
+        // A new change runs after these, and must not give leaders back to their brokers.
+        for plan in self.queued_plans() {
+            if let ChangeRequest::Demote { brokers, .. } = &plan.request {
+                demoted.extend(brokers);
+            }
+        }
+        let lost_replicas = topology.map(|topology| self.replicas_to_return(topology)).unwrap_or_default();
         PlannedWork { maintenance: self.active_maintenance(now), demoted, orders_before_demotion, lost_replicas }
     }
 

@@ -44,6 +44,9 @@ pub struct Incident {
     pub failed_over_after: Option<Duration>,
     /// The last plan that ran, and how it ended. While it runs, there is no status.
     pub last_plan: Option<(PlanDigest, Option<OutcomeStatus>)>,
+    /// Whether that plan has failed. It has not if the cluster had only changed, so that Tanist decides anew.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_plan_failed: bool,
     /// The partitions that the plans for the last failure have covered.
     pub planned: PartitionSet,
     /// Whether Kafka has neither answered nor carried out a fast failover since the last failure.

@@ -229,7 +229,7 @@ fn cool_downs_end_before_the_broker_leads_again() {
         assert_eq!(world.sent.len(), 1, "{:?}", world.kinds());
         let (state, taken_at) = (world.controller.state(), world.decisions()[0].snapshot.taken_at);
         let after = |one: Option<&CoolDown>| one.map(|cool_down| cool_down.until.since(taken_at).as_secs());
-        assert_eq!([&state.cool_downs, &state.deprioritized].map(|all| after(all.get(&VICTIM))), [Some(cool_down); 2]);
+        assert_eq!(after(state.deprioritized.get(&VICTIM)), Some(cool_down));
     }
 }
 

@@ -69,10 +69,10 @@ impl Planner<'_> {
     /// Moves the old replicas back. From then on, the broker also gets new ones, so there is a plan even if nothing moves.
     pub(super) fn return_replicas(&self, broker: BrokerId) -> Result<ChangePlan, ChangeRefusal> {
         self.cluster.check_broker(broker)?;
-        let drain = drains(self.past.iter().map(|(id, plan)| (*id, plan))).remove(&broker);
-        if let (None, Some(lost)) = (drain, self.cluster.work.lost_replicas.get(&broker)) {
+        if let Some(lost) = self.cluster.work.lost_replicas.get(&broker) {
             return self.add_lost_replicas(broker, lost);
         }
+        let drain = drains(self.past.iter().map(|(id, plan)| (*id, plan))).remove(&broker);
         match self.undo(drain.ok_or(ChangeRefusal::NotDrained { broker })?) {
             Err(
                 ChangeRefusal::NothingToChange | ChangeRefusal::ChangedSince(_) | ChangeRefusal::DiskWouldFill { .. },

@@ -113,15 +113,6 @@ fn paused() {
 }
 
 #[test]
-fn cool_down() {
-    assert_eq!(names(&objections(&refused(""), "cool-down b1 inc-3 10s\n")), ["CoolDown"]);
-    assert_eq!(names(&objections(&refused(""), "cool-down b1 inc-3 0s\n")), [""; 0]);
-    assert_eq!(names(&objections(&refused(""), "cool-down b2 inc-3 10s\n")), [""; 0]);
-    let own = "cool-down b1 inc-3 10s\nincident b1 inc-3 leader_unreachable acted\n";
-    assert_eq!(names(&objections(&refused(""), own)), [""; 0]);
-}
-
-#[test]
 fn blast_radius() {
     let second = "n1 sees b2 timed-out 2s\nn3 sees b2 timed-out 2s\n";
     let objections = objections(&refused(""), second);
@@ -215,7 +206,8 @@ fn open_request() {
     let open = |range: &str| format!("incident b1 inc-1 broker_crashed acted\nopen-request b1 {range} b3\n");
     assert!(names(&objections_to_reassignment(&open("p9"), &[2, 4])).contains(&"OpenRequest"));
     assert!(!names(&objections_to_reassignment(&open("p0"), &[2, 4])).contains(&"OpenRequest"));
-    assert_eq!(names(&objections_to_unregistration(&open("p9"))), ["OpenRequest"]);
+    assert_eq!(names(&objections_to_unregistration(&open("p0"))), ["OpenRequest"]);
+    assert_eq!(objections_to_unregistration(&open("p9")), []);
     assert_eq!(objections(&refused(""), &open("p0..p5")), [], "a failover does not wait");
 }
 
@@ -294,7 +286,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::ReassignmentInProgress(_) => reassignment_in_progress,
         Objection::Maintenance(_) => maintenance,
         Objection::Paused => paused,
-        Objection::CoolDown { .. } => cool_down,
+        Objection::CoolDown { .. } => unreachable!("only old records have it"),
         Objection::BlastRadius { .. } => blast_radius,
         Objection::ClientTraffic { .. } => client_traffic,
         Objection::TargetNotInSync { .. } => target_not_in_sync,
@@ -386,8 +378,6 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
     };
     assert_eq!(change("n1 sees b1 recovering 3s\nn2 sees b1 recovering 3s\n"), [Objection::ClusterStateChanged]);
     assert_eq!(change("policy batch 4\n"), [Objection::TooManyMoves { moves: 5, limit: 4 }]);
-    assert_eq!(names(&change("cool-down b1 inc-4 10s\n")), ["CoolDown"]);
-    assert_eq!(names(&change("cool-down b1 inc-5 10s\n")), [""; 0]);
     assert_eq!(names(&change("maintenance b1\n")), ["Maintenance"]);
     assert_eq!(names(&change("incident b1 inc-5 broker_crashed acted\nopen-request b1 p0 b3\n")), ["OpenRequest"]);
     assert_eq!(names(&change("ends p0..p5 1=1000 2=2667 3=1000\n")), ["AtRisk"]);
@@ -411,7 +401,7 @@ fn recheck_step(fixture: &str, change: &str) -> Vec<Objection> {
 
 #[test]
 fn removal_is_checked_again_before_it_is_sent() {
-    let own = "in-flight inc-9\ncool-down b1 inc-9 10s\n";
+    let own = "in-flight inc-9\n";
     assert_eq!(recheck_step(&refused(""), own), []);
     let objection_names = |change: &str| names(&recheck_step(&refused(""), &format!("{own}{change}")));
     assert_eq!(objection_names("paused\n"), ["Paused"]);

@@ -127,6 +127,14 @@ fn without_maintenance<'a>(changes: Vec<PartitionMove<'a>>, snapshot: &Snapshot)
     if others.is_empty() { delayed } else { others }
 }
 
+/// Returns `true` if a failback could change nothing, because every partition has its original order and leader or is deleted.
+pub fn is_all_restored(originals: &[OriginalAssignment], snapshot: &Snapshot) -> bool {
+    originals.iter().all(|original| {
+        let mut partitions = original.partitions.iter().filter_map(|id| snapshot.topology.partitions.get(&id));
+        partitions.all(|partition| is_restored(partition, original))
+    })
+}
+
 fn is_restored(partition: &Partition, original: &OriginalAssignment) -> bool {
     partition.replicas == original.replicas && partition.leader == original.replicas.first().copied()
 }

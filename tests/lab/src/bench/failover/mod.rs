@@ -1,6 +1,6 @@
 //! `bench-failover`: measures how long producers cannot write after a leader fails, with Kafka alone and with Tanist.
 //!
-//! Each run has a new trio, so that no cool-down of an earlier run affects it. Several runs share a cluster, which is
+//! Each run has a new trio, so that no incident of an earlier run affects it. Several runs share a cluster, which is
 //! restored after each run.
 
 mod measurement;

@@ -43,7 +43,7 @@ impl PlannedRun {
 
     /// Measures one run. The broker is not healed afterwards.
     ///
-    /// The trio is new, so that it knows no cool-downs and pauses from earlier runs.
+    /// The trio is new, so that it knows no incidents and pauses from earlier runs.
     pub(super) async fn measure(
         self,
         testbed: &Testbed,
