@@ -314,7 +314,7 @@ impl CrashOutage {
     ///
     /// With 2,000 partitions, only writes with acks=all were measured. Other requests never wait longer.
     const MEASURED: [Self; 3] =
-        [Self::new(6, 180, 160, 8_930), Self::new(500, 570, 400, 9_950), Self::new(2_000, 9_000, 9_000, 17_000)];
+        [Self::new(6, 230, 180, 8_930), Self::new(500, 610, 370, 9_950), Self::new(2_000, 9_000, 9_000, 17_000)];
 
     const fn new(partitions: u64, acks_all_ms: u64, others_ms: u64, kafka_alone_ms: u64) -> Self {
         Self { partitions, acks_all_ms, others_ms, kafka_alone_ms }
