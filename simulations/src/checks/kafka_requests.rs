@@ -151,6 +151,8 @@ impl Checks {
             let is_right = match (planned, lists.as_slice()) {
                 // Stops a reassignment that this request has started.
                 (Some(_), []) => continue,
+                // Kafka has refused the request, and an ordinary reorder follows. It keeps every replica.
+                (Some(planned), [all]) if *all == planned.new_replicas => continue,
                 (Some(planned), [in_sync, other, all]) => {
                     *all == planned.new_replicas
                         && other != all
