@@ -72,7 +72,7 @@ fn each_fault_is_handled_after_each_return() {
     let cases = cases.filter(|(first, moment, (second, _))| {
         *moment != MOMENTS[0] || second.starts_with("client") && !first.starts_with("client")
     });
-    let step = if cfg!(feature = "soak") { 1 } else { 13 };
+    let step = if cfg!(feature = "soak") { 1 } else { 23 };
     let failed: Vec<String> =
         cases.step_by(step).filter_map(|(first, moment, second)| play(first, moment, second).err()).collect();
     assert!(failed.is_empty(), "{}", failed.join("\n\n"));
