@@ -72,7 +72,8 @@ impl Checks {
         };
         let was_brief = late.cancellable_since.is_none_or(|since| scene.now.since(since) < WATCH_DELAY_MAX);
         let is_unavoidable = match late.cancel {
-            // The removal has ended within the round trip between the two requests. Or Kafka has refused the cancel, because the ISR was empty.
+            // The removal has ended within the round trip between the two requests. Or Kafka has refused the cancel,
+            // because the ISR was empty.
             Cancel::OnItsWay | Cancel::Refused => was_brief,
             // The connection has ended with the node's process.
             Cancel::Dropped => was_brief && !self.fast_failovers.senders.contains_key(&late.call),

@@ -356,8 +356,8 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
 
 /// Returns the name of the finding.
 ///
-/// A failure keeps its name until the broker is healthy or [fails again](has_failed_again), unless more becomes known. After Tanist has taken a
-/// broker out of every ISR, this must not look like a controlled shutdown.
+/// A failure keeps its name until the broker is healthy or [fails again](has_failed_again), unless more becomes known. After
+/// Tanist has taken a broker out of every ISR, this must not look like a controlled shutdown.
 fn incident_kind(incident: Option<&OpenIncident>, evidence: &BrokerEvidence) -> Option<FindingKind> {
     // Kafka fences a dead broker after a while, which removes it from all ISRs too.
     let had_led = |incident: &OpenIncident| {

@@ -52,8 +52,10 @@ impl Outcome {
 
     /// Returns `true` if the plan was about partitions, and has changed none of them.
     pub fn was_all_left_out(&self) -> bool {
-        let is_left_out = |step: &StepOutcome| matches!(&step.status, StepStatus::Done { applied, refused } if applied.is_empty() && !refused.is_empty());
-        self.steps.iter().all(is_left_out)
+        self.steps.iter().all(|step| match &step.status {
+            StepStatus::Done { applied, refused } => applied.is_empty() && !refused.is_empty(),
+            _ => false,
+        })
     }
 
     /// Returns `true` if every step was done, or was left out because the cluster had changed since the plan was made.

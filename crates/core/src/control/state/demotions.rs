@@ -10,8 +10,7 @@ use tanist_model::demotion::{Demotion, DemotionEnd, with_demoted_last};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::record::Record;
 use tanist_model::time::{LogTime, millis};
-use tanist_model::topology::Topology;
-use tanist_model::topology::has_same_brokers;
+use tanist_model::topology::{Topology, has_same_brokers};
 
 use super::State;
 
