@@ -120,6 +120,6 @@ pub enum RequestEnd {
     Answered,
     /// The brokers that may have held it have stopped, or have been connected to the controllers for long enough.
     NoLongerHeld,
-    /// The broker that holds it has not worked for so long that repairs must not wait any more.
+    /// A broker may still hold it, but Tanist has waited for 30 minutes, and repairs must go on.
     GivenUp,
 }
