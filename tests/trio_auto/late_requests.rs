@@ -10,6 +10,7 @@ use tanist::adapters::clock;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{BrokerId, Fault, FaultKind};
 use tanist_model::ids::NodeId;
+use tanist_model::operator::AuditEntry;
 use tanist_model::operator::view::StatusView;
 use tanist_model::plan::Action;
 use tanist_model::record::{Body, StepStatus};
@@ -26,9 +27,6 @@ const LONG: Duration = Duration::from_secs(70);
 
 /// The read-back waits a second for the broker that is cut off. Waiting for its answer to the request would take 7 s.
 const DELAY_MAX: Duration = Duration::from_secs(4);
-
-/// See `control/open_requests.rs`.
-const HELD_FOR_MAX: Duration = Duration::from_mins(2);
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -111,16 +109,12 @@ async fn assert_no_repair(testbed: &Testbed, loaded: &LoadedTopic) {
     assert!(repair.is_none(), "Tanist had to repair something: {repair:?}");
 }
 
-/// Only the node that has sent the request gets its answer. If another one leads by then, it waits until no broker can hold it.
+/// Only the node that has sent the request gets its answer, so this also fails if Tanist's leader changes.
 async fn await_late_answer(testbed: &Testbed, loaded: &LoadedTopic) {
-    let has = async |is_wanted: fn(&Body) -> bool| {
-        testbed.records(1, loaded).await.iter().any(|entry| is_wanted(&entry.record.body))
+    let has_ended = |records: &[AuditEntry]| {
+        records.iter().any(|entry| matches!(entry.record.body, Body::RequestEnded { .. })).then_some(())
     };
-    let has_ended = async || has(|body| matches!(body, Body::RequestEnded { .. })).await;
-    if has(|body| matches!(body, Body::LeaderElected)).await {
-        tokio::time::sleep(HELD_FOR_MAX).await;
-    }
-    until("the end of the request", async || has_ended().await.then_some(())).await;
+    testbed.await_records(1, loaded, "the end of the request", has_ended).await;
 }
 
 /// Plays faults, which must all end, and waits until everything is as before. Panics as soon as a partition lacks a replica.

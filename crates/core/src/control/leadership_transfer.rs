@@ -12,8 +12,12 @@ use super::context::StepContext;
 use super::event::PeerReport;
 use super::records::{IncidentRef, RecordWriter};
 
-/// How long a leader may be unhealthy before it transfers its leadership. After a short overload, the health score
-/// falls from 8 to below 4 in 5 s.
+/// How long a leader may be unhealthy while another node is healthy. After a short overload, the health score falls from 8 to
+/// below 4 in 5 s.
+///
+/// The time does not count while all nodes are unhealthy, as they are while most brokers are down. When a broker returns, one
+/// node notices it first, and seems fitter for a moment. A transfer would then come at the worst time: that broker may now pass
+/// on a failover that it has held, and the next leader is slower to cancel it and never gets its answer.
 const UNHEALTHY_LEADER_GRACE: Duration = Duration::from_secs(6);
 
 /// When the leader tries again if no node took over.
@@ -22,6 +26,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The leader's attempts to transfer its leadership.
 #[derive(Debug, Default)]
 pub(super) struct LeadershipTransfer {
+    /// Since when this node has been unfit and another one fit.
     unfit_since: Option<Timestamp>,
     last_attempt: Option<Timestamp>,
 }
@@ -33,7 +38,8 @@ impl LeadershipTransfer {
     pub(super) fn begin(&mut self, context: &mut StepContext<'_>, records: &mut RecordWriter) -> bool {
         let (me, now, limits) = (context.options.me, context.now.at, &context.options.policy.limits);
         let fitness = leader_fitness(context);
-        let Some(why) = fitness.get(&me).and_then(|own| unfit_to_lead(own, limits)) else {
+        let why = fitness.get(&me).and_then(|own| unfit_to_lead(own, limits));
+        let Some((why, to)) = why.zip(transfer_target(me, &fitness, limits)) else {
             self.unfit_since = None;
             return false;
         };
@@ -44,7 +50,6 @@ impl LeadershipTransfer {
         if now.since(unfit_since) < grace || !is_retry_due || !context.state.intents.is_empty() {
             return false;
         }
-        let Some(to) = transfer_target(me, &fitness, limits) else { return false };
         self.last_attempt = Some(now);
         records.write(IncidentRef::None, Body::LeadershipTransferred { to, why, fitness });
         true

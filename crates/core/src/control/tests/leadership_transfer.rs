@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::fixtures::{auto, failing_over};
 use super::world::World;
 use tanist_model::ids::NodeId;
+use tanist_model::observation::{Fact, LocalHealthSample};
 use tanist_model::record::{Body, StepRefusal, StepStatus, UnfitToLead};
 
 const SECOND_UNREACHABLE_TOO: &str = "n2 no-controller\n";
@@ -49,6 +50,27 @@ fn leadership_is_not_transferred_to_an_unfit_node() {
         world.read_back_for(Duration::from_secs(5));
         assert_eq!(world.transfers, expected, "{peers}");
     }
+}
+
+#[test]
+fn node_that_recovers_first_does_not_get_the_leadership() {
+    let stay_unhealthy = |world: &mut World, seconds: u32| {
+        for _ in 0..seconds * 4 {
+            world.fact(Fact::LocalHealth(LocalHealthSample {
+                timer_lag: Duration::from_secs(1),
+                slowest_fsync: Duration::ZERO,
+            }));
+            world.read_back_for(Duration::from_millis(250));
+        }
+    };
+    let mut world = auto();
+    world.peers_say("n2 local-health 4\nn3 local-health 4\n");
+    stay_unhealthy(&mut world, 20);
+    world.peers_say("n3 local-health 4\n");
+    stay_unhealthy(&mut world, 5);
+    assert!(world.transfers.is_empty(), "the leader may recover too");
+    stay_unhealthy(&mut world, 2);
+    assert_eq!(why(&world), [(NodeId(2), UnfitToLead::Unhealthy)]);
 }
 
 #[test]
