@@ -1,7 +1,7 @@
 //! Invariant L2: how soon the trio must detect each kind of fault if everything else has been healthy for a while. The
 //! deadline is multiplied by one plus the worst local health score, because an overloaded node is slow.
 //!
-//! Some faults have no entry. A cut replication path cannot be detected without the canary topic. A broker that refuses
+//! Some faults have no entry. A cut replication path causes an alert, but no finding. A broker that refuses
 //! logins, throttles clients or limits connections is healthy.
 
 use std::time::Duration;

@@ -8,8 +8,6 @@ use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, ClusterId, ControllerId, Rack, TopicId};
 use tanist_model::time::Timestamp;
 
-const CANARY_TOPIC: &str = "canary";
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterSpec {
     pub cluster: ClusterId,
@@ -154,33 +152,14 @@ impl ClusterSpec {
         self
     }
 
-    pub fn with_topic(self, name: &str, partitions: u32, factor: u16) -> Self {
-        self.add_topic(name, ReplicaAssignment::RoundRobin { partitions, factor }, None)
-    }
-
-    /// Adds the canary topic. Each broker leads two partitions with two replicas, whose followers are the next two
-    /// brokers in the list.
-    ///
-    /// With three brokers, this covers every pair of leader and follower. A canary write with `acks=1` tests the
-    /// leader's disk, and one with `acks=all` tests the pair.
-    pub fn with_canary(self) -> Self {
-        let ids: Vec<BrokerId> = self.brokers.iter().map(|broker| broker.id).collect();
-        let follower = |position: usize, next: usize| ids.iter().cycle().nth(position.saturating_add(next)).copied();
-        let led = |(position, leader): (usize, &BrokerId)| {
-            [1, 2].map(|next| std::iter::once(*leader).chain(follower(position, next)).collect::<Vec<_>>())
-        };
-        let pairs = ids.iter().enumerate().flat_map(led).collect();
-        self.add_topic(CANARY_TOPIC, ReplicaAssignment::Explicit(pairs), Some(2))
-    }
-
-    fn add_topic(mut self, name: &str, layout: ReplicaAssignment, min_isr: Option<u16>) -> Self {
+    pub fn with_topic(mut self, name: &str, partitions: u32, factor: u16) -> Self {
         let mut id = [0; 16];
         id[15] = u8::try_from(self.topics.len().saturating_add(1)).unwrap_or(u8::MAX);
         self.topics.push(TopicSpec {
             id: TopicId(id),
             name: name.to_owned(),
-            assignment: layout,
-            min_isr,
+            assignment: ReplicaAssignment::RoundRobin { partitions, factor },
+            min_isr: None,
             write_rate: WriteRate::default(),
         });
         self

@@ -1,7 +1,6 @@
 //! Tests the Kafka model against measurements and recordings of real clusters.
 #![cfg(test)]
 
-mod canary;
 mod combined;
 mod connections;
 mod failback;
@@ -15,3 +14,4 @@ mod recent_state;
 mod rules;
 mod script;
 mod throttles;
+mod writes;

@@ -1,5 +1,4 @@
-//! Tests what canary writes show of each fault: `acks=1` tests a broker's own disk, and `acks=all` tests a pair of
-//! brokers.
+//! Tests which writes each fault stops. A write with `acks=1` needs only its leader, and one with `acks=all` its follower too.
 #![cfg(test)]
 
 use std::time::Duration;
@@ -7,7 +6,9 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use super::lab::{Lab, secs};
-use crate::kafka::protocol::{Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, Endpoint, RecordId};
+use crate::kafka::protocol::{
+    Acks, Answer, CallId, Client, ClientEvent, ClusterRequest, Endpoint, RecordId, ReplicaAssignment,
+};
 use crate::kafka::spec::{ClusterSpec, Version};
 use tanist_model::ids::{BrokerId, PartitionId};
 
@@ -16,7 +17,7 @@ const WRITE_DELAY: Duration = Duration::from_secs(7);
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the first leader and the follower of a canary partition.
+/// Returns the first leader and the follower of a partition. The six partitions cover each pair of three brokers.
 fn pair(number: i32) -> (i32, i32) {
     let leader = number / 2;
     (leader + 1, (leader + 1 + number % 2) % 3 + 1)
@@ -29,7 +30,7 @@ fn produce(lab: &mut Lab, partition: PartitionId, acks: Acks) -> CallId {
     lab.send(Client::Application(client), Endpoint::Broker(BrokerId(pair(partition.number).0)), request)
 }
 
-fn write_canaries(lab: &mut Lab) -> String {
+fn failed_writes(lab: &mut Lab) -> String {
     let partitions = lab.partitions();
     let calls: Vec<(i32, CallId, CallId)> = partitions
         .iter()
@@ -61,6 +62,14 @@ fn write_canaries(lab: &mut Lab) -> String {
     format!("acks=1 fails: {}; only acks=all fails: {}", failed_leaders.join(" "), failed_pairs.join(" "))
 }
 
+fn cluster_of_pairs(version: Version) -> ClusterSpec {
+    let mut spec = ClusterSpec::usual(version, 3).with_topic("pairs", 6, 2);
+    let pairs = (0..6).map(pair).map(|(leader, follower)| vec![BrokerId(leader), BrokerId(follower)]);
+    spec.topics[0].assignment = ReplicaAssignment::Explicit(pairs.collect());
+    spec.topics[0].min_isr = Some(2);
+    spec
+}
+
 fn check(version: Version, expected: &Expect) {
     let mut table = String::new();
     for fault in [
@@ -79,21 +88,21 @@ fn check(version: Version, expected: &Expect) {
         "controller-freeze b2",
         "controller-cut b2",
     ] {
-        let mut lab = Lab::new(&ClusterSpec::usual(version, 3).with_canary(), 5);
-        let before = write_canaries(&mut lab);
+        let mut lab = Lab::new(&cluster_of_pairs(version), 5);
+        let before = failed_writes(&mut lab);
         assert_eq!(before, "acks=1 fails: none; only acks=all fails: none", "{fault}");
         lab.run(secs(1.0));
         if fault != "nothing" {
             lab.inject(fault);
         }
         lab.run(WRITE_DELAY);
-        table.push_str(&format!("{fault:<31} {}\n", write_canaries(&mut lab)));
+        table.push_str(&format!("{fault:<31} {}\n", failed_writes(&mut lab)));
     }
     expected.assert_eq(&table);
 }
 
 #[test]
-fn canary_writes_show_which_broker_fails() {
+fn fault_stops_only_the_writes_that_need_its_broker() {
     check(
         Version::V4_3,
         &expect![[r#"
@@ -113,19 +122,4 @@ fn canary_writes_show_which_broker_fails() {
         controller-cut b2               acks=1 fails: none; only acks=all fails: none
     "#]],
     );
-}
-
-#[test]
-fn each_of_five_brokers_leads_and_follows_two_canaries() {
-    let spec = ClusterSpec::usual(Version::V4_3, 5).with_topic("orders", 3, 3).with_canary();
-    let crate::kafka::protocol::ReplicaAssignment::Explicit(pairs) = &spec.topics[1].assignment else {
-        panic!("the canary topic has explicit replica lists")
-    };
-    for id in (1..=5).map(BrokerId) {
-        let leads = pairs.iter().filter(|pair| pair[0] == id).count();
-        let follows = pairs.iter().filter(|pair| pair[1] == id).count();
-        assert_eq!((leads, follows), (2, 2), "{id}");
-    }
-    assert!(pairs.iter().all(|pair| pair.len() == 2 && pair[0] != pair[1]));
-    assert_eq!(spec.topics[1].min_isr, Some(2));
 }
