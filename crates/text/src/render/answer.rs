@@ -204,7 +204,7 @@ fn refusal_text(why: &RequestRefusal) -> String {
             format!("{} has expired: see `tanist plan list` for a new one", plan_name(plan))
         }
         RequestRefusal::Held(objections) => {
-            let objections = join_sentences(objections.iter().map(|found| sentences::objection(found, &names)));
+            let objections = join_sentences(sentences::objections(objections, &names));
             format!("Tanist holds this plan back, because {objections}")
         }
         RequestRefusal::Change(why) => change_refusal(why),

@@ -182,10 +182,7 @@ pub fn response_text(report: &IncidentReport) -> String {
         },
         IncidentResponse::AwaitedApproval => "needed approval".to_owned(),
         IncidentResponse::NoAction(Inaction::Held(objections)) => {
-            format!(
-                "held: {}",
-                join_and(objections.iter().map(|found| sentences::objection(found, &TopicNames::default())))
-            )
+            format!("held: {}", join_and(sentences::objections(objections, &TopicNames::default())))
         }
         IncidentResponse::NoAction(why) => format!("no action: {}", sentences::inaction(why, &TopicNames::default())),
         IncidentResponse::Failed(status) => sentences::outcome(*status).to_owned(),

@@ -2,13 +2,13 @@
 //!
 //! Each reason for doing nothing also says what the reader can do, if there is anything to do.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;
 
 use tanist_model::change::ChangeStep;
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
-use tanist_model::ids::{BrokerId, NodeId, Person};
+use tanist_model::ids::{BrokerId, NodeId, PartitionId, Person};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::plan::{Action, FailedRack, Ineligible, Origin, Promotion, Risk, Score, StepCondition};
 use tanist_model::record::{
@@ -69,6 +69,28 @@ pub(super) fn start_or_restart(down: &BTreeSet<BrokerId>, hung: &BTreeSet<Broker
     capitalized(&join_and(steps.map(|(verb, brokers)| format!("{verb} {}", join_and(brokers)))))
 }
 
+/// Returns a sentence for each objection. Those about a broker that is not in sync become one, however many partitions it has.
+pub(super) fn objections<'a>(all: impl IntoIterator<Item = &'a Objection>, names: &TopicNames) -> Vec<String> {
+    let mut sentences = Vec::new();
+    let mut not_in_sync: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+    for one in all {
+        match one {
+            Objection::TargetNotInSync { partition, target } => {
+                not_in_sync.entry(*target).or_default().push(*partition)
+            }
+            _ => sentences.push(objection(one, names)),
+        }
+    }
+    for (target, partitions) in not_in_sync {
+        sentences.push(not_in_sync_text(target, &names.partitions(&partitions.into_iter().collect())));
+    }
+    sentences
+}
+
+fn not_in_sync_text(broker: BrokerId, partitions: &str) -> String {
+    format!("{broker} is not in sync for {partitions}")
+}
+
 pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
     match objection {
         Objection::NoMajority { votes: 0, needed } => {
@@ -105,9 +127,7 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
         Objection::ClientTraffic { active_partitions } => {
             format!("clients still write to {} of this broker", count_text(*active_partitions, "partition"))
         }
-        Objection::TargetNotInSync { partition, target } => {
-            format!("{target} is not in sync for {}", names.partition(partition))
-        }
+        Objection::TargetNotInSync { partition, target } => not_in_sync_text(*target, &names.partition(partition)),
         Objection::NotAPermutation { partition } => {
             format!("the plan would replace replicas of {}, not only reorder them", names.partition(partition))
         }
@@ -168,7 +188,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> String {
         }
         Inaction::WarningOnly(FindingKind::UnregisteredButRunning) => "restart the broker".to_owned(),
         Inaction::WarningOnly(_) => "Tanist only reports this kind of failure".to_owned(),
-        Inaction::Held(objections) => join_sentences(objections.iter().map(|found| objection(found, names))),
+        Inaction::Held(all) => join_sentences(objections(all, names)),
         Inaction::NoPlan(NoPlan::NothingAffected) => {
             "the broker leads no partitions, and no writes wait for it".to_owned()
         }
