@@ -40,10 +40,10 @@ pub enum AskError {
     Unreachable { address: ApiAddress, why: String },
     /// The request was sent, but no answer came. The node may have carried it out.
     #[error(
-        "the node at {address} did not answer ({why}): it may have carried out the request, so check `tanist status` \
-         first"
+        "the node at {address} did not answer ({why}): {}",
+        if *only_reads { "try again, or ask another node" } else { "it may have carried out the request, so check `tanist status` first" }
     )]
-    Unanswered { address: ApiAddress, why: String },
+    Unanswered { address: ApiAddress, why: String, only_reads: bool },
     /// The node rejected the request without carrying it out.
     #[error("the node at {address} rejected the request: {why}")]
     Refused { address: ApiAddress, why: String },
@@ -68,7 +68,11 @@ pub async fn send(
     let failed = |error: reqwest::Error| {
         let (address, was_sent) = (address.clone(), !error.is_connect());
         let why = anyhow::Error::new(error).root_cause().to_string();
-        if was_sent { AskError::Unanswered { address, why } } else { AskError::Unreachable { address, why } }
+        if was_sent {
+            AskError::Unanswered { address, why, only_reads: body.only_reads() }
+        } else {
+            AskError::Unreachable { address, why }
+        }
     };
     let (client, origin) = client(address, tls).map_err(|source| AskError::Tls { address: address.clone(), source })?;
     let request = client
@@ -87,7 +91,7 @@ pub async fn send(
         problem.get("detail").and_then(Value::as_str).map_or_else(|| status.to_string(), tanist_text::render::escape);
     let address = address.clone();
     Err(if status.is_server_error() {
-        AskError::Unanswered { address, why }
+        AskError::Unanswered { address, why, only_reads: body.only_reads() }
     } else {
         AskError::Refused { address, why }
     })

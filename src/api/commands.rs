@@ -60,7 +60,8 @@ async fn receive(
             Err(_) => OperatorResponse::Refused(RequestRefusal::Busy),
             Ok(_place) => {
                 let timeout = request.body.rule().within.saturating_add(ANSWER_MARGIN);
-                tokio::time::timeout(timeout, answer(request)).await.unwrap_or(OperatorResponse::OutcomeUnknown)
+                let unanswered = OperatorResponse::unanswered(&request.body);
+                tokio::time::timeout(timeout, answer(request)).await.unwrap_or(unanswered)
             }
         },
     };

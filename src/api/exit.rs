@@ -127,7 +127,7 @@ impl ExitStatus {
             | RequestRefusal::Held(_)
             | RequestRefusal::NoPlan(_)
             | RequestRefusal::PausedByFile { .. } => Self::Held,
-            RequestRefusal::Busy | RequestRefusal::NoMetadata => Self::Unreachable,
+            RequestRefusal::Busy | RequestRefusal::NoMetadata | RequestRefusal::Unanswered => Self::Unreachable,
             RequestRefusal::UnsupportedVersion { .. } => Self::Usage,
         }
     }

@@ -309,10 +309,13 @@ impl Respondent for ApiEndpoint {
         let id = request_id();
         match self.send(id, body).await {
             Ok(OperatorResponse::NotLeader { .. }) => self.send(id, body).await,
-            Ok(OperatorResponse::OutcomeUnknown) | Err(AskError::Unanswered { .. }) => {
+            Ok(OperatorResponse::OutcomeUnknown | OperatorResponse::Refused(RequestRefusal::Unanswered))
+            | Err(AskError::Unanswered { .. }) => {
                 match self.send(id, body).await {
                     // The node has stopped, but it may have carried out the first attempt.
-                    Err(AskError::Unreachable { address, why }) => Err(AskError::Unanswered { address, why }),
+                    Err(AskError::Unreachable { address, why }) => {
+                        Err(AskError::Unanswered { address, why, only_reads: body.only_reads() })
+                    }
                     answer => answer,
                 }
             }
@@ -414,6 +417,15 @@ mod tests {
         let asked = asked.lock().unwrap();
         assert_eq!(asked.len(), 2);
         assert_eq!(asked.first(), asked.last());
+    }
+
+    #[tokio::test]
+    async fn unanswered_question_is_not_said_to_take_effect() {
+        let silent = node(|request| OperatorResponse::unanswered(&request.body)).await;
+        for (request, may_take_effect) in [(RequestBody::Status, false), (RequestBody::Resume, true)] {
+            let (status, text) = run(Query::Single(request), endpoint(&silent)).await;
+            assert_eq!((status, text.contains("taken effect")), (ExitStatus::Unreachable, may_take_effect), "{text}");
+        }
     }
 
     #[tokio::test]

@@ -26,7 +26,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::page::site::Site;
 use super::routes::Sender;
 use tanist_model::ids::{RecordIndex, RequestId};
-use tanist_model::operator::{AuditEntry, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal, UserRole};
+use tanist_model::operator::{AuditEntry, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_text::render::{self, Style};
 
 /// How often a stream looks for new records.
@@ -74,7 +74,7 @@ pub(super) fn router(site: Site) -> Router {
 
 /// Returns a request that only asks and has no parameters.
 fn question(name: &str) -> Option<RequestBody> {
-    serde_json::from_value(name.into()).ok().filter(|request: &RequestBody| request.rule().role == UserRole::Reader)
+    serde_json::from_value(name.into()).ok().filter(RequestBody::only_reads)
 }
 
 async fn read(State(server): State<Server>, Extension(visitor): Sender, question: RequestBody) -> Response {
@@ -150,8 +150,10 @@ fn respond(answer: &OperatorResponse) -> Response {
         )
         | OperatorResponse::NotLeader { .. }
         | OperatorResponse::NoQuorum { .. } => StatusCode::SERVICE_UNAVAILABLE,
+        OperatorResponse::OutcomeUnknown | OperatorResponse::Refused(RequestRefusal::Unanswered) => {
+            StatusCode::GATEWAY_TIMEOUT
+        }
         OperatorResponse::Refused(_) | OperatorResponse::Superseded { .. } => StatusCode::CONFLICT,
-        OperatorResponse::OutcomeUnknown => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::OK,
     };
     match render::json::answer(answer) {

@@ -47,7 +47,7 @@ impl PageAnswers {
     pub(super) async fn answer(&self, request: OperatorRequest) -> OperatorResponse {
         let question = reuse_for(&request.body).zip(serde_json::to_string(&request.body).ok());
         let Some((reuse_for, question)) = question else {
-            let changes_something = request.body.rule().role != UserRole::Reader;
+            let changes_something = !request.body.only_reads();
             let answer = self.handler.handle(request).await;
             if changes_something {
                 // The next page must show it.

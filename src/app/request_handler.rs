@@ -71,7 +71,10 @@ impl RequestHandler {
     pub(super) async fn handle(&self, mut request: OperatorRequest) -> OperatorResponse {
         request.body.fix_times(self.clock.utc());
         let body = request.body.clone();
-        let answer = self.find_answer(request).await;
+        let answer = match self.find_answer(request).await {
+            OperatorResponse::OutcomeUnknown => OperatorResponse::unanswered(&body),
+            answer => answer,
+        };
         let is_empty = match &answer {
             OperatorResponse::Events(view) => view.events.is_empty(),
             OperatorResponse::Explained(explanation) => explanation.found == AnswerFound::No,

@@ -288,6 +288,13 @@ pub enum OperatorResponse {
     OutcomeUnknown,
 }
 
+impl OperatorResponse {
+    /// Returns what to tell somebody whose request got no answer in time. A question cannot have taken effect.
+    pub fn unanswered(request: &RequestBody) -> Self {
+        if request.only_reads() { Self::Refused(RequestRefusal::Unanswered) } else { Self::OutcomeUnknown }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditEntry {
     pub index: RecordIndex,
@@ -401,6 +408,8 @@ pub enum RequestRefusal {
     GroupsNotRead,
     /// This node cannot read the files with the recorded changes of the cluster.
     EventsUnreadable,
+    /// A request that only reads got no answer in time.
+    Unanswered,
 }
 
 /// Tanist needs up to 10 s to plan the replicas of a large cluster, and other plans may come first.
@@ -448,6 +457,11 @@ impl RequestBody {
     /// Returns whether Tanist has to plan a change before it can answer.
     pub fn needs_plan(&self) -> bool {
         matches!(self, Self::Change(command) if command.needs_plan())
+    }
+
+    /// Returns whether the request changes nothing, neither in Kafka nor in Tanist.
+    pub fn only_reads(&self) -> bool {
+        self.rule().role == UserRole::Reader
     }
 
     /// Replaces times such as "5 min ago" by what they mean now, in UTC.

@@ -8,7 +8,7 @@ use crate::decide::tracker::{BrokerTracker, TrackerUpdate};
 use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{Digest, NodeId, RaftIndex, Term};
 use tanist_model::observation::{Fact, Observation, ProbeRequest};
-use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, UserRole};
+use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::record::{Body, Record};
 use tanist_model::time::Timestamp;
 use tanist_text::render::alerts::alert_log_line;
@@ -394,9 +394,7 @@ impl Controller {
         let (mut context, leader) = self.parts(now);
         let answer = match (planned, leader) {
             (Planned::Advice(advice), _) => answer_with_advice(advice),
-            (Planned::Change(plan), _) if request.body.rule().role == UserRole::Reader => {
-                answer_with_preview(&context, &request.by, plan)
-            }
+            (Planned::Change(plan), _) if request.body.only_reads() => answer_with_preview(&context, &request.by, plan),
             (Planned::Change(plan), Some(leader)) => return leader.receive_request(ticket, request, Some(plan)),
             (Planned::Change(_), None) => not_leading(&context, role),
         };

@@ -227,6 +227,10 @@ fn refusal_text(why: &RequestRefusal) -> String {
              see why"
                 .to_owned()
         }
+        RequestRefusal::Unanswered => {
+            "Tanist did not answer in time. This node or its leader may be busy: try again, or ask another node."
+                .to_owned()
+        }
         RequestRefusal::GroupsNotRead => {
             "Tanist has not read the consumer groups yet. This takes some seconds after a start or an election. If it \
              lasts, see `tanist status`."
