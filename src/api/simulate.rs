@@ -16,7 +16,7 @@ pub struct DemoArguments {
     /// Seed of the random numbers; the same seed gives the same simulation
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
-    /// Speed of the simulation as a multiple of real time
+    /// Speed of the simulation as a multiple of real time, if the machine is fast enough
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub speed: u32,
     /// Simulate this many partitions

@@ -26,6 +26,10 @@ use tanist_sim::demo::{Demo, DemoReply, DemoView};
 /// How often the simulation catches up with the clock.
 const TICK_INTERVAL: Duration = Duration::from_millis(10);
 
+/// One tick catches up with at most this much real time. On a slow machine, the simulation then runs more slowly. Otherwise,
+/// each tick would take longer than the one before, and the nodes would stop answering.
+const CATCH_UP_MAX: Duration = Duration::from_millis(100);
+
 /// Simulated time before the first command, so that Tanist has a leader and knows the cluster.
 const WARM_UP: Duration = Duration::from_secs(12);
 
@@ -75,7 +79,7 @@ pub(super) async fn run_demo(
             _ = ticks.tick() => browser.commands.try_recv().ok().map(Some),
         };
         let now = clock::now();
-        let passed = now.saturating_duration_since(seen).saturating_mul(show.speed);
+        let passed = now.saturating_duration_since(seen).min(CATCH_UP_MAX).saturating_mul(show.speed);
         seen = now;
         page.write_lines(&demo.advance(passed))?;
         nodes.exchange(&mut demo).await?;
