@@ -38,12 +38,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use clap::Parser;
+use clap::FromArgMatches as _;
 
 use crate::adapters::http_client::install_ring;
 use crate::api::cli::{Arguments, Command, KafkaSource, OutputFormat, Target};
 use crate::api::client::ApiAddress;
 use crate::api::exit::{CommandError, ExitStatus};
+use crate::api::help;
 use crate::api::query::{ApiEndpoint, OutputStyle, run_query};
 use crate::config::{self, Settings};
 use tanist_model::checkup::ModeSource;
@@ -55,7 +56,7 @@ const CLUSTER_FILE: &str = "cluster-id";
 
 /// Runs the command line and returns the exit status. Errors are printed with all their causes.
 pub fn main() -> ExitStatus {
-    let arguments = match Arguments::try_parse() {
+    let arguments = match help::program().try_get_matches().and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,
         // clap also reports `--help` and `--version` as errors, but these go to standard output.
         Err(error) if error.use_stderr() && wants_json(std::env::args_os().skip(1)) => {

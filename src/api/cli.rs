@@ -39,7 +39,7 @@ const CHAT_PARTITIONS_MAX: u32 = 20;
 
 /// Move Kafka leadership away from failed brokers, and explain every decision
 #[derive(Debug, Parser)]
-#[command(name = "tanist", version, after_help = EXIT_HELP, max_term_width = 110)]
+#[command(name = "tanist", version, after_help = EXIT_HELP)]
 pub struct Arguments {
     #[command(flatten)]
     common: CommonArguments,
@@ -48,8 +48,8 @@ pub struct Arguments {
 }
 
 const EXIT_HELP: &str = "\
-Begin with `tanist watch --bootstrap-server HOST:PORT`. If Tanist runs already, `tanist status` shows what is wrong,
-what happens next and which command to run.
+New to Tanist? Begin with `tanist demo`.
+Is something wrong? `tanist status` says what it is, and which command to run.
 
 Exit status:
   0  success
@@ -267,7 +267,7 @@ enum CommandArguments {
         #[command(subcommand)]
         command: Option<AlertsArguments>,
     },
-    /// Test Tanist on a simulated Kafka cluster, with a scenario or with random faults
+    /// Try a failure in a dry run on a simulated Kafka cluster, from a scenario or at random
     Simulate(SimulateArguments),
     /// Break a simulated Kafka cluster in your browser, and compare Tanist with Kafka alone
     Demo(DemoArguments),

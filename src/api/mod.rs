@@ -10,6 +10,7 @@ pub mod client;
 pub mod commands;
 mod demotion;
 pub mod exit;
+pub mod help;
 pub mod http;
 pub mod mcp;
 pub mod metrics;
