@@ -25,11 +25,11 @@ pub(super) enum Tab {
     Groups,
     Alerts,
     Incidents,
+    Audit,
     Changes,
     Chat,
-    /// This one and the others are at the bottom of each page.
+    /// This one and the next are at the bottom of each page.
     Topics,
-    Audit,
     Settings,
 }
 
@@ -51,7 +51,7 @@ pub(super) fn html(page: &Page, status: &StatusView, site: &Site, address: Optio
         footer.foot {
             p { "Cluster " (cluster_id(status)) ". Tanist " (env!("CARGO_PKG_VERSION")) ", node " (status.node) "." }
             nav aria-label="More pages" {
-                (link(Tab::Topics, "/topics", "Topics")) " " (link(Tab::Audit, "/audit", "Audit log")) " " (link(Tab::Settings, "/settings", "Settings"))
+                (link(Tab::Topics, "/topics", "Topics")) " " (link(Tab::Settings, "/settings", "Settings"))
                 " " a href="/sign-in" { "Sign in or out" }
             }
         }
@@ -130,6 +130,7 @@ pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
                     " " span.count.bad { (pages) span.visually-hidden { " need you now" } }
                 } }))
                 (entry(Tab::Incidents, "/incidents", "Incidents", html! {}))
+                (entry(Tab::Audit, "/audit", "Audit log", html! {}))
                 (entry(Tab::Changes, "/changes", "Changes", html! { @if 0 < waiting {
                     " " span.count { (waiting) span.visually-hidden { " wait for approval" } }
                 } }))
