@@ -269,8 +269,8 @@ settings! {
         slack_token_file as "slack.token_file": Option<PathBuf>, optional "/etc/tanist/slack.token";
         /// Channel to which the bot writes. Invite the bot to it.
         slack_channel as "slack.channel": Option<String>, optional "#kafka-alerts";
-        /// File that contains the URL of an incoming webhook of Slack, if you cannot have a bot. Each change of an alert
-        /// is then a new message.
+        /// File that contains the URL of an incoming webhook of Slack, if you cannot have a bot. Tanist then sends a new
+        /// message when an alert gets a higher level or ends.
         slack_webhook_file as "slack.webhook_file": Option<PathBuf>, optional "/etc/tanist/slack.url";
         /// Lowest level that Slack gets: "page" (somebody must act now), "ticket" (somebody should look at it during the
         /// day) or "information" (no action is needed).
@@ -300,9 +300,9 @@ settings! {
 settings! {
     /// The language model that reviews plans.
     pub struct LlmSection {
-        /// Address of an OpenAI-compatible server, up to and including /v1. Its language model reviews plans. If it doubts
-        /// one that Tanist would carry out by itself, a person decides. Reviews contain no names of topics, racks or hosts.
-        /// Without this address, Tanist uses no model.
+        /// Address of an OpenAI-compatible server, up to and including /v1. Its language model reviews plans. If it
+        /// doubts a failback or a change that Tanist would start by itself, a person decides. A failover never waits for
+        /// it. Reviews contain no names of topics, racks or hosts. Without this address, Tanist uses no model.
         url: Option<String>, optional "http://127.0.0.1:8080/v1";
         /// Name of the model.
         model: Option<String>, optional "smollm2";
@@ -325,9 +325,10 @@ settings! {
         socket: PathBuf, default PathBuf::from("/run/tanist/tanist.sock");
         /// What each user may do: { alice = "approver", bob = "operator" }. A "reader" can only read. An "assistant", for
         /// programs with a language model, can also suggest changes, which always wait for an approval. An "operator" can
-        /// also pause, resume and undo, an "approver" can approve, and an "admin" can change Tanist's settings. Users who
-        /// are not listed are readers. On the socket, root and the user who runs this node are admins. `tanist people`
-        /// changes roles without a restart.
+        /// also request changes, pause, resume and undo, an "approver" can approve, and an "admin" can change Tanist's
+        /// settings. Users who are not listed are readers, and cannot sign in through api.oidc. On the socket, root and
+        /// the user who runs this node are admins unless they are listed. `tanist people` changes roles without a
+        /// restart.
         roles: BTreeMap<Person, UserRole>, default BTreeMap::new();
         /// Address of the web page for people. Alerts then link to their incident.
         public_url: Option<String>, optional "https://tanist-1.example.com:7403";

@@ -190,7 +190,7 @@ impl Ability {
         }
     }
 
-    /// Returns whether only `tanist change` needs it.
+    /// Returns whether only `tanist change` and the repair of lost replicas need it.
     fn is_only_for_changes(self) -> bool {
         matches!(self, Self::AddPartitions | Self::ChangeTopicSettings | Self::CreateTopics | Self::ThrottleCopies)
     }

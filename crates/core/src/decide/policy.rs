@@ -89,8 +89,9 @@ fn is_default<T: Default + PartialEq>(section: &T) -> bool {
 }
 
 const MODE_HELP: &str = "\
-\"observe\" only records what Tanist would do: start with it. \"approve\" asks a person before each change.
-\"auto\" makes changes at once that can be undone in seconds, and asks about all others.";
+\"observe\" only records what Tanist would do: start with it. \"approve\" asks a person first, except to take back
+or end what a person has approved. \"auto\" makes changes at once that can be undone in seconds, and copies
+replicas that partitions have lost. It asks about all other changes.";
 
 settings! {
     /// What Tanist may change in Kafka.
@@ -144,8 +145,9 @@ settings! {
     #[derive(Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct GuardPolicy {
-        /// Tanist does not act if more than this share of the brokers is unreachable at once, or brokers in several racks,
-        /// because its own network may be at fault. 0.34 means 34 %. One broker is always allowed.
+        /// Tanist makes no failover if more than this share of the brokers is unreachable at once, or brokers in several
+        /// racks, because its own network may be at fault. 0.34 means 34 %. If the brokers share a rack, the limit is
+        /// rounded up. One broker is always allowed.
         #[serde(rename = "blast_radius_permille")]
         blast_radius: Permille, default Permille(340), within Permille(0)..=Permille(500);
     }
@@ -157,7 +159,8 @@ settings! {
     #[serde(default, deny_unknown_fields)]
     pub struct ChangePolicy {
         /// How much each broker may send and receive per second while a change copies replicas. Tanist uses less while
-        /// other replicas fall behind. Lower it if clients become slower during a change.
+        /// other replicas fall behind. A change that copies less than 100 MB has no limit. Lower it if clients become
+        /// slower during a change.
         #[serde(rename = "throttle_bytes_per_s")]
         throttle: Bytes, default Bytes(50_000_000), within Bytes(1_000_000)..=Bytes(100_000_000_000);
         /// Tanist measures what a change has done when this time has passed after its end. Increase it if your clients
@@ -178,7 +181,7 @@ settings! {
     #[serde(default, deny_unknown_fields)]
     pub struct ApprovalPolicy {
         /// Whether another person must approve a change or an undo than the one who has requested it. What an assistant
-        /// suggests then needs two people.
+        /// suggests then needs two people. Mode "auto" then also asks about harmless changes.
         second_person: bool, default false;
     }
 }

@@ -83,7 +83,7 @@ impl PollIntervals {
     }
 }
 
-/// How long regular probes pause after a broker fails, because the other brokers are busy. They need about a second to
+/// How long regular probes pause after a broker fails, because the other brokers are busy. They need half a second to
 /// take over 500 partitions.
 pub const TAKEOVER_PAUSE: Duration = Duration::from_secs(3);
 

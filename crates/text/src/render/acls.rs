@@ -29,13 +29,16 @@ pub fn acls(bootstrap: &str, user: &str, mode: Mode, safe: &BTreeSet<AclResource
     needed.extend(on_cluster(if changes_kafka { &["Describe", "Alter"] } else { &["Describe"] }));
     let mut sections = vec![
         ("", needed),
-        ("# Recommended: Tanist then also knows min.insync.replicas.\n", on_topics(&["DescribeConfigs"])),
+        (
+            "# Recommended: Tanist then knows min.insync.replicas, which a fast failover needs.\n",
+            on_topics(&["DescribeConfigs"]),
+        ),
         ("# Recommended: Tanist then also shows consumer lag.\n", grants(ResourceType::Group, &["Describe"])),
     ];
     if changes_kafka {
         let mut grants = on_cluster(&["Create", "AlterConfigs"]);
         grants.extend(on_topics(&["Alter", "AlterConfigs"]));
-        sections.push(("# Optional: only `tanist change` needs these.\n", grants));
+        sections.push(("# Recommended: `tanist change` and the repair of lost replicas need these.\n", grants));
     }
     sections.retain(|(_, grants)| !grants.is_empty());
     let list = |entry: &dyn Fn(&Grant<'_>) -> String| {
@@ -180,12 +183,12 @@ mod tests {
               --add --allow-principal User:tanist --topic audit- --resource-pattern-type prefixed --operation Describe
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --cluster --operation Describe --operation Alter
-            # Recommended: Tanist then also knows min.insync.replicas.
+            # Recommended: Tanist then knows min.insync.replicas, which a fast failover needs.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic 'it'\''s' --operation DescribeConfigs
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic audit- --resource-pattern-type prefixed --operation DescribeConfigs
-            # Optional: only `tanist change` needs these.
+            # Recommended: `tanist change` and the repair of lost replicas need these.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --cluster --operation Create --operation AlterConfigs
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
@@ -210,12 +213,12 @@ mod tests {
                     operations: [Describe]
                   - resource: { type: cluster }
                     operations: [Describe, Alter]
-            # Recommended: Tanist then also knows min.insync.replicas.
+            # Recommended: Tanist then knows min.insync.replicas, which a fast failover needs.
                   - resource: { type: topic, name: "it's", patternType: literal }
                     operations: [DescribeConfigs]
                   - resource: { type: topic, name: "audit-", patternType: prefix }
                     operations: [DescribeConfigs]
-            # Optional: only `tanist change` needs these.
+            # Recommended: `tanist change` and the repair of lost replicas need these.
                   - resource: { type: cluster }
                     operations: [Create, AlterConfigs]
                   - resource: { type: topic, name: "it's", patternType: literal }
@@ -234,7 +237,7 @@ mod tests {
               --add --allow-principal User:tanist --topic '*' --operation Describe
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --cluster --operation Describe
-            # Recommended: Tanist then also knows min.insync.replicas.
+            # Recommended: Tanist then knows min.insync.replicas, which a fast failover needs.
             kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
               --add --allow-principal User:tanist --topic '*' --operation DescribeConfigs
             # Recommended: Tanist then also shows consumer lag.
@@ -256,7 +259,7 @@ mod tests {
                     operations: [Describe]
                   - resource: { type: cluster }
                     operations: [Describe]
-            # Recommended: Tanist then also knows min.insync.replicas.
+            # Recommended: Tanist then knows min.insync.replicas, which a fast failover needs.
                   - resource: { type: topic, name: "*", patternType: literal }
                     operations: [DescribeConfigs]
             # Recommended: Tanist then also shows consumer lag.
@@ -266,40 +269,9 @@ mod tests {
         .assert_eq(&closed_cluster(Mode::Observe));
         let all = closed_cluster(Mode::Auto);
         let optional: Vec<&str> = all.lines().skip_while(|line| !line.contains("Optional")).collect();
-        expect![[r##"
-            # Optional: only `tanist change` needs these.
-            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
-              --add --allow-principal User:tanist --cluster --operation Create --operation AlterConfigs
-            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
-              --add --allow-principal User:tanist --topic '*' --operation Alter --operation AlterConfigs
+        expect![[r#"
 
-            # The same for Strimzi. Add the type of login to spec.authentication.
-            apiVersion: kafka.strimzi.io/v1
-            kind: KafkaUser
-            metadata:
-              name: tanist
-              labels:
-                strimzi.io/cluster: my-cluster
-            spec:
-              authorization:
-                type: simple
-                acls:
-                  - resource: { type: topic, name: "*", patternType: literal }
-                    operations: [Describe]
-                  - resource: { type: cluster }
-                    operations: [Describe, Alter]
-            # Recommended: Tanist then also knows min.insync.replicas.
-                  - resource: { type: topic, name: "*", patternType: literal }
-                    operations: [DescribeConfigs]
-            # Recommended: Tanist then also shows consumer lag.
-                  - resource: { type: group, name: "*", patternType: literal }
-                    operations: [Describe]
-            # Optional: only `tanist change` needs these.
-                  - resource: { type: cluster }
-                    operations: [Create, AlterConfigs]
-                  - resource: { type: topic, name: "*", patternType: literal }
-                    operations: [Alter, AlterConfigs]
-        "##]]
+        "#]]
         .assert_eq(&format!("{}\n", optional.join("\n")));
     }
 

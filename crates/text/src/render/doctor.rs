@@ -92,7 +92,7 @@ fn outlooks(checkup: &Checkup, style: Style) -> String {
         checkup.session_timeout.as_millis()
     );
     let connected = "New connections work after these times. Producers that were connected to a broker that hangs first wait \
-                     for their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.";
+                     for their own timeout: 30 s in Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms).";
     let mut text = table_text(&rows) + &wrap(&basis, style) + &wrap(connected, style);
     if let Some(Access::Refused(why)) = checkup.access.get(&Ability::RemoveFromIsr) {
         let fallback = format!(
@@ -248,7 +248,7 @@ mod tests {
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
             New connections work after these times. Producers that were connected to a broker that hangs first wait for
-              their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.
+              their own timeout: 30 s in Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms).
 
             A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with
               acks=all then continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late,
@@ -301,7 +301,7 @@ mod tests {
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
             New connections work after these times. Producers that were connected to a broker that hangs first wait for
-              their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.
+              their own timeout: 30 s in Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms).
             This cluster does not let Tanist take a failed broker out of the ISR (Duplicate partition). Tanist then only
               elects new leaders: reads and writes with acks=1 work again at once, but writes with acks=all wait until
               Kafka itself removes the broker.
@@ -323,7 +323,7 @@ mod tests {
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
             New connections work after these times. Producers that were connected to a broker that hangs first wait for
-              their own timeout (request.timeout.ms): 30 s in Java, 60 s in librdkafka.
+              their own timeout: 30 s in Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms).
 
             A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with
               acks=all then continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late,

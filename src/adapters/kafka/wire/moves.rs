@@ -38,7 +38,7 @@ pub struct Reassigning {
 }
 
 impl Connection {
-    /// Changes replica lists. A partition can occur twice, see [`tanist_core::kafka::Request::Reassign`].
+    /// Changes replica lists. A partition can occur several times, see [`tanist_core::kafka::Request::Reassign`].
     pub async fn reassign(
         &self,
         orders: &[Order],
