@@ -37,10 +37,11 @@ const fn spec(
     ClusterSpec { brokers, racks, partitions, replication_factor, traffic, layout }
 }
 
-/// How many seconds the solver may take for a plan. If it needs more, its lower bound counts.
-const SECONDS_MAX: u32 = 5;
+/// How many nodes of its search tree the solver may visit for a plan. If it needs more, its lower bound counts. A limit in
+/// seconds would give a different bound on each machine.
+const NODES_MAX: u32 = 20;
 
-/// A cluster without a known solution compares nothing. On a slow machine, that could be all of them.
+/// A cluster without a known solution compares nothing.
 const COMPARED_PERCENT_MIN: usize = 60;
 
 #[test]
@@ -62,7 +63,7 @@ fn plans_are_close_to_the_best_possible_ones() {
 
         let plan = balance_replicas(&cluster, &BalanceLimits::default());
         let fullest = fullest_percent(&plan, &Goal::ALL);
-        // Without a solution, the solver may only have had too little time to prove that there is none.
+        // Without a solution, the solver may only have stopped too early.
         let solved = solve(&solver, &fewest_copies(&cluster)).filter(|solved| solved.has_solution);
         let Some(Solved { lower_bound: best, .. }) = solved else {
             println!("{name}: no known plan brings all brokers within 10 % of the mean; this one reaches {fullest} %");
@@ -79,10 +80,7 @@ fn plans_are_close_to_the_best_possible_ones() {
         assert!(copied <= best + all / 8, "{name}: of {all} MiB");
     }
     let (compared, all) = (fullest_percents.len(), CLUSTERS.len() * seed_count);
-    assert!(
-        COMPARED_PERCENT_MIN * all <= 100 * compared,
-        "the solver has solved only {compared} of {all} clusters in time"
-    );
+    assert!(COMPARED_PERCENT_MIN * all <= 100 * compared, "the solver has solved only {compared} of {all} clusters");
     assert!(
         fullest_percents.iter().filter(|percent| 112 < **percent).count() <= fullest_percents.len() / 10,
         "{fullest_percents:?}"
@@ -204,7 +202,7 @@ fn solve(solver: &Path, equations: &str) -> Option<Solved> {
     let file = folder.path().join("equations.lp");
     std::fs::write(&file, equations).unwrap();
     let options = folder.path().join("options");
-    std::fs::write(&options, format!("time_limit = {SECONDS_MAX}\nmip_rel_gap = 0.05\nthreads = 1\n")).unwrap();
+    std::fs::write(&options, format!("mip_max_nodes = {NODES_MAX}\nmip_rel_gap = 0.05\nthreads = 1\n")).unwrap();
     let mut command = Command::new(solver.join("bin/highs"));
     // It writes a log into the current folder.
     command.current_dir(folder.path()).env("LD_LIBRARY_PATH", solver.join("lib"));
@@ -219,7 +217,7 @@ fn solve(solver: &Path, equations: &str) -> Option<Solved> {
     let digits = |number: &str| number.split('.').next().and_then(|whole| whole.parse().ok());
     match value("Status").as_str() {
         "Infeasible" => None,
-        "Optimal" | "Time limit reached" => Some(Solved {
+        "Optimal" | "Solution limit reached" => Some(Solved {
             lower_bound: digits(&bound).unwrap_or_else(|| panic!("{bound} is no number")),
             has_solution: value("Primal bound") != "inf",
         }),
