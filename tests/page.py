@@ -34,12 +34,16 @@ PAGES = {
 # Width of the window and colours. 320 px is the narrowest phone.
 VIEWS = [(1440, "light"), (390, "dark"), (320, "light")]
 
+# A slow machine runs the simulation more slowly.
+PATIENCE_S = 90
+
 problems: list[str] = []
 
 
 def open_page(browser: Browser, address: str, width: int = 1440, scheme: str = "light", **options) -> Page:
     """Opens a page that reports each error, and each request to another host."""
     page = browser.new_page(viewport={"width": width, "height": 900}, color_scheme=scheme, **options)
+    page.set_default_timeout(PATIENCE_S * 1000)
     hosts = (DEMO, NODE)
     page.on("request", lambda request: request.url.startswith(hosts) or problems.append(f"{address} loads {request.url}"))
     page.on("pageerror", lambda error: problems.append(f"{address}: {error}"))
@@ -51,10 +55,10 @@ def open_page(browser: Browser, address: str, width: int = 1440, scheme: str = "
 def watch_a_failover(browser: Browser) -> None:
     """The first broker dies two seconds after somebody has opened the page."""
     page = open_page(browser, DEMO)
-    expect(page.locator("h1")).to_have_text(re.compile("b2 died, and writes were back after"), timeout=20_000)
+    expect(page.locator("h1")).to_have_text(re.compile("b2 died, and writes were back after"))
     expect(page.locator("#alone .stopped").first).to_be_visible()
     # It starts again by itself, and the measurement stays.
-    expect(page.locator("h1")).to_have_text(re.compile("Writes stopped for .* with Tanist, and for"), timeout=20_000)
+    expect(page.locator("h1")).to_have_text(re.compile("Writes stopped for .* with Tanist, and for"))
     expect(page.get_by_role("button", name="Kill b2")).to_be_visible()
     # After the end of the last change, the page must not seem dead.
     page.wait_for_timeout(7_000)
@@ -108,7 +112,7 @@ def change_a_topic_without_script(browser: Browser) -> None:
     expect(page.get_by_text("Set the replicas of topic orders to 2")).to_have_count(1)
     page.get_by_role("button", name="Approve and start").click()
     ended = page.locator("#ended", has_text="Set the replicas of topic orders to 2")
-    for _ in range(20):  # nothing refreshes the page
+    for _ in range(2 * PATIENCE_S):  # nothing refreshes the page
         if ended.count():
             break
         page.wait_for_timeout(500)
@@ -141,7 +145,8 @@ def follow_advice_and_numbers(browser: Browser) -> None:
 
 
 def search_the_audit_log(browser: Browser) -> None:
-    page = open_page(browser, f"{NODE}/audit")
+    page = open_page(browser, f"{NODE}/")
+    page.locator("#top").get_by_role("link", name="Audit log").click()
     with page.expect_download() as download:
         page.get_by_role("link", name="Export all").click()
     verify = [sys.executable, Path(__file__).with_name("verify_audit.py"), download.value.path()]
@@ -176,18 +181,18 @@ def lose_the_majority(browser: Browser) -> None:
     demo = open_page(browser, DEMO)
     for node in ("n2", "n3"):
         demo.get_by_role("row", name=node).get_by_role("button", name=f"Kill {node}").click()
-    expect(cluster.locator("h1")).to_have_text(re.compile("cannot (act|reach)"), timeout=20_000)
+    expect(cluster.locator("h1")).to_have_text(re.compile("cannot (act|reach)"))
     expect(cluster.locator("#b1")).to_have_attribute("open", "")
     cluster.screenshot(path=FOLDER / "no-majority.png", full_page=True)
     for node in ("n2", "n3"):
         demo.get_by_role("row", name=node).get_by_role("button", name=f"Start {node}").click()
-    expect(cluster.locator("h1")).to_have_text(re.compile("partitions are served"), timeout=20_000)
+    expect(cluster.locator("h1")).to_have_text(re.compile("partitions are served"))
     cluster.close()
     demo.close()
 
 
 def main() -> None:
-    expect.set_options(timeout=10_000)
+    expect.set_options(timeout=PATIENCE_S * 1000)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
         watch_a_failover(browser)

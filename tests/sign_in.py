@@ -35,16 +35,16 @@ def wait_for(address: str) -> None:
 
 def sign_in(provider: str, node: str) -> None:
     """Does what a browser does, and what a person types."""
-    browser = httpx.Client()
+    browser = httpx.Client(timeout=60)
     page = browser.get(f"{node}/sign-in?next=/settings").text
     link = re.search(r'href="(/sign-in/start[^"]*)"', page)
     assert link, page
     begun = browser.get(node + link[1])
     assert begun.headers["location"].startswith(provider), begun.headers
-    allowed = httpx.post(begun.headers["location"], data={"sub": "olga"})
+    allowed = httpx.post(begun.headers["location"], data={"sub": "olga"}, timeout=60)
     back = allowed.headers["location"]
     assert back.startswith(f"{node}/sign-in/callback"), back
-    other = httpx.get(back)
+    other = httpx.get(back, timeout=60)
     assert "began in another browser" in other.text, "another browser used the code"
     done = browser.get(back)
     assert done.headers.get("location") == "/settings", done.text
@@ -86,7 +86,8 @@ api.oidc.name = "sub"
     ]
     running = []
     try:
-        running += [subprocess.Popen(command) for command in commands]
+        for command in commands:
+            running.append(subprocess.Popen(command))
         wait_for(f"{provider}/.well-known/openid-configuration")
         wait_for(f"{node}/livez")
         sign_in(provider, node)

@@ -18,7 +18,8 @@ use tokio::sync::watch;
 
 use crate::alone;
 
-const WITHIN: Duration = Duration::from_secs(5);
+/// For requests that must succeed. Their speed is not tested.
+const WITHIN: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(20);
 const TERM: Term = Term(1);
 const TOPIC: &str = "payments";

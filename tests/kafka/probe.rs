@@ -19,7 +19,8 @@ use tanist_model::topology::{BrokerState, Topology};
 
 use crate::alone;
 
-const WITHIN: Duration = Duration::from_secs(5);
+/// For requests that must succeed. Their speed is not tested.
+const WITHIN: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(30);
 const TOPIC: &str = "probe-check";
 

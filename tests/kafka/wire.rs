@@ -24,7 +24,8 @@ use tanist_model::topic_setting::TOPIC_SETTINGS;
 
 use crate::alone;
 
-const WITHIN: Duration = Duration::from_secs(5);
+/// For requests that must succeed. Their speed is not tested.
+const WITHIN: Duration = Duration::from_secs(30);
 const PATIENCE: Duration = Duration::from_secs(20);
 const TOPIC: &str = "wire-check";
 

@@ -61,9 +61,17 @@ fn killed_writer_loses_no_synced_record() {
         if kill % 12 == 0 {
             dir = tempfile::tempdir().expect("a folder");
         }
+        let before = synced_head(dir.path());
         let mut child = start_child(dir.path());
-        // Every third kill hits the opening or the creation of the store.
-        sleep(Duration::from_millis(if kill % 3 == 0 { rng.below(40) } else { rng.below(300) }));
+        // Every third kill hits the opening or the creation of the store. The others wait until the child writes.
+        if kill % 3 == 0 {
+            sleep(Duration::from_millis(rng.below(40)));
+        } else {
+            while synced_head(dir.path()) == before && child.try_wait().expect("a status").is_none() {
+                sleep(Duration::from_millis(5));
+            }
+            sleep(Duration::from_millis(rng.below(250)));
+        }
         child.kill().expect("killed");
         let status = child.wait().expect("gone");
         assert!(!status.success() && status.code().is_none(), "the child ended by itself: {status}");

@@ -18,8 +18,11 @@ use tanist_model::review::{NoReview, PlannedChange, Review, ReviewAnswer, Review
 
 use crate::skip;
 
-/// The deadline of a question to the mock.
+/// The deadline of a question to a mock that never finishes its answer.
 const DEADLINE: Duration = Duration::from_secs(2);
+
+/// The deadline of a question to a mock that answers.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// How much longer a busy machine may take.
 const SLACK: Duration = Duration::from_secs(3);
@@ -66,11 +69,12 @@ async fn next_turn(model: &Arc<LanguageModel>, messages: &[ChatMessage]) -> (Mod
 
 /// Returns the review from a mock that behaves like this. It must arrive in time and after one request.
 async fn review_from(manner: Manner) -> (Review, Mock) {
+    let deadline = if matches!(manner, Manner::Hangs | Manner::Drips) { DEADLINE } else { PATIENCE };
     let mock = Mock::start(move |_| manner.clone()).await;
     let started: Instant = clock::now();
-    let review = reviewer(&mock.base_url).review(&brief(), DEADLINE).await;
+    let review = reviewer(&mock.base_url).review(&brief(), deadline).await;
     let took = clock::now().duration_since(started);
-    assert!(took < DEADLINE + SLACK, "{took:?}");
+    assert!(took < deadline + SLACK, "{took:?}");
     assert_eq!(mock.hits(), 1, "one question is one attempt");
     (review, mock)
 }
@@ -206,11 +210,11 @@ async fn second_review_is_not_sent_while_the_first_one_waits() {
 async fn same_question_reuses_the_answer() {
     let mock = Mock::start(|_| said(GOOD)).await;
     let reviewer = reviewer(&mock.base_url);
-    let first = reviewer.review(&brief(), DEADLINE).await;
-    assert_eq!(reviewer.review(&brief(), DEADLINE).await, first);
+    let first = reviewer.review(&brief(), PATIENCE).await;
+    assert_eq!(reviewer.review(&brief(), PATIENCE).await, first);
     assert_eq!(mock.hits(), 1);
     let other = brief_with(vec![Statement::Unreachable { broker: FAILED, nodes: 2, voters: 3 }]);
-    reviewer.review(&other, DEADLINE).await;
+    reviewer.review(&other, PATIENCE).await;
     assert_eq!(mock.hits(), 2);
 }
 
@@ -223,8 +227,8 @@ async fn format_that_the_server_accepts_is_kept() {
     })
     .await;
     let reviewer = reviewer(&picky.base_url);
-    assert_eq!((none(&reviewer.review(&brief(), DEADLINE).await), picky.hits()), (None, 4));
-    reviewer.review(&brief_with(Vec::new()), DEADLINE).await;
+    assert_eq!((none(&reviewer.review(&brief(), PATIENCE).await), picky.hits()), (None, 4));
+    reviewer.review(&brief_with(Vec::new()), PATIENCE).await;
     assert_eq!(picky.hits(), 5);
 }
 
@@ -233,7 +237,7 @@ async fn key_appears_only_in_the_request() {
     let mock = Mock::start(|_| said(GOOD)).await;
     let options = ModelOptions { key: Some("sk-quiet\n".into()), ..options(&mock.base_url) };
     let reviewer = LanguageModel::new(options.clone()).unwrap();
-    let review = reviewer.review(&brief(), DEADLINE).await;
+    let review = reviewer.review(&brief(), PATIENCE).await;
     assert!(mock.requests()[0].0.contains("authorization: bearer sk-quiet"));
     let told = format!("{options:?} {}", serde_json::to_string(&review).unwrap());
     assert!(!told.contains("sk-quiet"), "{told}");

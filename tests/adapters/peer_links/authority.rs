@@ -33,7 +33,9 @@ impl Authority {
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec![certificate_name(node)]).expect("a name");
         let certificate = params.signed_by(&key, &self.issuer).expect("a certificate");
-        let path = |kind: &str| self.dir.path().join(format!("{node}-{kind}.pem"));
+        // Tests run in parallel, and must not overwrite each other's files.
+        let folder = tempfile::tempdir_in(&self.dir).expect("a directory").keep();
+        let path = |kind: &str| folder.join(format!("{node}-{kind}.pem"));
         std::fs::write(path("certificate"), certificate.pem()).expect("room");
         std::fs::write(path("key"), key.serialize_pem()).expect("room");
         TlsFiles { ca: self.dir.path().join("ca.pem"), certificate: path("certificate"), key: path("key") }

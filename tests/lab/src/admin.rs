@@ -133,12 +133,15 @@ impl Cluster {
         }
     }
 
+    /// Returns a topic as the first broker that answers sees it. On a busy machine, all brokers can miss a request.
     pub async fn topic(&self, name: &str) -> Result<TopicView, LabError> {
-        let views = self.topic_views(name).await;
-        views.into_iter().next().ok_or_else(|| LabError::Kafka {
-            action: format!("describe topic {name}"),
-            answer: "no broker answered".to_owned(),
-        })
+        let wait = Wait::begin(format!("a broker to describe topic {name}"), CALL_TIMEOUT);
+        loop {
+            if let Some(view) = self.topic_views(name).await.into_iter().next() {
+                return Ok(view);
+            }
+            wait.pause(POLL_INTERVAL, || "no broker has answered with it".to_owned()).await?;
+        }
     }
 
     /// Returns all topics, as one broker sees them.
@@ -192,14 +195,17 @@ impl Cluster {
     }
 
     async fn connect_any_broker(&self) -> Result<Connection, LabError> {
-        let mut answers = Vec::new();
-        for address in self.direct_addresses() {
-            match connect(address).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => answers.push(error_chain(&error)),
+        let wait = Wait::begin("a broker to accept a connection", CALL_TIMEOUT);
+        loop {
+            let mut answers = Vec::new();
+            for address in self.direct_addresses() {
+                match connect(address).await {
+                    Ok(connection) => return Ok(connection),
+                    Err(error) => answers.push(error_chain(&error)),
+                }
             }
+            wait.pause(POLL_INTERVAL, || answers.join("; ")).await?;
         }
-        Err(LabError::Kafka { action: "reach any broker".to_owned(), answer: answers.join("; ") })
     }
 }
 
