@@ -45,7 +45,18 @@ pub(crate) async fn cuts_of_any_length_cost_no_replica(testbed: &Testbed) {
 pub(crate) async fn broker_that_freezes_with_the_request_costs_no_replica(testbed: &Testbed) {
     for round in 1..=ROUNDS {
         freeze_with_request(testbed, &format!("late-frozen-{round}")).await;
+        forget_pauses(testbed).await;
     }
+}
+
+/// Restarts the nodes, so that each round begins like the first. After three pauses, they would not call a broker healthy for ten
+/// minutes.
+async fn forget_pauses(testbed: &Testbed) {
+    for node in NODE_IDS {
+        testbed.trio.kill_node(node).unwrap();
+        testbed.trio.start_node(node).unwrap();
+    }
+    testbed.await_calm().await;
 }
 
 /// Kills the leader of all partitions at the moment at which another broker is cut off from the controllers.
