@@ -115,7 +115,11 @@ fn new_leaders(plan: &Plan, topic: TopicId) -> String {
     let mut text = String::new();
     for (broker, partitions) in leads {
         // Only the first number needs its noun.
-        let next = if text.is_empty() { " partitions" } else { "" };
+        let next = match (text.is_empty(), partitions) {
+            (true, 1) => " partition",
+            (true, _) => " partitions",
+            (false, _) => "",
+        };
         text.push_str(&format!("{}{broker} leads {partitions}{next}", if text.is_empty() { "" } else { ", " }));
     }
     text
