@@ -8,8 +8,11 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 # Tests that this machine cannot run add a line to this file (tests/common/skip.rs).
 SKIPPED := $(TARGET)/tmp/skipped.txt
 LAB := $(TARGET)/release/tanist-lab
+# The program with optimised simulations, which run six times faster. It shares all dependencies with the debug build.
+SIMULATOR := $(TARGET)/simulator/debug/tanist
+OPTIMISE := $(foreach crate,model core sim,--config profile.dev.package.tanist-$(crate).opt-level=1)
 
-.PHONY: help setup test check soak demo bless scenarios simulate injected-bugs differential deny \
+.PHONY: help setup test test-programs test-simulations check soak demo bless simulator scenarios simulate injected-bugs differential deny \
 	bench bench-failover bench-node bench-sim release dist dist-test clean
 
 help: ## lists the targets
@@ -28,10 +31,19 @@ test: setup ## runs every check and test, with a few cases on real Kafka cluster
 	cargo fmt --all --check
 	$(COMPILE_TESTS)
 	@mkdir -p $(TARGET)/tmp && : >$(SKIPPED)
-	$(MAKE) --no-print-directory scenarios SKIP=long
-	tests/setup/random_worlds.py $(TARGET)/debug/tanist 200 1
-	cargo test --locked --workspace --no-fail-fast
+	$(MAKE) --no-print-directory --keep-going --jobs="$$(nproc)" test-programs test-simulations
 	@sort $(SKIPPED) | uniq -c | sed 's/^/skipped on this machine: /'
+
+test-programs:
+	cargo test --locked --workspace --no-fail-fast
+
+# The other tests mostly wait for Kafka, so the simulations run beside them, at the lowest priority. The pause lets `cargo test`
+# take Cargo's lock first: it needs it for a second, and this build for minutes.
+test-simulations:
+	@sleep 5
+	nice -n 19 $(MAKE) --no-print-directory scenarios
+	nice -n 19 tests/setup/random_worlds.py $(SIMULATOR) 200 1
+	nice -n 19 tests/setup/random_worlds.py $(SIMULATOR) 40 10
 
 check: ## checks format, lints, unit tests and scenarios; needs no cluster
 	cargo fmt --all --check
@@ -52,17 +64,18 @@ demo: ## starts a real Kafka cluster and Tanist, and kills a leader (KEEP=1 keep
 	cargo build --locked --workspace
 	$(TARGET)/debug/tanist-lab demo $(if $(filter-out 0,$(KEEP)),--keep) $(if $(filter-out 0,$(SECURE)),--secure) $(if $(LLM),--llm $(LLM))
 
-bless: ## writes the expected output of tests and scenarios; read the diff before you commit it
+bless: simulator ## writes the expected output of tests and scenarios; read the diff before you commit it
 	UPDATE_EXPECT=1 cargo test --locked --workspace --lib
-	cargo build --locked --workspace
-	find simulations -name '*.scn' -print0 | xargs -0 -P "$$(nproc)" -n 1 $(TARGET)/debug/tanist simulate --rewrite
+	find simulations -name '*.scn' -print0 | xargs -0 -P "$$(nproc)" -n 1 $(SIMULATOR) simulate --rewrite
 	@git diff --stat
 
-scenarios: ## plays all scenarios and compares the output with the files (SKIP=long leaves out simulations/long)
-	cargo build --locked --workspace
+simulator:
+	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --workspace --bin tanist --target-dir $(TARGET)/simulator $(OPTIMISE)
+
+scenarios: simulator ## plays all scenarios and compares the output with the files
 	@mkdir -p $(TARGET)/tmp
-	find simulations -name '*.scn' $(if $(SKIP),-not -path '*/$(SKIP)/*') -print0 | \
-		xargs -0 -P "$$(nproc)" -n 1 $(TARGET)/debug/tanist simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
+	find simulations -name '*.scn' -print0 | \
+		xargs -0 -P "$$(nproc)" -n 1 $(SIMULATOR) simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
 
 simulate: scenarios release ## plays all scenarios and random worlds (SEEDS=1000)
 	tests/setup/random_worlds.py $(TARGET)/release/tanist $(or $(SEEDS),1000)

@@ -21,7 +21,7 @@ FALSE_ALARMS_MAX = 0
 WORLDS_PER_LOSS_MIN = 100
 
 tanist, seeds, minutes = sys.argv[1], int(sys.argv[2]), (sys.argv[3:] or ["10"])[0]
-cores = os.cpu_count() or 1
+cores = len(os.sched_getaffinity(0))
 begun = time.time()
 share = -(-seeds // cores)
 with tempfile.TemporaryDirectory() as folder:
