@@ -1,4 +1,5 @@
-//! Runs `tanist demo` as a person would: types commands and reads the output. Also lets a person sign in to a node.
+//! Runs `tanist demo` as a person would: types commands and reads the output. Also lets a person sign in to a node, and
+//! follows the README.
 #![cfg(test)]
 
 use std::io::{BufRead, BufReader, Read, Write};
@@ -7,6 +8,9 @@ use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 #[path = "common/python.rs"]
 mod python;
@@ -64,7 +68,18 @@ impl RunningDemo {
         // It may have ended already.
         let _ = self.input.take().map(|mut input| writeln!(input, "q"));
         self.seen.extend(self.output.iter().map(|line| line + "\n"));
-        (self.child.wait().expect("it ends").code().expect("it exits"), self.seen)
+        (self.child.wait().expect("it ends").code().expect("it exits"), std::mem::take(&mut self.seen))
+    }
+}
+
+/// A test that fails must not leave the demo running. SIGTERM lets it delete its folder.
+impl Drop for RunningDemo {
+    fn drop(&mut self) {
+        if let Ok(None) = self.child.try_wait() {
+            // It may end by itself at this moment.
+            let _ = kill(Pid::from_raw(self.child.id().cast_signed()), Signal::SIGTERM);
+            let _ = self.child.wait();
+        }
     }
 }
 
@@ -223,5 +238,68 @@ fn json_output_has_one_object_per_line() {
     for line in seen.lines() {
         let value: serde_json::Value = serde_json::from_str(line).expect("each line is JSON");
         assert_eq!(value["kind"], "demo", "{line}");
+    }
+}
+
+/// Returns the commands in the README, each with the lines of its output that the README shows.
+fn readme_commands() -> Vec<(String, Vec<&'static str>)> {
+    let mut commands: Vec<(String, Vec<&str>)> = Vec::new();
+    for (number, part) in include_str!("../README.md").split("```").enumerate() {
+        if number % 2 == 0 {
+            let in_backticks = part.split('`').skip(1).step_by(2);
+            let inline = in_backticks.filter(|code| code.starts_with("tanist ") || code.starts_with("make "));
+            commands.extend(inline.map(|command| (command.replace('\n', " "), Vec::new())));
+        }
+        for line in part.strip_prefix("console\n").unwrap_or_default().lines() {
+            match line.strip_prefix("$ ") {
+                Some(command) => commands.push((command.replace("cargo run --", "tanist"), Vec::new())),
+                None => commands.last_mut().expect("output follows a command").1.push(line),
+            }
+        }
+    }
+    commands
+}
+
+/// Runs each command of the README that needs no cluster. The demo answers those for a node. Of the others, only the
+/// arguments are checked.
+#[test]
+fn commands_of_the_readme_work() {
+    let mut demo = RunningDemo::start(&[]);
+    demo.wait_for("Type `kill b1`");
+    let server = demo.seen.split_whitespace().find(|word| word.starts_with("unix:")).expect("an address").to_owned();
+    demo.type_in("kill b1");
+    demo.wait_for("outcome");
+    let folder = tempfile::tempdir().expect("can create a folder");
+    let scenarios = Path::new(env!("CARGO_MANIFEST_DIR")).join("simulations");
+    std::os::unix::fs::symlink(scenarios, folder.path().join("simulations")).expect("can create a link");
+    let commands = readme_commands();
+    assert!(20 < commands.len(), "{commands:?}");
+    for (command, shown) in commands {
+        let words: Vec<&str> = command.split_whitespace().collect();
+        let more = match words[..] {
+            ["make", target, ..] => {
+                assert!(include_str!("../Makefile").contains(&format!("\n{target}:")), "{command}");
+                continue;
+            }
+            ["tanist", "simulate" | "config", _, ..] | ["tanist", "node", "certificates", ..] => String::new(),
+            ["tanist", "why" | "audit" | "status" | "report" | "advise" | "groups" | "partitions", ..] => {
+                format!("--server {server}")
+            }
+            ["tanist", ..] => "--help".to_owned(),
+            _ => panic!("how can {command} be tested?"),
+        };
+        let script = format!("tanist() {{ \"$0\" \"$@\" {more}; }}; {command}");
+        let mut shell = Command::new("sh");
+        let output =
+            shell.args(["-c", &script, env!("CARGO_BIN_EXE_tanist")]).current_dir(&folder).output().expect("sh starts");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success(), "{command}: {printed}{}", String::from_utf8_lossy(&output.stderr));
+        // The output of the other commands comes from a real cluster.
+        if more.is_empty() {
+            let mut lines = printed.lines();
+            for line in shown.iter().filter(|line| **line != "...") {
+                assert!(lines.any(|printed| printed == *line), "{command} does not print {line:?}:\n{printed}");
+            }
+        }
     }
 }
