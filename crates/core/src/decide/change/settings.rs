@@ -48,7 +48,10 @@ impl Planner<'_> {
         }
         self.check_owner(topic, &[OwnedField::Setting { name, value: to.as_deref() }])?;
         if name == MIN_ISR {
-            self.check_min_isr(SettingOwner::Topic(id), to.as_deref()).map_err(invalid)?;
+            // After a reset, the default of the brokers counts, and that can be higher.
+            let after = to.clone().or_else(|| self.default_value(name));
+            let checked = self.check_min_isr(SettingOwner::Topic(id), after.as_deref());
+            checked.map_err(|allowed| invalid_value(name, after.as_deref().unwrap_or_default(), allowed))?;
         }
         self.check_segment_size(id, name, to.as_deref()).map_err(invalid)?;
         let mut warnings = Vec::new();

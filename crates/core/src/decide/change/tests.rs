@@ -413,6 +413,16 @@ fn settings_are_checked_and_their_risk_is_known() {
 }
 
 #[test]
+fn reset_to_a_min_isr_that_stops_writes_is_refused() {
+    check_refusal(
+        "broker b1\nbroker b2\nbroker b3\np0 led b1 of 1,2,3 isr 1 min 1\np1 led b2 of 2,3 isr 2,3 min 2 internal\n\
+         setting min.insync.replicas 2\nown min.insync.replicas 1\n",
+        &setting("min.insync.replicas", None),
+        r#"InvalidValue { name: "min.insync.replicas", value: "2", allowed: "at most 1, because a partition has only this many replicas in sync" }"#,
+    );
+}
+
+#[test]
 fn undone_setting_gets_its_own_old_value_or_the_default() {
     // The internal topic shows the defaults.
     let fixture = format!("{SMALL}p3 led b1 of 1 isr 1 internal\nsetting retention.ms 604800000\n");
