@@ -14,7 +14,7 @@ use tokio::time::MissedTickBehavior;
 use crate::ports::{Actuator, Ledger, LedgerEvent, Probe, Reviewer};
 use tanist_core::control::event::{CommittedRecord, Effect, Event, NodeRole, PauseFile, StepResult};
 use tanist_core::control::planning::PlanningJob;
-use tanist_core::control::router::{Routed, Router};
+use tanist_core::control::requests::router::{Routed, Router};
 use tanist_core::control::state::State;
 use tanist_core::control::timing::{LocalTimings, TICK_INTERVAL};
 use tanist_core::control::{Controller, Now};

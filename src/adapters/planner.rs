@@ -35,7 +35,7 @@ fn start(name: &str, results: mpsc::Sender<Event>) -> io::Result<mpsc::Sender<Bo
         lower_priority();
         while let Some(job) = waiting.blocking_recv() {
             // If a plan fails because of a bug, the operator gets no answer. The next plan must still be made.
-            let Ok(planned) = catch_unwind(AssertUnwindSafe(|| job.run())) else { continue };
+            let Ok(planned) = catch_unwind(AssertUnwindSafe(|| job.run().into())) else { continue };
             if results.blocking_send(planned).is_err() {
                 break;
             }

@@ -11,7 +11,7 @@ use crate::process_io::{CheckEvent, Frame, ProcessContext, ProcessInput, Process
 use tanist_core::consensus::{Input, Output, Peer, RaftProposal, next_change};
 use tanist_core::control::Controller;
 use tanist_core::control::event::{Effect, Event, NodeRole, PeerMessage};
-use tanist_core::control::router::{Routed, Router};
+use tanist_core::control::requests::router::{Routed, Router};
 use tanist_core::control::state::State;
 use tanist_core::control::timing::{LocalTimings, TICK_INTERVAL};
 use tanist_core::decide::review::user_message;
@@ -310,7 +310,7 @@ impl Process {
                     self.kafka.apply(context, operation, *step, (term, within));
                 }
                 // A plan is ready at once, because a simulated process needs no time.
-                Effect::Plan(job) => self.queue.push_back(QueuedInput::Controller(job.run())),
+                Effect::Plan(job) => self.queue.push_back(QueuedInput::Controller(job.run().into())),
                 Effect::ReadBack { operation, excluded } => self.kafka.read_back(context, operation, excluded),
                 Effect::TransferLeadership { to } => {
                     self.queue.push_back(QueuedInput::Raft(Input::TransferLeadership { to }))

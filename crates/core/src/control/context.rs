@@ -1,20 +1,23 @@
 //! What every phase of a step can use: the time, the settings, the state, the observations and the list of effects.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
-
-use crate::decide::assemble::{SnapshotInputs, assemble};
-use crate::decide::policy::Policy;
-use tanist_model::ids::{BrokerId, Digest, Listener, NodeId};
-use tanist_model::observation::Report;
-use tanist_model::operator::OperatorResponse;
-use tanist_model::snapshot::Snapshot;
-use tanist_model::time::{LogTime, Timestamp};
-use tanist_model::topology::Topology;
 
 use super::event::{Effect, OperationId, PauseFile};
 use super::observations::Observations;
+use super::planning::{NewPlan, PlanningJob, PlanningSubject};
 use super::state::State;
+use crate::decide::assemble::{SnapshotInputs, assemble};
+use crate::decide::change::{plan_change, readings_after};
+use crate::decide::policy::{Mode, Policy};
+use tanist_model::change::{ChangeRequest, ChangeWait};
+use tanist_model::ids::{BrokerId, Digest, Listener, NodeId};
+use tanist_model::observation::Report;
+use tanist_model::operator::{OperatorRequest, OperatorResponse};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::time::{LogTime, Timestamp};
+use tanist_model::topology::Topology;
 
 /// The time of one step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,5 +113,41 @@ impl StepContext<'_> {
             constraints: &constraints,
         };
         assemble(&inputs, &self.options.policy)
+    }
+}
+
+/// Returns why Tanist sends nothing to Kafka for any change.
+pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
+    if context.options.policy.mode == Mode::Observe {
+        return Some(ChangeWait::ObserveOnly);
+    }
+    let is_paused =
+        context.state.operator_pause.is_some() || context.observations.paused_by_file(context.state).is_some();
+    is_paused.then_some(ChangeWait::TanistPaused)
+}
+
+impl StepContext<'_> {
+    /// Makes a plan in the controller itself. This is only for requests that need no search.
+    pub(super) fn plan_now(&self, request: &ChangeRequest) -> NewPlan {
+        let (state, readings) = (self.state, self.observations.tracker.readings());
+        let readings = readings_after(&state.queued_plans(), readings.clone());
+        let work = state.planned_work(self.log_time, self.topology());
+        plan_change(request, &readings, &state.past_changes(), &work, &self.options.policy).map(Arc::new)
+    }
+
+    /// Orders a plan. The request comes back with it.
+    pub(super) fn order_plan(&mut self, ticket: u64, request: &OperatorRequest, subject: PlanningSubject) {
+        let job = PlanningJob {
+            ticket,
+            request: request.clone(),
+            subject,
+            readings: self.observations.tracker.readings().clone(),
+            past: self.state.past_changes(),
+            work: self.state.planned_work(self.log_time, self.topology()),
+            queued: self.state.queued_plans(),
+            policy: self.options.policy.clone(),
+            replicas_min: self.options.replicas_min,
+        };
+        self.effects.push(Effect::Plan(Box::new(job)));
     }
 }

@@ -2,6 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use super::alerts::notifications::NotificationSender;
+use super::context::{ControllerOptions, Now, StepContext};
+use super::event::{Change, Effect, Event, NodeRole, OperationId, PeerMessage};
+use super::leader::{Backlog, Leader};
+use super::observations::Observations;
+use super::planning::Planned;
+use super::requests::changes::{answer_question, answer_with_advice, answer_with_preview, order_preview};
+use super::requests::status::{maintenance, plans, show_plan, status};
+use super::state::{SkippedEntry, State};
 use crate::decide::policy::{Mode, Policy};
 use crate::decide::tanist_settings::with_changed_settings;
 use crate::decide::tracker::{BrokerTracker, TrackerUpdate};
@@ -12,16 +21,6 @@ use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse, Requ
 use tanist_model::record::{Body, Record};
 use tanist_model::time::Timestamp;
 use tanist_text::render::alerts::alert_log_line;
-
-use super::change_requests::{answer_question, answer_with_advice, answer_with_preview, order_preview};
-use super::context::{ControllerOptions, Now, StepContext};
-use super::event::{Change, Effect, Event, NodeRole, OperationId, PeerMessage};
-use super::leader::{Backlog, Leader};
-use super::notifications::NotificationSender;
-use super::observations::Observations;
-use super::planning::Planned;
-use super::state::{SkippedEntry, State};
-use super::status::{maintenance, plans, show_plan, status};
 
 /// The whole controller of one node.
 #[derive(Debug)]

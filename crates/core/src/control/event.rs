@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-pub use crate::kafka::ReadBackResult;
+use serde::{Deserialize, Serialize};
+
+use super::planning::{FinishedJob, Planned, PlanningJob};
 use crate::kafka::{Applied, ApplyError};
 use tanist_model::chain::ChainHead;
 use tanist_model::fast_failover::OpenRequest;
@@ -13,17 +15,15 @@ use tanist_model::notification::Notification;
 use tanist_model::observation::{Observation, ProbeRequest, Report};
 use tanist_model::operator::{OperatorRequest, OperatorResponse};
 use tanist_model::plan::{PlanDigest, Step};
-pub use tanist_model::record::PauseFile;
 use tanist_model::record::{ChangesDenied, NotSentReason, Record, StepRefusal, StepStatus};
 use tanist_model::review::{Review, ReviewBrief};
 use tanist_model::sent_alert::SentAlerts;
 use tanist_model::time::OptionalMillis;
-pub use tanist_model::trio::NodeRole;
 use tanist_text::render::groups::GroupAlerts;
 
-use serde::{Deserialize, Serialize};
-
-use super::planning::{Planned, PlanningJob};
+pub use crate::kafka::ReadBackResult;
+pub use tanist_model::record::PauseFile;
+pub use tanist_model::trio::NodeRole;
 
 /// Kafka's policies for topics can answer with any text.
 const KAFKA_MESSAGE_CHARS_MAX: usize = 500;
@@ -63,6 +63,12 @@ pub enum Event {
     LoginProblems(LoginProblems),
     /// This node has read the consumer groups. Nothing but the alerts depends on it.
     GroupAlerts(GroupAlerts),
+}
+
+impl From<FinishedJob> for Event {
+    fn from(FinishedJob { ticket, request, planned }: FinishedJob) -> Self {
+        Self::Planned { ticket, request: Box::new(request), planned: Box::new(planned) }
+    }
 }
 
 /// What an event has changed. Each variant includes the ones before it.

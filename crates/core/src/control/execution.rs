@@ -3,9 +3,14 @@
 //! It decides nothing. The plan and the results of the steps determine which step is next. If a step fails, the plan
 //! stops, and the leader makes a new plan from a new snapshot.
 
+pub(super) mod verification;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::context::StepContext;
+use super::event::{Effect, OperationId, ReadBackResult, StepResult};
+use super::state::Incident;
 use crate::decide::guard::recheck;
 use crate::decide::plan::is_written;
 use tanist_model::fast_failover::OpenRequest;
@@ -19,11 +24,7 @@ use tanist_model::record::{
 use tanist_model::ruling::Objection;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{PartitionSet, Topology};
-
-use super::context::StepContext;
-use super::event::{Effect, OperationId, ReadBackResult, StepResult};
-use super::state::Incident;
-use super::verification::{MissingEffects, missing_effects, outcome_status};
+use verification::{MissingEffects, missing_effects, outcome_status};
 
 /// How often the leader reads the result back until it is as planned.
 const VERIFY_INTERVAL: Duration = Duration::from_millis(100);

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::context::StepContext;
+use super::event::PeerReport;
+use super::records::{IncidentRef, RecordWriter};
 use crate::decide::transfer_target::{transfer_target, unfit_to_lead};
 use tanist_model::ids::NodeId;
 use tanist_model::record::{Body, LeaderFitness, UnfitToLead};
 use tanist_model::time::{Timestamp, truncate_to_ms};
-
-use super::context::StepContext;
-use super::event::PeerReport;
-use super::records::{IncidentRef, RecordWriter};
 
 /// How long a leader may be unhealthy while another node is healthy. After a short overload, the health score falls from 8 to
 /// below 4 in 5 s.

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::event::{Change, PauseFile, PeerReport};
+use super::state::State;
 use crate::decide::tracker::BrokerTracker;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{Digest, NodeId};
@@ -12,9 +14,6 @@ use tanist_model::record::{ChangesDenied, RECORD_VERSION, StepRefusal, StepStatu
 use tanist_model::time::Timestamp;
 use tanist_text::render::groups::GroupAlerts;
 use tanist_text::render::probe_error_line;
-
-use super::event::{Change, PauseFile, PeerReport};
-use super::state::State;
 
 /// How often a node sends its report if nothing changes.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);

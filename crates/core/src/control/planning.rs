@@ -14,9 +14,6 @@ use tanist_model::change::advice::AdviceView;
 use tanist_model::change::{ChangeCommand, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
 use tanist_model::operator::{OperatorRequest, RequestBody};
 
-use super::context::StepContext;
-use super::event::{Effect, Event};
-
 /// An operator's request that needs a plan or advice, with everything that this depends on.
 ///
 /// Large parts are shared, so that creating a job takes about a millisecond.
@@ -24,14 +21,14 @@ use super::event::{Effect, Event};
 pub struct PlanningJob {
     /// Identifies the operator's connection.
     pub ticket: u64,
-    request: OperatorRequest,
-    subject: PlanningSubject,
-    readings: Readings,
-    past: BTreeMap<ChangeId, Arc<ChangePlan>>,
-    work: PlannedWork,
-    queued: Vec<Arc<ChangePlan>>,
-    policy: Policy,
-    replicas_min: u32,
+    pub(super) request: OperatorRequest,
+    pub(super) subject: PlanningSubject,
+    pub(super) readings: Readings,
+    pub(super) past: BTreeMap<ChangeId, Arc<ChangePlan>>,
+    pub(super) work: PlannedWork,
+    pub(super) queued: Vec<Arc<ChangePlan>>,
+    pub(super) policy: Policy,
+    pub(super) replicas_min: u32,
 }
 
 #[derive(Debug, Clone)]
@@ -52,6 +49,14 @@ pub enum Planned {
     Advice(Result<AdviceView, ChangeRefusal>),
 }
 
+/// The request of a [`PlanningJob`] comes back with its result.
+#[derive(Debug, Clone)]
+pub struct FinishedJob {
+    pub(super) ticket: u64,
+    pub(super) request: OperatorRequest,
+    pub(super) planned: Planned,
+}
+
 impl PlanningJob {
     /// Returns whether the plan is only for reading.
     pub fn is_preview(&self) -> bool {
@@ -60,7 +65,7 @@ impl PlanningJob {
     }
 
     /// Makes the plan. This takes seconds in a large cluster.
-    pub fn run(self) -> Event {
+    pub fn run(self) -> FinishedJob {
         let readings = readings_after(&self.queued, self.readings);
         let (past, work, policy) = (&self.past, &self.work, &self.policy);
         let planned = match self.subject {
@@ -69,32 +74,6 @@ impl PlanningJob {
             }
             PlanningSubject::Advice => Planned::Advice(advise(&readings, past, work, policy, self.replicas_min)),
         };
-        Event::Planned { ticket: self.ticket, request: Box::new(self.request), planned: Box::new(planned) }
-    }
-}
-
-impl StepContext<'_> {
-    /// Makes a plan in the controller itself. This is only for requests that need no search.
-    pub(super) fn plan_now(&self, request: &ChangeRequest) -> NewPlan {
-        let (state, readings) = (self.state, self.observations.tracker.readings());
-        let readings = readings_after(&state.queued_plans(), readings.clone());
-        let work = state.planned_work(self.log_time, self.topology());
-        plan_change(request, &readings, &state.past_changes(), &work, &self.options.policy).map(Arc::new)
-    }
-
-    /// Orders a plan. The request comes back with it.
-    pub(super) fn order_plan(&mut self, ticket: u64, request: &OperatorRequest, subject: PlanningSubject) {
-        let job = PlanningJob {
-            ticket,
-            request: request.clone(),
-            subject,
-            readings: self.observations.tracker.readings().clone(),
-            past: self.state.past_changes(),
-            work: self.state.planned_work(self.log_time, self.topology()),
-            queued: self.state.queued_plans(),
-            policy: self.options.policy.clone(),
-            replicas_min: self.options.replicas_min,
-        };
-        self.effects.push(Effect::Plan(Box::new(job)));
+        FinishedJob { ticket: self.ticket, request: self.request, planned }
     }
 }

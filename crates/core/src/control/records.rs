@@ -7,6 +7,9 @@ use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use super::context::StepContext;
+use super::event::Effect;
+use super::state::State;
 use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::chunk::to_entries;
 use tanist_model::change::{ChangeId, ChangeRecord, ChangeStatus};
@@ -15,10 +18,6 @@ use tanist_model::operator::OperatorResponse;
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{Body, DecisionVerdict, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, Withdrawal};
 use tanist_model::time::{LogTime, Timestamp};
-
-use super::context::StepContext;
-use super::event::Effect;
-use super::state::State;
 
 /// How long the leader waits for the commit of a batch before it decides again.
 ///

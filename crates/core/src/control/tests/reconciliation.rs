@@ -2,7 +2,7 @@
 
 use expect_test::{Expect, expect};
 
-use crate::control::verification::reconciled_outcome;
+use crate::control::execution::verification::reconciled_outcome;
 use crate::decide::evaluate::evaluate;
 use crate::decide::fixture::{PLAIN, REFUSED, parse};
 use tanist_model::record::StepStatus;

@@ -197,7 +197,7 @@ impl World {
     /// Makes the plans that were ordered.
     pub(super) fn plan(&mut self) {
         for job in std::mem::take(&mut self.planning_jobs) {
-            self.event(job.run());
+            self.event(job.run().into());
         }
     }
 

@@ -3,6 +3,9 @@
 
 use std::time::Duration;
 
+use super::incident::{IncidentMemories, ReviewRequest};
+use crate::control::context::{LlmReview, StepContext};
+use crate::control::event::Effect;
 use crate::decide::review::{apply_review, build_brief, build_change_brief};
 use tanist_model::change::{ChangeId, ChangePlan};
 use tanist_model::finding::Finding;
@@ -10,10 +13,6 @@ use tanist_model::ids::IncidentId;
 use tanist_model::plan::{Plan, PlanDigest};
 use tanist_model::review::{HoldReason, NoReview, ProceedReason, ReviewOutcome};
 use tanist_model::snapshot::Snapshot;
-
-use super::context::{LlmReview, StepContext};
-use super::event::Effect;
-use super::incident::{IncidentMemories, ReviewRequest};
 
 /// How many questions are remembered. In observe mode, a long incident leads to a new one every ten seconds.
 const REVIEWS_MAX: usize = 64;
@@ -23,21 +22,21 @@ const WAIT_GAP_MAX: Duration = Duration::from_secs(5);
 
 /// A plan and the facts behind it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct PlanContext<'a> {
+pub(crate) struct PlanContext<'a> {
     /// Its incident; `None` while the incident is being opened.
-    pub(super) incident: Option<IncidentId>,
+    pub(crate) incident: Option<IncidentId>,
     /// The finding that the plan answers, if any.
-    pub(super) finding: Option<&'a Finding>,
-    pub(super) plan: &'a Plan,
-    pub(super) digest: PlanDigest,
+    pub(crate) finding: Option<&'a Finding>,
+    pub(crate) plan: &'a Plan,
+    pub(crate) digest: PlanDigest,
     /// The snapshot on which it is based.
-    pub(super) snapshot: &'a Snapshot,
+    pub(crate) snapshot: &'a Snapshot,
     /// The change of which it is the first step.
-    pub(super) change: Option<&'a ChangePlan>,
+    pub(crate) change: Option<&'a ChangePlan>,
 }
 
 /// Asks for a review of a plan, unless this leader has asked already.
-pub(super) fn request_review_once(
+pub(crate) fn request_review_once(
     context: &mut StepContext<'_>,
     incidents: &mut IncidentMemories,
     subject: PlanContext<'_>,
@@ -70,7 +69,7 @@ fn request_for<'a>(incidents: &'a IncidentMemories, subject: PlanContext<'_>) ->
 }
 
 /// Returns what the review says about a plan, if it has arrived.
-pub(super) fn review_outcome(
+pub(crate) fn review_outcome(
     context: &StepContext<'_>,
     incidents: &IncidentMemories,
     subject: PlanContext<'_>,
@@ -85,7 +84,7 @@ pub(super) fn review_outcome(
 /// Lets a plan wait for its review that is not urgent and that no person has seen. Returns `None` while it waits, and then
 /// what follows. A doubt about an earlier plan of the incident counts, too: after a doubtful failover, a person decides
 /// about the failback.
-pub(super) fn awaited_outcome(
+pub(crate) fn awaited_outcome(
     context: &mut StepContext<'_>,
     incidents: &mut IncidentMemories,
     subject: PlanContext<'_>,

@@ -3,20 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::problem::Situation;
+use super::tracker::AlertTracker;
+use crate::control::context::StepContext;
+use crate::control::event::{Effect, NodeRole};
 use tanist_model::ids::NodeId;
 use tanist_model::notification::Notification;
 use tanist_model::time::Timestamp;
-
-use super::alerts::{AlertTracker, Situation};
-use super::context::StepContext;
-use super::event::{Effect, NodeRole};
 
 /// How long a node without a leader leaves the alerts to the next leader. An election takes about a second.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The alerts that this node sends.
 #[derive(Debug, Default)]
-pub(super) struct NotificationSender {
+pub(crate) struct NotificationSender {
     /// What the driver was told last: all active alerts, or `None` while another node sends them.
     published: Option<BTreeMap<String, Notification>>,
     /// Without a leader, nothing can be recorded. This node then finds out by itself which alerts are active.
@@ -33,7 +33,7 @@ struct Leaderless {
 impl NotificationSender {
     /// Publishes the active alerts if they have changed. The leader sends them. Without a majority, the reachable node
     /// with the lowest ID does.
-    pub(super) fn update(&mut self, context: &mut StepContext<'_>, role: NodeRole) {
+    pub(crate) fn update(&mut self, context: &mut StepContext<'_>, role: NodeRole) {
         let (state, own) = (context.state, self.alerts_without_leader(context, role));
         let alerts = if matches!(role, NodeRole::Leader(_)) { Some(&state.alerts) } else { own.as_ref() };
         if self.published.as_ref() != alerts {

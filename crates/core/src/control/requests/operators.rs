@@ -5,6 +5,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::status::{differences, maintenance};
+use crate::control::changes::views::copying_change;
+use crate::control::context::StepContext;
+use crate::control::failover::decision::{Proposal, act_verdict, parent_plan};
+use crate::control::failover::incident::IncidentMemories;
+use crate::control::failover::review::{PlanContext, review_outcome};
+use crate::control::planning::NewPlan;
+use crate::control::records::{IncidentRef, RecordWriter};
+use crate::control::state::{PendingApproval, new_maintenance};
 use crate::decide::evaluate::evaluate_broker;
 use crate::decide::plan::{plan_failback, plan_undo};
 use crate::decide::policy::Mode;
@@ -19,31 +28,21 @@ use tanist_model::record::{Body, DecisionVerdict, Withdrawal};
 use tanist_model::ruling::Ruling;
 use tanist_model::snapshot::Snapshot;
 
-use super::change_requests::copying_change;
-use super::context::StepContext;
-use super::decision::{Proposal, act_verdict, parent_plan};
-use super::incident::IncidentMemories;
-use super::planning::NewPlan;
-use super::records::{IncidentRef, RecordWriter};
-use super::review::{PlanContext, review_outcome};
-use super::state::{PendingApproval, new_maintenance};
-use super::status::{differences, maintenance};
-
 /// An operator's request, and what it reads and changes.
-pub(super) struct RequestContext<'a, 'b> {
-    pub(super) step: &'a mut StepContext<'b>,
-    pub(super) records: &'a mut RecordWriter,
-    pub(super) incidents: &'a IncidentMemories,
-    pub(super) ticket: u64,
-    pub(super) request: &'a OperatorRequest,
+pub(crate) struct RequestContext<'a, 'b> {
+    pub(crate) step: &'a mut StepContext<'b>,
+    pub(crate) records: &'a mut RecordWriter,
+    pub(crate) incidents: &'a IncidentMemories,
+    pub(crate) ticket: u64,
+    pub(crate) request: &'a OperatorRequest,
     /// The plan of a requested change, once it is made.
-    pub(super) plan: Option<NewPlan>,
+    pub(crate) plan: Option<NewPlan>,
 }
 
 /// Returns whether a request depends on records that may still be being committed.
 ///
 /// Otherwise, one of two approvals could be lost.
-pub(super) fn needs_committed_records(body: &RequestBody) -> bool {
+pub(crate) fn needs_committed_records(body: &RequestBody) -> bool {
     matches!(
         body,
         RequestBody::Approve { .. } | RequestBody::Undo { .. } | RequestBody::Change(_) | RequestBody::Restart(_)
@@ -56,7 +55,7 @@ fn refused(why: RequestRefusal) -> Option<OperatorResponse> {
 
 impl<'b> RequestContext<'_, 'b> {
     /// Carries out the request. Returns the answer if it does not depend on the commit of a record.
-    pub(super) fn carry_out(&mut self) -> Option<OperatorResponse> {
+    pub(crate) fn carry_out(&mut self) -> Option<OperatorResponse> {
         let (by, request) = (self.request.by.clone(), self.request.id);
         match &self.request.body {
             RequestBody::Approve { digest } => self.approve(digest),

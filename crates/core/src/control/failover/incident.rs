@@ -33,11 +33,11 @@ const PERSISTENT_AFTER: Duration = Duration::from_secs(10);
 const UNWRITTEN_MIN: Duration = Duration::from_secs(1);
 
 /// The memories of all incidents.
-pub(super) type IncidentMemories = BTreeMap<IncidentId, IncidentMemory>;
+pub(crate) type IncidentMemories = BTreeMap<IncidentId, IncidentMemory>;
 
 /// What the Raft leader remembers about one incident.
 #[derive(Debug, Default)]
-pub(super) struct IncidentMemory {
+pub(crate) struct IncidentMemory {
     /// Limits how often "did not act" is recorded.
     pub(super) inaction: Option<InactionLog>,
     /// No plan runs before this time, because the last one changed nothing. With the length of the pause.
@@ -45,28 +45,28 @@ pub(super) struct IncidentMemory {
     /// When `observe` mode last recorded what it would do.
     pub(super) would_act_at: Option<Timestamp>,
     /// Reviews by the language model. They are kept until the answer is recorded, even if the incident is closed.
-    pub(super) reviews: BTreeMap<PlanDigest, ReviewRequest>,
+    pub(crate) reviews: BTreeMap<PlanDigest, ReviewRequest>,
     /// Since when a plan waits for its review, and when it last did.
-    pub(super) awaits_review: Option<(Timestamp, Timestamp)>,
+    pub(crate) awaits_review: Option<(Timestamp, Timestamp)>,
     /// Only for a change that copies data under a limit.
-    pub(super) throttle: Option<ThrottleWatch>,
+    pub(crate) throttle: Option<ThrottleWatch>,
 }
 
 /// A review that the language model was asked for.
 #[derive(Debug, Clone)]
-pub(super) struct ReviewRequest {
+pub(crate) struct ReviewRequest {
     pub(super) requested_at: Timestamp,
     /// The answer, once it has arrived.
-    pub(super) review: Option<Review>,
+    pub(crate) review: Option<Review>,
 }
 
 impl IncidentMemory {
-    pub(super) fn is_backing_off(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_backing_off(&self, now: Timestamp) -> bool {
         self.backoff.is_some_and(|(until, _)| now < until)
     }
 
     /// Sets the pause before the next plan, after a plan has ended.
-    pub(super) fn back_off_after(&mut self, now: Timestamp, origin: &Origin, outcome: &Outcome) {
+    pub(crate) fn back_off_after(&mut self, now: Timestamp, origin: &Origin, outcome: &Outcome) {
         let (min, max) = if matches!(origin, Origin::Failback { .. }) && outcome.status == OutcomeStatus::Unknown {
             BACKOFF_UNKNOWN
         } else if !outcome.changed_nothing()
@@ -83,7 +83,7 @@ impl IncidentMemory {
         self.backoff = Some((now.plus(pause), pause));
     }
 
-    pub(super) fn awaits_review(&self) -> bool {
+    pub(crate) fn awaits_review(&self) -> bool {
         self.reviews.values().any(|request| request.review.is_none())
     }
 }
@@ -121,7 +121,7 @@ pub(super) enum InactionUpdate {
 }
 
 impl InactionLog {
-    pub(super) fn new(now: Timestamp, why: &Inaction) -> Self {
+    pub(crate) fn new(now: Timestamp, why: &Inaction) -> Self {
         Self {
             reason: why.clone(),
             reason_since: now,

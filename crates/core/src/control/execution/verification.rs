@@ -15,12 +15,12 @@ pub(super) struct MissingEffects {
     /// They may still appear. By step; the set is empty for a step that changes a whole broker.
     pub(super) pending: BTreeMap<u16, PartitionSet>,
     /// They will not appear, for these reasons.
-    pub(super) refused: BTreeMap<(u16, StepRefusal), PartitionSet>,
+    pub(crate) refused: BTreeMap<(u16, StepRefusal), PartitionSet>,
 }
 
 impl MissingEffects {
     /// Returns whether there is nothing left to wait for.
-    pub(super) fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.pending.is_empty()
     }
 
@@ -165,7 +165,7 @@ fn serves_nothing(broker: BrokerId, topology: &Topology) -> bool {
 }
 
 /// Returns the outcome of an earlier leader's plan, according to the present topology.
-pub(super) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Topology) -> Outcome {
+pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Topology) -> Outcome {
     let mut steps: Vec<StepOutcome> = Vec::new();
     for step in &plan.steps {
         // Before the plan, the order was the one that a later step restores.

@@ -3,33 +3,29 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::control::broker_views::observed_brokers;
+use crate::control::changes::views::open_changes;
+use crate::control::context::StepContext;
+use crate::control::event::{NodeRole, PauseFile};
+use crate::control::state::{Incident, PendingApproval};
 use crate::decide::detect::{current_kind, keeps_pausing};
 use crate::decide::plan::{healthy_for, is_all_restored};
 use tanist_model::canonical_json::{CanonicalError, to_canonical_bytes};
-use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, TopicId};
 use tanist_model::maintenance::{Maintenance, Maintenances};
 use tanist_model::observation::{ProbeError, ProbeKind, Reachability};
-use tanist_model::operator::impact::{BrokerTrouble, PartitionsAtRisk};
+use tanist_model::operator::impact::PartitionsAtRisk;
 use tanist_model::operator::view::{
-    AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView, ObservationView,
-    PauseView, PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView, UnavailableProbe,
+    AuditHead, BrokerView, FailbackDelay, FailbackView, IncidentState, IncidentView, NodeView, PauseView,
+    PlanDifference, PlanState, PlanSummary, PlanView, Quorum, StatusView, UnavailableProbe,
 };
 use tanist_model::operator::{DigestPrefix, NotFound, OperatorResponse};
 use tanist_model::plan::{Plan, PlanDigest};
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::{MissingData, ReceivedReport, Snapshot};
-use tanist_model::topology::{BrokerState, PartitionSet};
+use tanist_model::topology::PartitionSet;
 
-use super::change_requests::open_changes;
-use super::context::StepContext;
-use super::event::{NodeRole, PauseFile};
-use super::state::{Incident, PendingApproval};
-
-/// Kafka fences a broker without heartbeats after 9 s.
-const FENCED_AFTER: Duration = Duration::from_secs(10);
-
-pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusView {
+pub(crate) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusView {
     let (state, snapshot) = (context.state, context.assemble());
     let (leader, term) = match role {
         NodeRole::Leader(term) => (Some(context.options.me), term),
@@ -79,7 +75,7 @@ pub(super) fn status(context: &mut StepContext<'_>, role: NodeRole) -> StatusVie
 }
 
 /// Returns the brokers in maintenance.
-pub(super) fn maintenance(context: &StepContext<'_>) -> Maintenances {
+pub(crate) fn maintenance(context: &StepContext<'_>) -> Maintenances {
     // A follower knows the log time only when it gets a record, so it also looks at its wall clock.
     let is_active = |work: &Maintenance| context.log_time < work.until && context.now.wall_ms < work.until_wall_ms;
     let active = context.state.maintenance.iter().filter(|(_, maintenance)| is_active(maintenance));
@@ -227,7 +223,7 @@ fn plan_summaries(context: &StepContext<'_>, snapshot: &Snapshot) -> Vec<PlanSum
 }
 
 /// Returns the plans that wait for approval or are running.
-pub(super) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
+pub(crate) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
     let snapshot = context.assemble();
     let view = |digest: &PlanDigest, incident, decision_record, state, plan: &Plan| PlanView {
         digest: *digest,
@@ -248,7 +244,7 @@ pub(super) fn plans(context: &mut StepContext<'_>) -> Vec<PlanView> {
     pending.chain(running).collect()
 }
 
-pub(super) fn show_plan(context: &mut StepContext<'_>, prefix: &DigestPrefix) -> OperatorResponse {
+pub(crate) fn show_plan(context: &mut StepContext<'_>, prefix: &DigestPrefix) -> OperatorResponse {
     let mut found: Vec<PlanView> = plans(context).into_iter().filter(|view| prefix.matches(&view.digest)).collect();
     match found.len() {
         0 => OperatorResponse::NotFound(NotFound::Plan(prefix.clone())),
@@ -272,55 +268,6 @@ fn topics(plan: &Plan, snapshot: &Snapshot) -> BTreeMap<TopicId, String> {
         snapshot.topology.topics.get(&partition.topic).map(|topic| (partition.topic, topic.name.clone()))
     });
     named.collect()
-}
-
-/// Returns each broker as the nodes see it.
-pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
-    let mut ids: BTreeSet<BrokerId> = snapshot.topology.brokers.keys().copied().collect();
-    ids.extend(snapshot.reports.values().flat_map(|received| received.report.brokers.keys().copied()));
-    let view = |id: BrokerId| {
-        let registration = snapshot.topology.brokers.get(&id);
-        let load = snapshot.loads.get(&id).copied().unwrap_or_default();
-        let observations = snapshot.reports.iter().filter_map(|(node, received)| {
-            let observation = received.report.brokers.get(&id)?;
-            let view = ObservationView {
-                reachability: observation.reachability,
-                unchanged_for: observation.unchanged_for.saturating_add(received.age),
-                metadata_lag: observation.metadata_lag.state,
-            };
-            Some((*node, view))
-        });
-        let view = BrokerView {
-            id,
-            rack: registration.and_then(|registration| registration.rack.clone()),
-            state: registration.map_or(BrokerState::Unregistered, |registration| registration.state),
-            partitions_led: load.partitions_led,
-            replicas: load.replicas,
-            trouble: None,
-            observations: observations.collect(),
-            failed_log_dirs: None,
-            detection: None,
-        };
-        BrokerView { trouble: trouble(&view, snapshot), ..view }
-    };
-    ids.into_iter().map(view).collect()
-}
-
-fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
-    let incident = snapshot.constraints.incidents.get(&broker.id);
-    let lasts = incident.and_then(|incident| incident.failed_at).map(|at| snapshot.taken_at.since(at));
-    // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut off from the controllers,
-    // Kafka would have fenced it by now.
-    let hangs = Some(FENCED_AFTER) < lasts && broker.state == BrokerState::Active && broker.is_lagging();
-    match incident.map(|incident| incident.kind) {
-        Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
-        _ if !broker.is_unreachable() => None,
-        Some(FindingKind::ClientListenerUnreachable) => Some(BrokerTrouble::CutOff),
-        Some(FindingKind::BrokerUnresponsive) if broker.state == BrokerState::Active => {
-            Some(BrokerTrouble::Unresponsive)
-        }
-        _ => Some(BrokerTrouble::Down),
-    }
 }
 
 /// Returns the parts in which two plans differ, as canonical JSON.

@@ -3,27 +3,29 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::incident::{InactionLog, InactionUpdate, IncidentMemories};
+use super::review::{PlanContext, awaited_outcome, review_outcome};
+use crate::control::context::StepContext;
+use crate::control::records::{IncidentRef, RecordWriter};
+use crate::control::state::State;
 use crate::decide::detect::{has_failed_again, unreachable_for};
 use crate::decide::evaluate::{Evaluation, prune, prune_to_plan};
 use crate::decide::guard::guard;
 use crate::decide::plan::plan_digest;
 use crate::decide::policy::{Mode, PLAN_VALID_FOR, Policy};
+use tanist_model::change::{ChangeStep, ReplicaChange};
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::observation::Reachability;
-use tanist_model::plan::{CandidateResult, Ineligible, Origin, Plan, PlanDigest};
+use tanist_model::plan::{
+    Action, CandidateResult, Ineligible, Origin, OriginalAssignment, Plan, PlanDigest, Step, StepCondition,
+};
 use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Resolution, Withdrawal};
 use tanist_model::review::{ProceedReason, ReviewOutcome};
 use tanist_model::ruling::Ruling;
 use tanist_model::snapshot::{MissingData, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::BrokerState;
-
-use super::context::StepContext;
-use super::incident::{InactionLog, InactionUpdate, IncidentMemories};
-use super::records::{IncidentRef, RecordWriter};
-use super::review::{PlanContext, awaited_outcome, review_outcome};
-use super::state::State;
 
 /// How long an `Unknown` or `ConflictingViews` finding must last to open an incident. At startup, and while a broker
 /// flaps, they take less.
@@ -53,7 +55,7 @@ const CLASSIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A plan that could run, with the guard's ruling.
 #[derive(Debug, Clone)]
-pub(super) enum Proposal {
+pub(crate) enum Proposal {
     /// The plan that answers a finding, or the reason why there is none.
     FromFinding(Evaluation),
     /// A failback or an undo.
@@ -62,26 +64,26 @@ pub(super) enum Proposal {
 
 impl Proposal {
     /// Lets the guard check a plan that restores replica orders.
-    pub(super) fn restore(plan: Plan, snapshot: &Snapshot, policy: &Policy) -> Self {
+    pub(crate) fn restore(plan: Plan, snapshot: &Snapshot, policy: &Policy) -> Self {
         let ruling = guard(&plan, None, snapshot, policy);
         Self::Restore { digest: plan_digest(&plan), plan, ruling }
     }
 
-    pub(super) fn finding(&self) -> Option<&Finding> {
+    pub(crate) fn finding(&self) -> Option<&Finding> {
         match self {
             Self::FromFinding(evaluation) => Some(&evaluation.finding),
             Self::Restore { .. } => None,
         }
     }
 
-    pub(super) fn plan(&self) -> Option<(&Plan, PlanDigest)> {
+    pub(crate) fn plan(&self) -> Option<(&Plan, PlanDigest)> {
         match self {
             Self::FromFinding(evaluation) => evaluation.plan.as_ref().map(|(plan, digest)| (plan, *digest)),
             Self::Restore { plan, digest, .. } => Some((plan, *digest)),
         }
     }
 
-    pub(super) fn ruling(&self) -> Option<&Ruling> {
+    pub(crate) fn ruling(&self) -> Option<&Ruling> {
         match self {
             Self::FromFinding(evaluation) => evaluation.ruling.as_ref(),
             Self::Restore { ruling, .. } => Some(ruling),
@@ -89,7 +91,7 @@ impl Proposal {
     }
 
     /// Returns the plan with the guard's ruling, or the reason why there is no plan to run.
-    pub(super) fn executable_plan(&self) -> Result<(&Plan, PlanDigest, &Ruling), Inaction> {
+    pub(crate) fn executable_plan(&self) -> Result<(&Plan, PlanDigest, &Ruling), Inaction> {
         if let Self::FromFinding(Evaluation { inaction: Some(why), .. }) = self {
             return Err(why.clone());
         }
@@ -100,7 +102,7 @@ impl Proposal {
     /// Returns the decision for the audit log, with the part of the snapshot that it depends on.
     ///
     /// `parent` is the earlier plan of the same incident.
-    pub(super) fn decision(
+    pub(crate) fn decision(
         &self,
         snapshot: &Snapshot,
         verdict: DecisionVerdict,
@@ -124,22 +126,22 @@ impl Proposal {
 }
 
 /// For each broker, a finding that opens an incident only if it lasts, and when it began.
-pub(super) type TransientFindings = BTreeMap<BrokerId, (FindingKind, Timestamp)>;
+pub(crate) type TransientFindings = BTreeMap<BrokerId, (FindingKind, Timestamp)>;
 
 /// What one decision round reads and changes.
-pub(super) struct DecisionContext<'a, 'b> {
-    pub(super) step: &'a mut StepContext<'b>,
-    pub(super) snapshot: &'a Snapshot,
-    pub(super) records: &'a mut RecordWriter,
-    pub(super) incidents: &'a mut IncidentMemories,
-    pub(super) transient_findings: &'a mut TransientFindings,
+pub(crate) struct DecisionContext<'a, 'b> {
+    pub(crate) step: &'a mut StepContext<'b>,
+    pub(crate) snapshot: &'a Snapshot,
+    pub(crate) records: &'a mut RecordWriter,
+    pub(crate) incidents: &'a mut IncidentMemories,
+    pub(crate) transient_findings: &'a mut TransientFindings,
     /// When the last plan of this leader ended.
-    pub(super) plan_ended_at: Option<Timestamp>,
+    pub(crate) plan_ended_at: Option<Timestamp>,
 }
 
 impl DecisionContext<'_, '_> {
     /// Opens an incident for a finding, or decides what to do about the open one.
-    pub(super) fn handle_finding(&mut self, evaluation: &Evaluation) {
+    pub(crate) fn handle_finding(&mut self, evaluation: &Evaluation) {
         let (finding, state) = (&evaluation.finding, self.step.state);
         let proposal = || Proposal::FromFinding(evaluation.clone());
         let Some((id, incident)) = state.incident_of(finding.broker) else {
@@ -178,7 +180,7 @@ impl DecisionContext<'_, '_> {
     /// Returns whether the topology was read before the last plan ended. A new plan would repeat the last one.
     ///
     /// If the topology is too old for any plan, the guard says so.
-    pub(super) fn predates_last_plan(&self) -> bool {
+    pub(crate) fn predates_last_plan(&self) -> bool {
         let age = self.snapshot.topology_age;
         let topology_age_max = self.step.options.policy.limits.topology_age_max;
         self.plan_ended_at.map(|at| self.step.now.at.since(at)).is_some_and(|ago| ago < age && ago < topology_age_max)
@@ -204,7 +206,7 @@ impl DecisionContext<'_, '_> {
     }
 
     /// Decides about a plan and records the result, unless the same decision is already recorded.
-    pub(super) fn decide(&mut self, incident: IncidentRef, proposal: &Proposal) {
+    pub(crate) fn decide(&mut self, incident: IncidentRef, proposal: &Proposal) {
         let (state, snapshot) = (self.step.state, self.snapshot);
         self.records.withdraw_superseded(state, incident, proposal.plan().map(|(_, digest)| digest));
         let (plan, digest, ruling) = match proposal.executable_plan() {
@@ -342,14 +344,14 @@ impl DecisionContext<'_, '_> {
 }
 
 /// Returns the verdict that lets a plan run.
-pub(super) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecisionVerdict {
+pub(crate) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecisionVerdict {
     let until = taken_at.plus(policy.cool_down());
     DecisionVerdict::Act { valid_for: PLAN_VALID_FOR, cool_down_until: until, deprioritized_until: until }
 }
 
 /// Returns the plan that a new plan of the same incident follows: the one that waits for approval, or the last that
 /// ran.
-pub(super) fn parent_plan(state: &State, incident: Option<IncidentId>, digest: PlanDigest) -> Option<PlanDigest> {
+pub(crate) fn parent_plan(state: &State, incident: Option<IncidentId>, digest: PlanDigest) -> Option<PlanDigest> {
     let incident = incident?;
     let pending =
         state.pending_approvals.iter().filter(|(plan, pending)| pending.incident == incident && **plan != digest);
@@ -373,7 +375,7 @@ fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
 /// Returns whether a plan skips a healthy replica only because its log end has not arrived yet.
 ///
 /// This happens to topics that are a few seconds old, because the regular probe reads the log ends every 5 s.
-pub(super) fn awaits_log_ends(evaluation: &Evaluation, snapshot: &Snapshot) -> bool {
+pub(crate) fn awaits_log_ends(evaluation: &Evaluation, snapshot: &Snapshot) -> bool {
     let Some((plan, _)) = &evaluation.plan else { return false };
     let Some(own_report) = snapshot.reports.get(&snapshot.taken_by) else { return false };
     let brokers = &own_report.report.brokers;
@@ -399,4 +401,27 @@ fn awaits_classification(subject: PlanContext<'_>, policy: &Policy) -> bool {
 fn has_only_abstentions(finding: &Finding) -> bool {
     let has_ballot = |ballot| finding.votes.values().any(|vote| vote.ballot == ballot);
     has_ballot(Ballot::Abstained) && !has_ballot(Ballot::Unreachable)
+}
+
+pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
+    let before = |change: &ReplicaChange| OriginalAssignment {
+        partitions: [change.partition].into_iter().collect(),
+        replicas: change.from.clone(),
+        leader: None,
+    };
+    let undo = match &step {
+        ChangeStep::Reassign { partitions } => partitions.iter().map(before).collect(),
+        _ => Vec::new(),
+    };
+    let action = Action::Change(step);
+    Plan {
+        parent: None,
+        origin,
+        risk: action.risk(),
+        steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
+        undo,
+        records_at_risk: Vec::new(),
+        left_in_isr: Vec::new(),
+        choices: Vec::new(),
+    }
 }

@@ -7,6 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::effects::{is_idle, start_own_change};
+use crate::control::context::{StepContext, cannot_act};
+use crate::control::failover::decision::DecisionContext;
+use crate::control::records::RecordWriter;
+use crate::control::state::State;
 use crate::decide::detect::is_reachable;
 use crate::decide::partition_health::partitions_with_lost_replicas;
 use crate::decide::tanist_settings::plan_tanist_change;
@@ -16,13 +21,6 @@ use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person, RequestId, To
 use tanist_model::operator::{OperatorRequest, RequestBody};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, PartitionSet, Topology};
-
-use super::change_effects::{is_idle, start_own_change};
-use super::change_requests::cannot_act;
-use super::context::StepContext;
-use super::decision::DecisionContext;
-use super::records::RecordWriter;
-use super::state::State;
 
 /// How long replicas must be missing if no failure of their broker explains it. Another tool may be changing the topic step
 /// by step.
@@ -43,7 +41,7 @@ const PLANNING_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Sets `act.fast_failover` to `never` if Kafka has answered such a request in time and has still removed replicas. Returns
 /// whether it did. A person can take that back like every other change of a setting.
-pub(super) fn switch_off_fast_failover(context: &StepContext<'_>, records: &mut RecordWriter) -> bool {
+pub(crate) fn switch_off_fast_failover(context: &StepContext<'_>, records: &mut RecordWriter) -> bool {
     let state = context.state;
     let is_switched_since = |incident: IncidentId| {
         let own = state.changes.range(ChangeId(incident)..).filter(|(_, change)| change.by == Person::tanist());
@@ -65,7 +63,7 @@ pub(super) fn switch_off_fast_failover(context: &StepContext<'_>, records: &mut 
 
 /// Remembers since when replicas have been missing.
 #[derive(Debug, Default)]
-pub(super) struct LostReplicas {
+pub(crate) struct LostReplicas {
     return_check_due_at: Timestamp,
     brokers: BTreeMap<BrokerId, Timestamp>,
     topic_check_due_at: Timestamp,
@@ -74,7 +72,7 @@ pub(super) struct LostReplicas {
 
 impl LostReplicas {
     /// Returns the next request for lost replicas. `found` are the brokers with a failure.
-    pub(super) fn request(&mut self, round: &DecisionContext<'_, '_>, found: &[BrokerId]) -> Option<OperatorRequest> {
+    pub(crate) fn request(&mut self, round: &DecisionContext<'_, '_>, found: &[BrokerId]) -> Option<OperatorRequest> {
         let request = self.return_to_broker(round, found).or_else(|| self.add_to_topic(round, found))?;
         Some(OperatorRequest {
             id: RequestId(round.step.state.head.index.0),
@@ -150,7 +148,7 @@ fn may_request(request: &ChangeRequest, since: ChangeId, done_max: usize, round:
 }
 
 /// Returns the partitions with fewer replicas than most of their topic, unless an incident remembers where some of them were.
-pub(super) fn unexplained_losses(state: &State, topology: &Topology) -> BTreeMap<PartitionId, usize> {
+pub(crate) fn unexplained_losses(state: &State, topology: &Topology) -> BTreeMap<PartitionId, usize> {
     let mut lost = partitions_with_lost_replicas(topology);
     let known = state.lost_replicas(topology);
     let known: BTreeSet<TopicId> = known.values().flat_map(PartitionSet::iter).map(|id| id.topic).collect();
@@ -160,14 +158,14 @@ pub(super) fn unexplained_losses(state: &State, topology: &Topology) -> BTreeMap
 
 /// For each topic with lost replicas, the request that gives all its partitions as many replicas as any of them should have.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaRequests {
+pub(crate) struct ReplicaRequests {
     /// These add only what was lost.
-    pub(super) only_lost: BTreeMap<TopicId, ChangeRequest>,
+    pub(crate) only_lost: BTreeMap<TopicId, ChangeRequest>,
     /// These would give some partitions more replicas than they had, so only a person may make them.
-    pub(super) more_than_lost: BTreeMap<TopicId, ChangeRequest>,
+    pub(crate) more_than_lost: BTreeMap<TopicId, ChangeRequest>,
 }
 
-pub(super) fn replica_requests(lost: &BTreeMap<PartitionId, usize>, topology: &Topology) -> ReplicaRequests {
+pub(crate) fn replica_requests(lost: &BTreeMap<PartitionId, usize>, topology: &Topology) -> ReplicaRequests {
     let regular =
         |(id, partition): (PartitionId, &Partition)| lost.get(&id).copied().unwrap_or(partition.replicas.len());
     let mut requests = ReplicaRequests::default();

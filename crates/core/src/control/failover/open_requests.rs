@@ -8,6 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::decision::{DecisionContext, Proposal, single_step};
+use crate::control::event::Effect;
+use crate::control::records::IncidentRef;
 use crate::decide::detect::{reaches_controller, seems_dead};
 use crate::kafka::timing::OPEN_REQUEST_MAX;
 use tanist_model::change::ChangeStep;
@@ -19,11 +22,6 @@ use tanist_model::record::Body;
 use tanist_model::ruling::Ruling;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::PartitionSet;
-
-use super::changes::single_step;
-use super::decision::{DecisionContext, Proposal};
-use super::event::Effect;
-use super::records::IncidentRef;
 
 /// A broker that reaches the controller for this long holds no older request. It tries to forward one for 60 s. A new
 /// connection to the controller can add 30 s, and TCP some more.
@@ -37,7 +35,7 @@ const VISIBLE_AFTER: Duration = Duration::from_secs(1);
 
 /// What this leader has seen of the open requests. The next leader begins again, which only takes longer.
 #[derive(Debug, Default)]
-pub(super) struct OpenRequests {
+pub(crate) struct OpenRequests {
     watches: BTreeMap<(IncidentId, OpenRequest), Watch>,
     /// Kafka has answered these. The outcome of their plan may not be recorded yet.
     answered: Vec<OpenRequest>,
@@ -54,12 +52,12 @@ struct Watch {
 }
 
 impl OpenRequests {
-    pub(super) fn note_answer(&mut self, request: OpenRequest) {
+    pub(crate) fn note_answer(&mut self, request: OpenRequest) {
         self.answered.push(request);
     }
 
     /// Cancels the removals that open requests have started, and records the end of those that can do nothing more.
-    pub(super) fn watch(&mut self, round: &mut DecisionContext<'_, '_>) {
+    pub(crate) fn watch(&mut self, round: &mut DecisionContext<'_, '_>) {
         let (now, state) = (round.step.now.at, round.step.state);
         let is_open = |id: &IncidentId, request: &OpenRequest| {
             state.incidents.get(id).is_some_and(|incident| incident.open_requests.contains(request))

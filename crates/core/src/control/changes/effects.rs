@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::control::failover::decision::DecisionContext;
+use crate::control::records::{IncidentRef, RecordWriter};
 use crate::decide::change::{change_effect, foreign_throttles, may_undo_itself, measure};
 use crate::decide::policy::Mode;
 use tanist_model::change::{Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStatus};
@@ -11,9 +13,6 @@ use tanist_model::plan::Risk;
 use tanist_model::record::Body;
 use tanist_model::time::LogTime;
 use tanist_model::topology::BrokerState;
-
-use super::decision::DecisionContext;
-use super::records::{IncidentRef, RecordWriter};
 
 /// How long Tanist waits until the cluster is calm. Later, the traffic differs for other reasons.
 const MEASURED_WITHIN: Duration = Duration::from_hours(1);

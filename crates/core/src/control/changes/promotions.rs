@@ -3,21 +3,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::effects::start_own_change;
+use crate::control::context::cannot_act;
+use crate::control::failover::decision::DecisionContext;
 use crate::decide::detect::is_reachable;
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::is_stable;
 use tanist_model::change::{Change, ChangeRefusal, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{BrokerId, RequestId};
 
-use super::change_effects::start_own_change;
-use super::change_requests::cannot_act;
-use super::decision::DecisionContext;
-
 /// How long Tanist waits after a promotion has failed or was rejected, before it requests the next one.
 const REPEAT_AFTER: Duration = Duration::from_mins(10);
 
 /// Starts the promotion of the brokers that are due. It needs no approval, because the end was a part of the demotion.
-pub(super) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
+pub(crate) fn promote_due_brokers(round: &mut DecisionContext<'_, '_>) {
     end_promotions_in_maintenance(round);
     let state = round.step.state;
     let brokers: BTreeSet<BrokerId> = state.demotions.keys().copied().filter(|id| is_due(round, *id)).collect();

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::control::event::{Event, NodeRole, PeerMessage};
 use tanist_model::ids::{BrokerId, NodeId};
 use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse};
 use tanist_model::sent_alert::SentAlerts;
-
-use super::event::{Event, NodeRole, PeerMessage};
 
 /// What the event loop does next. `C` identifies the connection of a person.
 #[derive(Debug)]

@@ -3,6 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::operators::RequestContext;
+use crate::control::changes::views::summary;
+use crate::control::context::StepContext;
+use crate::control::planning::{NewPlan, PlanningSubject};
+use crate::control::records::IncidentRef;
 use crate::decide::change::{check_undo, expected_replicas};
 use crate::decide::guard::DATA_LOSS_APPROVERS;
 use crate::decide::policy::Mode;
@@ -10,7 +15,7 @@ use crate::decide::tanist_settings::{MODE, plan_tanist_change};
 use tanist_model::change::advice::AdviceView;
 use tanist_model::change::{
     Change, ChangeCommand, ChangeId, ChangePlan, ChangeRecord, ChangeRefusal, ChangeRequest, ChangeStatus, ChangeStep,
-    ChangeSummary, ChangeView, ChangeWait, ChangeWarning, ReplicaChange,
+    ChangeView, ChangeWarning,
 };
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
@@ -19,17 +24,12 @@ use tanist_model::plan::Risk;
 use tanist_model::record::Body;
 use tanist_model::topology::{Topic, Topology};
 
-use super::context::StepContext;
-use super::operator_requests::RequestContext;
-use super::planning::{NewPlan, PlanningSubject};
-use super::records::IncidentRef;
-
 /// How many partitions the plans of all open changes may concern together. Otherwise, the replicated state does not fit
 /// into a Raft snapshot.
 const OPEN_PARTITIONS_MAX: usize = 30_000;
 
 /// Orders the plan for a preview, or advice. Every node can do this. Tanist's own settings need no search.
-pub(super) fn order_preview(context: &mut StepContext<'_>, ticket: u64, request: &OperatorRequest) {
+pub(crate) fn order_preview(context: &mut StepContext<'_>, ticket: u64, request: &OperatorRequest) {
     let subject = match &request.body {
         RequestBody::Change(ChangeCommand::Preview { request: change }) => {
             if let Some(plan) = plan_at_once(context, change) {
@@ -56,19 +56,19 @@ fn plan_at_once(context: &StepContext<'_>, request: &ChangeRequest) -> Option<Re
     }
 }
 
-pub(super) fn answer_with_preview(context: &StepContext<'_>, by: &Person, plan: NewPlan) -> OperatorResponse {
+pub(crate) fn answer_with_preview(context: &StepContext<'_>, by: &Person, plan: NewPlan) -> OperatorResponse {
     match plan {
         Ok(plan) => show(context, None, new_change(context, plan, by, 0)),
         Err(why) => refused(why),
     }
 }
 
-pub(super) fn answer_with_advice(advice: Result<AdviceView, ChangeRefusal>) -> OperatorResponse {
+pub(crate) fn answer_with_advice(advice: Result<AdviceView, ChangeRefusal>) -> OperatorResponse {
     advice.map_or_else(refused, |view| OperatorResponse::Advice(Box::new(view)))
 }
 
 /// Answers what every node can answer without a plan. Returns `None` for other requests.
-pub(super) fn answer_question(context: &StepContext<'_>, command: &ChangeCommand) -> Option<OperatorResponse> {
+pub(crate) fn answer_question(context: &StepContext<'_>, command: &ChangeCommand) -> Option<OperatorResponse> {
     match command {
         ChangeCommand::List => {
             let changes = context.state.changes.iter().rev();
@@ -83,7 +83,7 @@ pub(super) fn answer_question(context: &StepContext<'_>, command: &ChangeCommand
 }
 
 /// Answers a request that was carried out before. If it was for a new change, returns the change.
-pub(super) fn answer_repeated(context: &StepContext<'_>, request: &OperatorRequest) -> OperatorResponse {
+pub(crate) fn answer_repeated(context: &StepContext<'_>, request: &OperatorRequest) -> OperatorResponse {
     let wanted = match &request.body {
         RequestBody::Change(ChangeCommand::Propose { request } | ChangeCommand::Suggest { request }) => Some(request),
         _ => None,
@@ -128,91 +128,6 @@ fn show(context: &StepContext<'_>, id: Option<ChangeId>, change: Change) -> Oper
     let summary = summary(context, id, &change);
     let Change { effect, plan, review, .. } = change;
     OperatorResponse::Change(Box::new(ChangeView { summary, replaces, topics, effect, plan, review }))
-}
-
-fn summary(context: &StepContext<'_>, id: Option<ChangeId>, change: &Change) -> ChangeSummary {
-    let topology = context.topology();
-    let is_copied = |change: &&ReplicaChange| {
-        topology.and_then(|topology| topology.partitions.get(&change.partition)).is_some_and(|partition| {
-            !partition.reassigning && partition.replicas == change.to && partition.isr.len() == change.to.len()
-        })
-    };
-    let copying = change.plan.steps.iter().filter_map(|step| match step {
-        ChangeStep::Reassign { partitions } => {
-            Some((partitions.len() - partitions.iter().filter(is_copied).count(), partitions.len()))
-        }
-        _ => None,
-    });
-    let count = |number| u32::try_from(number).unwrap_or(u32::MAX);
-    let state = context.state;
-    let first = state.queue().first().map(|(first, _)| *first);
-    let ahead = first.filter(|first| id.is_some_and(|id| id != *first) && 0 < change.plan.partition_count());
-    let waits = match change.status {
-        // People can always change Tanist itself.
-        _ if change.plan.tanist_setting().is_some() => None,
-        ChangeStatus::AwaitingApproval { .. } => cannot_act(context),
-        ChangeStatus::Running => cannot_act(context)
-            .or_else(|| ahead.map(ChangeWait::OtherChange))
-            .or_else(|| change.held.clone().map(ChangeWait::Held)),
-        ChangeStatus::Paused { .. } | ChangeStatus::Rejected { .. } if is_copying(context, change) => {
-            cannot_act(context)
-        }
-        _ => None,
-    };
-    let copying =
-        copying.reduce(|sum, next| (sum.0 + next.0, sum.1 + next.1)).map(|(left, all)| (count(left), count(all)));
-    ChangeSummary {
-        id,
-        request: change.plan.request.clone(),
-        by: change.by.clone(),
-        requested_wall_ms: change.requested_wall_ms,
-        status: change.status.clone(),
-        approvals: change.approvals.clone(),
-        approvals_needed: change.approvals_needed,
-        copying,
-        seconds_left: copying.and_then(|(left, all)| change.seconds_left(left, all)),
-        waits,
-        throttle_bytes_per_s: change.throttle_bytes_per_s,
-        by_assistant: change.by_assistant,
-        replaced_by: id.and_then(|id| {
-            let newer = state.changes.range(id..).find(|(_, newer)| newer.replaces == Some(id));
-            newer.map(|(newer, _)| *newer)
-        }),
-    }
-}
-
-/// Returns why Tanist sends nothing to Kafka for any change.
-pub(super) fn cannot_act(context: &StepContext<'_>) -> Option<ChangeWait> {
-    if context.options.policy.mode == Mode::Observe {
-        return Some(ChangeWait::ObserveOnly);
-    }
-    let is_paused =
-        context.state.operator_pause.is_some() || context.observations.paused_by_file(context.state).is_some();
-    is_paused.then_some(ChangeWait::TanistPaused)
-}
-
-/// Returns whether Kafka copies data for a change now.
-fn is_copying(context: &StepContext<'_>, change: &Change) -> bool {
-    if !change.is_active() {
-        return false;
-    }
-    let (listed, topology) = (context.observations.tracker.readings().moving_partitions(), context.topology());
-    change.plan.replica_changes().any(|moved| {
-        let partition = topology.and_then(|topology| topology.partitions.get(&moved.partition));
-        listed.contains(&moved.partition) || partition.is_some_and(|partition| partition.reassigning)
-    })
-}
-
-/// Returns the change for which Kafka copies data now. Only one moves partitions at a time.
-pub(super) fn copying_change(context: &StepContext<'_>) -> Option<ChangeId> {
-    let (id, change) = context.state.queue().into_iter().next()?;
-    is_copying(context, change).then_some(id)
-}
-
-/// Returns the changes that have not ended, the newest first.
-pub(super) fn open_changes(context: &StepContext<'_>) -> Vec<ChangeSummary> {
-    let open = context.state.changes.iter().rev().filter(|(_, change)| !change.has_ended());
-    open.map(|(id, change)| summary(context, Some(*id), change)).collect()
 }
 
 fn topics_of(step: &ChangeStep) -> Vec<TopicId> {

@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::control::context::StepContext;
+use crate::control::event::{Effect, PeerMessage};
 use crate::decide::detect::{awaiting_topology, conflicting_brokers, is_unreachable, unreachable_for};
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::ProbeRequest;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::Timestamp;
-
-use super::context::StepContext;
-use super::event::{Effect, PeerMessage};
 
 /// How often all nodes ping a broker about which they disagree. The regular pings come four times as often.
 const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -21,7 +20,7 @@ const TOPOLOGY_REQUEST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The extra probes that the leader requested last.
 #[derive(Debug, Default)]
-pub(super) struct ProbeRequests {
+pub(crate) struct ProbeRequests {
     /// When all nodes were asked to ping a broker about which they disagree.
     conflict_probed_at: BTreeMap<BrokerId, Timestamp>,
     /// When metadata was requested that shows whether a broker has crashed or was shut down.
@@ -32,12 +31,12 @@ pub(super) struct ProbeRequests {
 
 impl ProbeRequests {
     /// Requests what a decision on this snapshot lacks.
-    pub(super) fn send(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
+    pub(crate) fn send(&mut self, context: &mut StepContext<'_>, snapshot: &Snapshot) {
         self.probe_conflicting_views(context, snapshot);
         self.request_topology(context, snapshot);
     }
 
-    pub(super) fn awaits_topology(&self) -> bool {
+    pub(crate) fn awaits_topology(&self) -> bool {
         !self.topology_requested_at.is_empty()
     }
 

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use super::decision::{DecisionContext, Proposal};
+use super::incident::{InactionLog, InactionUpdate};
+use crate::control::records::IncidentRef;
+use crate::control::state::{Incident, Restored};
 use crate::decide::detect::keeps_pausing;
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback, plan_undo};
@@ -9,15 +13,10 @@ use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::plan::OriginalAssignment;
 use tanist_model::record::{Body, Inaction, NoPlan, Resolution};
 
-use super::decision::{DecisionContext, Proposal};
-use super::incident::{InactionLog, InactionUpdate};
-use super::records::IncidentRef;
-use super::state::{Incident, Restored};
-
 const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 
 /// Decides about the open incidents whose broker has no finding any more.
-pub(super) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
+pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
     let state = round.step.state;
     for (id, incident) in &state.incidents {
         if !found.contains(&incident.finding.broker) && !state.has_intent(*id) {
@@ -103,7 +102,7 @@ fn take_back(
 }
 
 /// Records why a failback or a change has to wait, at first and then now and then.
-pub(super) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId, why: Inaction) {
+pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId, why: Inaction) {
     let (state, now) = (round.step.state, round.step.now.at);
     let incident_ref = IncidentRef::Open(id);
     round.records.withdraw_superseded(state, incident_ref, None);

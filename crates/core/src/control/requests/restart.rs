@@ -6,6 +6,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::operators::RequestContext;
+use crate::control::context::{StepContext, cannot_act};
+use crate::control::failover::decision::DecisionContext;
+use crate::control::records::IncidentRef;
+use crate::control::state::State;
 use crate::decide::detect::{has_exited, is_reachable};
 use crate::decide::partition_health::is_in_sync;
 use tanist_model::change::{ChangeId, ChangeRequest, ChangeStatus, ChangeWait};
@@ -16,13 +21,6 @@ use tanist_model::restart::{
     GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartCommand, RestartEvent, RestartPhase, RestartRefusal, RestartStatus,
     RestartStep, RestartStop,
 };
-
-use super::change_requests::cannot_act;
-use super::context::StepContext;
-use super::decision::DecisionContext;
-use super::operator_requests::RequestContext;
-use super::records::IncidentRef;
-use super::state::State;
 
 /// A controller that runs fetches from the active one every 0.5 s. A restart takes several times as long.
 const CONTROLLER_DOWN_AFTER: Duration = Duration::from_millis(1500);
@@ -129,7 +127,7 @@ fn is_possible(context: &StepContext<'_>, seen: RecordIndex, step: &RestartStep)
 }
 
 /// Records that processes have gone down or are back, and stops the restart after a surprise.
-pub(super) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
+pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
     let Some(restart) = round.step.state.restart.as_ref().filter(|restart| !restart.has_ended()) else { return };
     let observe = |(process, phase): (&KafkaProcess, &RestartPhase)| match phase {
         RestartPhase::CommandEnded { went_down: true } if is_back(round, *process) => {

@@ -1,0 +1,330 @@
+//! Alerts about brokers: outages, pauses, slow answers and new connections, and about Kafka's controllers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::partitions::affected_partitions;
+use super::problem::{
+    KAFKA_CONTROLLERS, KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX, Problem, REPORTED_AFTER,
+    Situation,
+};
+use crate::control::state::{Incident, State};
+use crate::decide::detect::{
+    answers, current_kind, detect_broker, has_paused, is_unreachable, keeps_pausing, new_connection_error, slow_answers,
+};
+use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
+use tanist_model::finding::{Ballot, Finding, FindingKind};
+use tanist_model::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
+use tanist_model::notification::AlertLevel;
+use tanist_model::observation::ProbeError;
+use tanist_model::plan::Origin;
+use tanist_model::record::{Inaction, NoPlan};
+use tanist_model::snapshot::{ActiveConstraints, Snapshot};
+use tanist_model::topology::{OngoingReassignment, PartitionSet, Topology};
+use tanist_text::render::alerts::{
+    AffectedPartitions, FailedBroker, Outage, Recovery, Response, controllers_down, new_connections_fail, outage,
+    pauses, recovered, slow_brokers,
+};
+
+/// A failover by Tanist takes less than this.
+const FAILOVER_TIME: Duration = Duration::from_secs(2);
+
+/// How long a broker that was shut down may leave partitions without a leader before somebody is paged.
+/// A planned restart takes less.
+const PLANNED_OFFLINE_MAX: Duration = Duration::from_secs(25);
+
+/// How long a broker or controller may stay away until that is a ticket, and a broker after a controlled shutdown.
+const DOWN_MAX: Duration = Duration::from_mins(5);
+
+const SHUT_DOWN_MAX: Duration = Duration::from_mins(30);
+
+/// How often a broker may fail before that is a ticket, even if it returns each time.
+const FAILURES_MAX: u16 = 2;
+
+/// How long brokers may answer slowly. A burst of requests ends sooner.
+const SLOW_MAX: Duration = Duration::from_mins(1);
+
+/// How long a reassignment may wait for a broker that is down.
+const STUCK_MAX: Duration = Duration::from_secs(40);
+
+/// How many stable periods a failback may wait. One is normal, and a second one means that the broker failed again for a
+/// moment.
+const FAILBACK_PERIODS_MAX: u32 = 3;
+
+/// Describes brokers whose incidents have ended. Their alerts end soon.
+pub(super) fn recovered_problems(state: &State, topology: &Topology, outages: &Outages<'_>) -> Vec<Problem> {
+    let mut brokers: BTreeMap<IncidentId, Vec<BrokerId>> = BTreeMap::new();
+    for (broker, closed) in &state.closed_incidents {
+        if topology.brokers.contains_key(broker) && !outages.contains_key(&closed.alert) {
+            brokers.entry(closed.alert).or_default().push(*broker);
+        }
+    }
+    let problem = |(alert, brokers): (IncidentId, Vec<BrokerId>)| Problem {
+        key: alert.to_string(),
+        incident: Some(alert),
+        text: recovered(&brokers),
+        since_wall_ms: None,
+        levels: Vec::new(),
+    };
+    brokers.into_iter().map(problem).collect()
+}
+
+/// Describes failures that began together. `without_leaders` are the brokers with outdated replicas of partitions that
+/// have no leader.
+pub(super) fn outage_problem(
+    situation: Situation<'_>,
+    alert: IncidentId,
+    incidents: &[(IncidentId, &Incident)],
+    unhealthy: &[&UnhealthyPartition],
+    without_leaders: &BTreeSet<BrokerId>,
+) -> Problem {
+    let snapshot = situation.snapshot;
+    let mut incidents = incidents.to_vec();
+    incidents.sort_by_key(|(id, incident)| (incident.finding.broker, *id));
+    let incidents = incidents.as_slice();
+    let brokers: Vec<FailedBroker> = incidents.iter().map(|(_, incident)| failed_broker(incident, situation)).collect();
+    let partitions =
+        AffectedPartitions { reassigning: stuck_reassignments(&brokers, situation), ..affected_partitions(unhealthy) };
+    let response = match response(situation, incidents, &brokers) {
+        // The brokers that had taken over have failed since.
+        Response::FailedOver { .. } if brokers.iter().any(|failed| without_leaders.contains(&failed.broker)) => {
+            Response::None
+        }
+        response => response,
+    };
+    let levels = outage_levels(situation, incidents, &brokers, &partitions, response);
+    // What is over does not make a new failure older.
+    let is_open = |failed: &FailedBroker| failed.recovery == Recovery::Down;
+    let lasting = incidents.iter().zip(&brokers).filter(|(_, failed)| is_open(failed));
+    let since_wall_ms = lasting.map(|((_, incident), _)| incident.began_wall_ms).min();
+    let errors = incidents.iter().flat_map(|(_, incident)| probe_errors(incident)).collect();
+    let report = Outage { incident: alert, brokers, partitions, response, errors, topology: &snapshot.topology };
+    Problem { key: alert.to_string(), incident: Some(alert), text: outage(&report), since_wall_ms, levels }
+}
+
+/// Returns how the broker of an incident has failed, and how far it has recovered.
+fn failed_broker(incident: &Incident, Situation { snapshot, state, policy, .. }: Situation<'_>) -> FailedBroker {
+    let broker = incident.finding.broker;
+    let keeps_pausing = keeps_pausing(broker, snapshot, policy);
+    let found = detect_broker(broker, snapshot, policy);
+    // Tanist waits until the broker is stable, but people should know at once that it answers.
+    let has_returned = incident.finding.kind.has_stopped() && answers(broker, snapshot, policy);
+    let has_other_problem =
+        |finding: &Finding| matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning);
+    let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
+    let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
+        // If it has paused again, it will answer soon.
+        Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
+        _ if keeps_pausing => Recovery::Pausing,
+        _ if is_in_sync(broker, &snapshot.topology) && !state.lacks_replicas(broker, &snapshot.topology) => {
+            Recovery::InSync
+        }
+        _ => Recovery::CatchingUp,
+    };
+    FailedBroker { broker, kind, failures: incident.failures, recovery }
+}
+
+/// Returns the partitions whose move cannot end until a broker that is down returns. A move that replaces the replica on
+/// that broker repairs the partition.
+fn stuck_reassignments(brokers: &[FailedBroker], situation: Situation<'_>) -> PartitionSet {
+    let Situation { snapshot, readings, .. } = situation;
+    let ongoing = readings.reassigning.iter().flat_map(|(_, ongoing)| ongoing);
+    let down = || brokers.iter().filter(|broker| broker.recovery == Recovery::Down).map(|broker| broker.broker);
+    let waits = |(id, ongoing): &(&PartitionId, &OngoingReassignment)| {
+        let in_sync = snapshot.topology.partitions.get(id).map(|partition| &partition.isr);
+        let must_copy = |broker| ongoing.adding.contains(&broker) || !readings.moves_end_without_other_replicas();
+        let stays = |broker| ongoing.replicas.contains(&broker) && !ongoing.removing.contains(&broker);
+        let is_needed =
+            |broker| stays(broker) && must_copy(broker) && in_sync.is_some_and(|isr| !isr.contains(&broker));
+        snapshot.reassigning.contains(id) && down().any(is_needed)
+    };
+    ongoing.filter(waits).map(|(id, _)| *id).collect()
+}
+
+/// Returns why nodes cannot judge the broker.
+pub(super) fn probe_errors(incident: &Incident) -> impl Iterator<Item = ProbeError> {
+    let votes = incident.finding.votes.values().filter(|_| incident.finding.kind == FindingKind::Unknown);
+    votes.filter_map(|vote| match vote.ballot {
+        Ballot::Unavailable(error) if error != ProbeError::NotTried => Some(error),
+        _ => None,
+    })
+}
+
+/// Returns what Tanist does about an outage. What needs a person comes first.
+fn response<'a>(
+    situation: Situation<'a>,
+    incidents: &[(IncidentId, &'a Incident)],
+    brokers: &[FailedBroker],
+) -> Response<'a> {
+    let state = situation.state;
+    let is_covered = |incident: &IncidentId| incidents.iter().any(|(id, _)| id == incident);
+    if let Some((plan, _)) = state.pending_approvals.iter().find(|(_, pending)| is_covered(&pending.incident)) {
+        return Response::AwaitsApproval(*plan);
+    }
+    let down = incidents.iter().zip(brokers).filter(|(_, broker)| broker.recovery == Recovery::Down);
+    let mut inactions = down.filter_map(|((_, incident), _)| incident.inaction.as_ref());
+    if let Some(why) = inactions.find(|why| why.needs_alert()) {
+        return Response::DoesNotAct(why);
+    }
+    if let Some((_, incident)) = incidents.iter().find(|(_, incident)| incident.failed_failback.is_some()) {
+        return Response::FailbackFailed(incident.finding.broker);
+    }
+    // Once the broker is back, only a failback that has just failed matters. Every later decision sets `inaction`.
+    let has_failed = |((_, incident), broker): (&(IncidentId, &Incident), &FailedBroker)| {
+        incident.has_plan_failed && (broker.recovery == Recovery::Down || incident.inaction.is_none())
+    };
+    if incidents.iter().zip(brokers).any(has_failed) {
+        return Response::PlanFailed;
+    }
+    // If partitions have lost replicas, the failback waits for those, and they have an alert of their own.
+    let waits_for_failback = |id: &IncidentId| {
+        state.original_orders.values().any(|order| order.incident == *id)
+            && !state.has_lost_replicas_in(*id, &situation.snapshot.topology)
+    };
+    if brokers.iter().all(|broker| broker.recovery != Recovery::Down)
+        && incidents.iter().any(|(id, _)| waits_for_failback(id))
+    {
+        return Response::WillFailBack { stable_time: situation.policy.act.failback_after };
+    }
+    let took = incidents.iter().filter_map(|(_, incident)| incident.failed_over_after).max();
+    took.map_or(Response::None, |after| Response::FailedOver {
+        partitions: incidents.iter().map(|(_, incident)| incident.finding.partitions_led).sum(),
+        after,
+    })
+}
+
+fn outage_levels(
+    situation: Situation<'_>,
+    incidents: &[(IncidentId, &Incident)],
+    brokers: &[FailedBroker],
+    partitions: &AffectedPartitions,
+    response: Response<'_>,
+) -> Vec<(AlertLevel, Duration)> {
+    let Situation { snapshot, state, .. } = situation;
+    let was_shut_down =
+        |broker: &FailedBroker| matches!(broker.kind, FindingKind::BrokerShutDown | FindingKind::BrokerRecovering);
+    let is_planned = brokers.iter().all(was_shut_down);
+    let by_plan = |planned, failure| if is_planned { planned } else { failure };
+    let mut levels = Vec::new();
+    if !partitions.offline.is_empty() {
+        levels.push((AlertLevel::Page, by_plan(PLANNED_OFFLINE_MAX, FAILOVER_TIME)));
+    }
+    if !partitions.under_min_isr.is_empty() {
+        levels.push((AlertLevel::Page, by_plan(PLANNED_UNDER_MIN_ISR_MAX, KAFKA_FENCE_TIME)));
+        if is_planned {
+            // Somebody must prevent that the next restart interrupts clients too.
+            levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
+        }
+    }
+    if 0 < partitions.leader_unreachable {
+        let no_other_can_lead =
+            matches!(response, Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_))));
+        let kafka_may_help = if no_other_can_lead { FAILOVER_TIME } else { KAFKA_FENCE_TIME };
+        levels.push((AlertLevel::Page, by_plan(PLANNED_OFFLINE_MAX, kafka_may_help)));
+    }
+    match response {
+        Response::AwaitsApproval(plan) => {
+            let origin = state.pending_approvals.get(&plan).map(|pending| &pending.plan.origin);
+            let is_urgent = matches!(origin, Some(Origin::Finding { .. }));
+            levels.push((if is_urgent { AlertLevel::Page } else { AlertLevel::Ticket }, Duration::ZERO));
+        }
+        Response::FailbackFailed(_) => levels.push((AlertLevel::Ticket, Duration::ZERO)),
+        Response::DoesNotAct(_) | Response::PlanFailed => levels.push((AlertLevel::Ticket, PERSISTENT_AFTER)),
+        Response::WillFailBack { stable_time } => {
+            levels.push((AlertLevel::Ticket, stable_time.saturating_mul(FAILBACK_PERIODS_MAX)));
+        }
+        Response::None | Response::FailedOver { .. } => {}
+    }
+    let down = incidents.iter().zip(brokers).filter(|(_, broker)| broker.recovery == Recovery::Down);
+    if let Some(down_for) = down.map(|((_, incident), _)| snapshot.taken_at.since(incident.failed_at)).max() {
+        if by_plan(SHUT_DOWN_MAX, DOWN_MAX) <= down_for {
+            levels.push((AlertLevel::Ticket, Duration::ZERO));
+        }
+        if brokers.iter().any(|broker| broker.kind.is_failure()) || !partitions.at_min_isr.is_empty() {
+            levels.push((AlertLevel::Information, REPORTED_AFTER));
+        }
+    }
+    if !partitions.reassigning.is_empty() {
+        levels.push((AlertLevel::Ticket, STUCK_MAX));
+    }
+    let fails_often = |broker: &FailedBroker| match broker.recovery {
+        Recovery::Down | Recovery::CatchingUp => FAILURES_MAX < broker.failures,
+        Recovery::Pausing => true,
+        Recovery::InSync => false,
+    };
+    if brokers.iter().any(fails_often) {
+        levels.push((AlertLevel::Ticket, Duration::ZERO));
+    }
+    // After its alert has ended, another failure may be the reason why a replica leaves the ISR.
+    let is_known = incidents.iter().any(|(_, incident)| state.alerts.contains_key(&incident.alert.to_string()));
+    if is_known && brokers.iter().any(|broker| broker.recovery == Recovery::CatchingUp) {
+        levels.push((AlertLevel::Information, by_plan(PERSISTENT_AFTER, Duration::ZERO)));
+    }
+    levels
+}
+
+/// Describes brokers that keep pausing, but never for long enough to open an incident.
+pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
+    let Situation { snapshot, state, policy, .. } = situation;
+    brokers_without_incident(snapshot).filter_map(move |broker| {
+        let key = format!("pauses-{broker}");
+        // The alert lasts until the broker has not paused for a while.
+        let lasts = state.alerts.contains_key(&key) && has_paused(broker, snapshot, policy);
+        let is_shown = lasts || keeps_pausing(broker, snapshot, policy);
+        is_shown.then(|| Problem::ticket(key, pauses([broker]), Duration::ZERO))
+    })
+}
+
+/// Describes brokers that answer so slowly that clients notice it.
+pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<Problem> {
+    let Situation { snapshot, policy, .. } = situation;
+    let slow = brokers_without_incident(snapshot)
+        .filter_map(|broker| Some((broker, slow_answers(broker, snapshot, policy)?)))
+        .collect::<BTreeMap<BrokerId, Duration>>();
+    let slowest = slow.values().max()?;
+    let text = slow_brokers(slow.keys(), *slowest);
+    Some(Problem::ticket("slow-answers", text, SLOW_MAX))
+}
+
+/// Returns the brokers that have no alert of their own and are not in maintenance.
+fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerId> {
+    let ActiveConstraints { maintenance, incidents, .. } = &snapshot.constraints;
+    let brokers = snapshot.topology.brokers.keys().copied();
+    brokers.filter(|broker| !maintenance.contains(broker) && !incidents.contains_key(broker))
+}
+
+/// Describes brokers to which new connections fail, although the ones that are open work.
+pub(super) fn connection_problem(situation: Situation<'_>) -> Option<Problem> {
+    let Situation { snapshot, policy, reports, .. } = situation;
+    let is_in_maintenance = |broker: &BrokerId| snapshot.constraints.maintenance.contains(broker);
+    let brokers = || snapshot.topology.brokers.keys().copied().filter(|broker| !is_in_maintenance(broker));
+    let failing: BTreeMap<BrokerId, ProbeError> =
+        brokers().filter_map(|broker| Some((broker, new_connection_error(broker, snapshot, policy)?))).collect();
+    if failing.is_empty() {
+        return None;
+    }
+    let works = |broker: &BrokerId| !failing.contains_key(broker) && !is_unreachable(*broker, snapshot, policy);
+    let concerns_all = 1 < failing.len() && !brokers().any(|broker| works(&broker));
+    let login_failures = reports.values().flat_map(|(_, report)| report.login_problems.failures.iter().cloned());
+    let text = new_connections_fail(&failing, concerns_all, login_failures.collect());
+    let level = if concerns_all { AlertLevel::Page } else { AlertLevel::Ticket };
+    Some(Problem::new("connections", text, level, PERSISTENT_AFTER))
+}
+
+/// Describes controllers that are down while the others still have a majority.
+pub(super) fn controller_problem(situation: Situation<'_>) -> Option<Problem> {
+    let Situation { snapshot, state, readings, .. } = situation;
+    // A broker that is also a controller has an alert of its own, or is in maintenance.
+    let is_covered = |controller: &ControllerId| {
+        let (broker, constraints) = (BrokerId(controller.0), &snapshot.constraints);
+        constraints.maintenance.contains(&broker) || constraints.incidents.contains_key(&broker)
+    };
+    let silent = readings.silent_controllers();
+    let working = readings.voters.len().saturating_sub(silent.len());
+    let has_spare = readings.voters.len() / 2 + 1 < working;
+    let down: Vec<ControllerId> = silent.into_iter().filter(|controller| !is_covered(controller)).collect();
+    // After a loss of the majority, the alert stays until all controllers are back.
+    let after = if state.alerts.contains_key(KAFKA_CONTROLLERS) { Duration::ZERO } else { DOWN_MAX };
+    let text = controllers_down(&down, has_spare);
+    (!down.is_empty()).then(|| Problem::ticket(KAFKA_CONTROLLERS, text, after))
+}

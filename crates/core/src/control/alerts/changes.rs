@@ -1,0 +1,75 @@
+//! Alerts about changes that have stopped or have made things worse, and about throttles.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::problem::{END_AFTER, Problem, Situation};
+use crate::decide::throttled_copies::throttled_copies;
+use tanist_model::change::effect::Worsening;
+use tanist_model::change::{Change, ChangeRequest, ChangeStatus};
+use tanist_model::ids::{PartitionId, Person};
+use tanist_model::notification::AlertLevel;
+use tanist_model::topology::Partition;
+use tanist_text::render::alerts::{harmful_change, slow_copies, stopped_change};
+
+/// How long a throttle may be too low. Sizes are read every 30 s, and a peak of the traffic passes.
+const THROTTLED_MAX: Duration = Duration::from_mins(3);
+
+/// For how long people hear about a change that has stopped or has made things worse, and about one that Tanist has undone.
+const HARMFUL_CHANGE_ALERT_TIME: Duration = Duration::from_hours(24);
+
+const UNDONE_CHANGE_ALERT_TIME: Duration = Duration::from_hours(2);
+
+/// Returns the changes after which something is worse, unless somebody has undone them.
+pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
+    let Situation { snapshot, state, .. } = situation;
+    state.changes.iter().filter_map(move |(id, change)| {
+        let effect = change.effect.as_ref().filter(|effect| !effect.worse.is_empty())?;
+        let request = ChangeRequest::Undo { change: *id };
+        let has_failed = |undo: &Change| undo.has_ended() && undo.status != ChangeStatus::Done;
+        let has_begun = |undo: &Change| !has_failed(undo) && (undo.by == Person::tanist() || 0 < undo.steps_done);
+        let undo = state.changes.iter().rfind(|(_, other)| other.plan.request == request && has_begun(other));
+        let by_tanist = undo.filter(|(_, undo)| undo.by == Person::tanist()).map(|(id, _)| *id);
+        let is_in_sync = |partition: &Partition| partition.isr.len() == partition.replicas.len();
+        let has_passed =
+            !effect.worse.contains(&Worsening::BusierBroker) && snapshot.topology.partitions.values().all(is_in_sync);
+        if has_passed || undo.is_some() && by_tanist.is_none() {
+            return None;
+        }
+        let (level, lasts) = match by_tanist {
+            Some(_) => (AlertLevel::Information, UNDONE_CHANGE_ALERT_TIME),
+            None => (AlertLevel::Ticket, HARMFUL_CHANGE_ALERT_TIME),
+        };
+        let text = harmful_change(*id, &change.plan, effect, by_tanist);
+        let measured_ago = snapshot.taken_at.since(change.measured_at?);
+        // Once the trouble has passed, later trouble has another reason.
+        let is_known = state.alerts.contains_key(&id.to_string()) || measured_ago < END_AFTER;
+        (is_known && measured_ago < lasts).then(|| Problem::new(id.to_string(), text, level, Duration::ZERO))
+    })
+}
+
+/// Returns the approved changes that have ended too early, unless somebody has requested them again.
+pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
+    let Situation { snapshot, state, .. } = situation;
+    state.changes.iter().filter_map(move |(id, change)| {
+        let has_stopped = matches!(change.status, ChangeStatus::Failed { .. } | ChangeStatus::OutOfDate { .. });
+        let was_approved = usize::from(change.approvals_needed) <= change.approvals.len();
+        let is_recent = snapshot.taken_at.since(change.ended_at?) < HARMFUL_CHANGE_ALERT_TIME;
+        let is_repeated =
+            state.changes.iter().any(|(other, again)| id < other && again.plan.request == change.plan.request);
+        let text = || stopped_change(*id, &change.status, &change.plan.request);
+        (has_stopped && was_approved && is_recent && !is_repeated)
+            .then(|| Problem::ticket(id.to_string(), text(), Duration::ZERO))
+    })
+}
+
+/// Describes replicas that will not catch up for a long time because of a throttle that somebody has set.
+pub(super) fn throttle_problem(situation: Situation<'_>) -> Option<Problem> {
+    let Situation { snapshot, state, readings, .. } = situation;
+    // People have approved the limits of changes.
+    let limited = state.changes.values().filter(|change| change.needs_cleanup);
+    let planned: BTreeSet<PartitionId> =
+        limited.flat_map(|change| change.plan.replica_changes()).map(|change| change.partition).collect();
+    let copies = throttled_copies(readings, |id| planned.contains(id))?;
+    Some(Problem::ticket("throttle", slow_copies(&copies, &snapshot.topology), THROTTLED_MAX))
+}

@@ -1,0 +1,234 @@
+//! Alerts about partitions: those that do not work, have no copy to spare, or have lost replicas or records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::problem::{
+    KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX, Problem, REPORTED_AFTER, Situation,
+};
+use super::tanist::has_login_failures;
+use crate::control::changes::lost_replicas::replica_requests;
+use crate::decide::detect::detect_broker;
+use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::notification::AlertLevel;
+use tanist_model::observation::{ProbeError, ProbeKind};
+use tanist_model::operator::impact::Availability;
+use tanist_model::snapshot::{ActiveConstraints, MissingData};
+use tanist_model::topology::{PartitionSet, Topology};
+use tanist_text::render::alerts::{
+    AffectedPartitions, LOST_RECORDS, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
+    no_copy_to_spare, replica_loss,
+};
+
+/// The key of the alert about partitions that do not work although no broker has an incident.
+const CLUSTER: &str = "cluster";
+
+/// By then, Tanist has read the metadata again. If somebody has created the topic anew, nothing is lost.
+const LOST_RECORDS_CONFIRMED_AFTER: Duration = Duration::from_secs(10);
+
+/// How long partitions may lack a copy to spare. A broker that returns after a failure needs time to copy records.
+const AT_MIN_ISR_MAX: Duration = Duration::from_mins(15);
+
+/// How long a partition may have only one replica although the others of its topic have more. Another tool may be changing
+/// the topic.
+const ONE_REPLICA_LEFT_MAX: Duration = Duration::from_mins(1);
+
+/// By then, a second reading of the metadata has confirmed that a failed broker has lost replicas.
+const LOSS_CONFIRMED_AFTER: Duration = Duration::from_secs(2);
+
+/// How long partitions may lack replicas before that is a ticket. Tanist usually adds them before.
+const LOST_REPLICAS_MAX: Duration = Duration::from_mins(20);
+
+/// Returns the brokers that keep a partition from being healthy.
+fn lacking(partition: &UnhealthyPartition) -> impl Iterator<Item = &BrokerId> {
+    partition.missing.iter().chain(&partition.blame.down)
+}
+
+/// Returns whether planned work is the only reason why a partition is unhealthy.
+pub(super) fn lacks_only(partition: &UnhealthyPartition, maintenance: &BTreeSet<BrokerId>) -> bool {
+    // If all replicas are in sync, the settings are the reason.
+    let mut lacking = lacking(partition).peekable();
+    lacking.peek().is_some() && lacking.all(|broker| maintenance.contains(broker))
+}
+
+/// Returns the alert that covers an unhealthy partition: that of the newest failure among its missing replicas.
+pub(super) fn responsible_alert(partition: &UnhealthyPartition, situation: Situation<'_>) -> Option<IncidentId> {
+    let Situation { state, snapshot, .. } = situation;
+    // If people already know about the partition, the alert does not change. An alert whose cause is gone only informs.
+    let is_known = state.alerts.get(CLUSTER).is_some_and(|alert| alert.level != AlertLevel::Information);
+    if is_known && matches!(partition.availability, Availability::NoLeader | Availability::RefusesWrites) {
+        return None;
+    }
+    // If a broker works but does not copy from the leader, the failures of others are not the reason.
+    let works = |broker: BrokerId| snapshot.topology.is_active(broker);
+    if partition.availability == Availability::RefusesWrites && stuck_followers_of(partition, situation).any(works) {
+        return None;
+    }
+    let maintenance = &snapshot.constraints.maintenance;
+    let failed: BTreeSet<&BrokerId> = lacking(partition).filter(|broker| !maintenance.contains(broker)).collect();
+    let newest = state.incidents.iter().rev().find(|(_, incident)| failed.contains(&incident.finding.broker));
+    newest.map(|(_, incident)| incident.alert)
+}
+
+pub(super) fn affected_partitions(unhealthy: &[&UnhealthyPartition]) -> AffectedPartitions {
+    let with = |availability: Availability| {
+        unhealthy.iter().filter(move |partition| partition.availability == availability).map(|partition| partition.id)
+    };
+    let offline = unhealthy.iter().filter(|partition| partition.availability == Availability::NoLeader);
+    AffectedPartitions {
+        offline: with(Availability::NoLeader).collect(),
+        last_copies: offline.flat_map(|partition| partition.copies.iter().copied()).collect(),
+        under_min_isr: with(Availability::RefusesWrites).collect(),
+        at_min_isr: with(Availability::AtMinIsr).collect(),
+        reassigning: PartitionSet::default(),
+        leader_unreachable: with(Availability::LeaderUnreachable).count(),
+    }
+}
+
+/// Describes partitions that do not work although no broker has an incident.
+///
+/// If no broker has answered since Tanist started, it does not know their addresses, so there are no incidents.
+pub(super) fn cluster_problem(
+    situation: Situation<'_>,
+    unexplained: &[&UnhealthyPartition],
+    failures: &FreshFailures,
+    outages: &Outages<'_>,
+) -> Option<Problem> {
+    let snapshot = situation.snapshot;
+    let error = snapshot.missing.iter().find_map(|missing| match missing {
+        MissingData::Probe(ProbeKind::Metadata, error) => Some(*error),
+        _ => None,
+    });
+    // While the last topology is recent enough, a failed request matters only if no broker has answered.
+    let is_blind = snapshot.missing.contains(&MissingData::Topology);
+    let error = error.filter(|error| is_blind || *error == ProbeError::NoAnswer);
+    let error = error.filter(|error| !matches!(error, ProbeError::LoginFailed(_)) || !has_login_failures(situation));
+    let partitions = affected_partitions(unexplained);
+    let stuck = stuck_followers(unexplained, failures, situation);
+    let mut levels = Vec::new();
+    if !partitions.offline.is_empty() {
+        levels.push((AlertLevel::Page, KAFKA_FENCE_TIME));
+    }
+    if !partitions.under_min_isr.is_empty() {
+        // A broker that shuts down has no incident yet.
+        let is_planned = !stuck.followers.iter().all(|broker| snapshot.topology.is_active(*broker));
+        // If the followers are still in the ISR, writes have waited for seconds already.
+        let waits = |partition: &&UnhealthyPartition| {
+            let isr = snapshot.topology.partitions.get(&partition.id).map(|known| &known.isr);
+            isr.is_some_and(|isr| partition.missing.iter().any(|broker| isr.contains(broker)))
+        };
+        levels.push(match is_planned {
+            true => (AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX),
+            false if unexplained.iter().any(waits) => (AlertLevel::Page, REPORTED_AFTER),
+            false => (AlertLevel::Page, KAFKA_FENCE_TIME),
+        });
+    }
+    if outages.is_empty()
+        && let Some(error) = error
+    {
+        let level = if error == ProbeError::NoAnswer { AlertLevel::Page } else { AlertLevel::Ticket };
+        levels.push((level, KAFKA_FENCE_TIME));
+    }
+    if levels.is_empty() {
+        return None;
+    }
+    let text = cluster(&partitions, &stuck, error, &snapshot.topology);
+    Some(Problem { key: CLUSTER.to_owned(), incident: None, text, since_wall_ms: None, levels })
+}
+
+/// Returns the followers that run but do not copy, so that partitions refuse writes, and their leaders. If either are the
+/// reason, returns only these.
+fn stuck_followers(
+    unexplained: &[&UnhealthyPartition],
+    failures: &FreshFailures,
+    situation: Situation<'_>,
+) -> StuckFollowers {
+    let mut stuck = StuckFollowers::default();
+    for partition in unexplained.iter().filter(|partition| partition.availability == Availability::RefusesWrites) {
+        stuck.followers.extend(stuck_followers_of(partition, situation));
+        stuck.leaders.extend(situation.snapshot.topology.partitions.get(&partition.id).and_then(|known| known.leader));
+    }
+    let culprits = failures.culprits.clone();
+    if !stuck.leaders.is_disjoint(&culprits.leaders) {
+        StuckFollowers { followers: BTreeSet::new(), leaders: culprits.leaders }
+    } else if !stuck.followers.is_disjoint(&culprits.followers) {
+        StuckFollowers { followers: culprits.followers, leaders: BTreeSet::new() }
+    } else {
+        stuck
+    }
+}
+
+/// Returns the missing followers that run, except those whose own incident is the reason.
+fn stuck_followers_of<'a>(
+    partition: &'a UnhealthyPartition,
+    situation: Situation<'a>,
+) -> impl Iterator<Item = BrokerId> + 'a {
+    let Situation { snapshot, policy, readings, .. } = situation;
+    let ActiveConstraints { maintenance, incidents, .. } = &snapshot.constraints;
+    // The incident stays open for minutes after the broker has recovered.
+    let has_recovered =
+        move |broker| readings.is_stuck(&partition.id, broker) && detect_broker(broker, snapshot, policy).is_none();
+    partition.missing.iter().copied().filter(move |broker| {
+        !maintenance.contains(broker) && (!incidents.contains_key(broker) || has_recovered(*broker))
+    })
+}
+
+/// Describes partitions without a copy to spare for which no broker's failure is the reason.
+pub(super) fn spare_copy_problem(unexplained: &[&UnhealthyPartition], topology: &Topology) -> Option<Problem> {
+    let at_min_isr = || unexplained.iter().filter(|partition| partition.availability == Availability::AtMinIsr);
+    // If all replicas are in sync, the settings are the reason, and waiting does not help.
+    let by_setting = at_min_isr().any(|partition| partition.missing.is_empty());
+    let after = if by_setting { PERSISTENT_AFTER } else { AT_MIN_ISR_MAX };
+    let partitions: PartitionSet = at_min_isr().map(|partition| partition.id).collect();
+    (!partitions.is_empty())
+        .then(|| Problem::ticket("no-copy-to-spare", no_copy_to_spare(&partitions, topology), after))
+}
+
+/// Describes partitions that have lost replicas. Tanist adds them again after a while, so there is only an alert if that
+/// fails, or if a single replica is left.
+pub(super) fn lost_replicas_problem(lost: &BTreeMap<PartitionId, usize>, topology: &Topology) -> Option<Problem> {
+    let replicas = |id: &PartitionId| topology.partitions.get(id).map_or(0, |partition| partition.replicas.len());
+    let last: PartitionSet = lost.keys().filter(|id| replicas(id) == 1).copied().collect();
+    let all: PartitionSet = lost.keys().copied().collect();
+    let requests = replica_requests(lost, topology);
+    let text = lost_replicas(&all, &last, requests.only_lost.values(), requests.more_than_lost.values(), topology);
+    let mut problem = Problem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
+    if !last.is_empty() {
+        problem.levels.push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));
+    }
+    (!lost.is_empty()).then_some(problem)
+}
+
+/// Describes partitions that have lost their replica on a broker during an incident.
+pub(super) fn broker_lost_replicas_problem(situation: Situation<'_>, broker: BrokerId, lost: &PartitionSet) -> Problem {
+    let Situation { snapshot, state, policy, .. } = situation;
+    let has_one_left =
+        |id: &PartitionId| snapshot.topology.partitions.get(id).is_some_and(|now| now.replicas.len() == 1);
+    let incident = state.incident_of(broker);
+    let loss = ReplicaLoss {
+        broker,
+        partitions: lost,
+        with_one_replica: lost.iter().filter(has_one_left).count(),
+        switched_off: incident.is_some_and(|(_, incident)| incident.removed_replicas_at_once),
+        mode: policy.mode,
+    };
+    // If the broker has not failed, another tool may be changing the topics.
+    let (ticket_after, page_after) = match incident {
+        Some(_) => (LOSS_CONFIRMED_AFTER, LOSS_CONFIRMED_AFTER),
+        None => (LOST_REPLICAS_MAX, ONE_REPLICA_LEFT_MAX),
+    };
+    let text = replica_loss(&loss, &snapshot.topology);
+    let mut problem = Problem::ticket(format!("lost-replicas-{broker}"), text, ticket_after);
+    if loss.switched_off || 0 < loss.with_one_replica {
+        problem.levels.push((AlertLevel::Page, page_after));
+    }
+    problem
+}
+
+/// Describes partitions whose leader lacks acknowledged records.
+pub(super) fn lost_records_problem(situation: Situation<'_>) -> Option<Problem> {
+    let lost = &situation.readings.lost_records;
+    let text = lost_records(lost, &situation.snapshot.topology);
+    (!lost.is_empty()).then(|| Problem::new(LOST_RECORDS, text, AlertLevel::Page, LOST_RECORDS_CONFIRMED_AFTER))
+}

@@ -1,0 +1,87 @@
+//! Alerts about Tanist itself: what would keep it from handling the next failure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::brokers::controller_problem;
+use super::problem::{KAFKA_CONTROLLERS, LOGIN, PERSISTENT_AFTER, Problem, Situation};
+use crate::decide::policy::Mode;
+use tanist_model::ids::NodeId;
+use tanist_model::login::LoginProblems;
+use tanist_model::notification::AlertLevel;
+use tanist_model::observation::{ProbeError, ProbeKind};
+use tanist_model::record::ChangesDenied;
+use tanist_model::snapshot::MissingData;
+use tanist_text::render::alerts::{
+    AlertText, audit_log_rebuilt, certificate_expires, changes_denied, login_failed, no_active_controller,
+    paused_for_long, silent_node,
+};
+
+/// How long Kafka needs to elect a new active controller.
+const CONTROLLER_ELECTION_TIME: Duration = Duration::from_secs(5);
+
+const SILENT_NODE_MAX: Duration = Duration::from_mins(10);
+
+const PAUSED_MAX: Duration = Duration::from_hours(4);
+
+/// For how long an alert about a damaged audit log stays.
+const AUDIT_LOG_ALERT_TIME: Duration = Duration::from_hours(24);
+
+/// Returns the problems that would keep Tanist or Kafka from handling the next failure.
+pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<Problem> {
+    let Situation { snapshot, state, policy, minority, reports, .. } = situation;
+    let mut problems = Vec::new();
+    let is_controller_lost = snapshot.controller.is_none()
+        && snapshot.missing.contains(&MissingData::Probe(ProbeKind::Quorum, ProbeError::NoAnswer))
+        && !snapshot.missing.contains(&MissingData::Probe(ProbeKind::Metadata, ProbeError::NoAnswer))
+        && snapshot.reports.values().all(|received| !received.report.reaches_controller);
+    if is_controller_lost {
+        let text = no_active_controller();
+        problems.push(Problem::new(KAFKA_CONTROLLERS, text, AlertLevel::Page, CONTROLLER_ELECTION_TIME));
+    } else if snapshot.controller.is_some() {
+        problems.extend(controller_problem(situation));
+    }
+    if minority.is_none() {
+        problems.extend(snapshot.missing.iter().filter_map(|missing| match missing {
+            MissingData::Report(node) => {
+                Some(Problem::ticket(format!("node-{node}"), silent_node(*node), SILENT_NODE_MAX))
+            }
+            _ => None,
+        }));
+    }
+    let denied = reports.iter().filter(|(_, (_, report))| report.changes_denied == ChangesDenied::Yes);
+    let denied: BTreeSet<NodeId> = denied.map(|(node, _)| *node).collect();
+    if !denied.is_empty() && policy.mode != Mode::Observe {
+        problems.push(Problem::ticket("rights", changes_denied(&denied), Duration::ZERO));
+    }
+    if snapshot.constraints.paused {
+        problems.push(Problem::ticket("paused", paused_for_long(), PAUSED_MAX));
+    }
+    for (node, at) in &state.rebuilt_audit_logs {
+        if snapshot.taken_at.since(*at) < AUDIT_LOG_ALERT_TIME {
+            problems.push(Problem::ticket(format!("audit-log-{node}"), audit_log_rebuilt(*node), Duration::ZERO));
+        }
+    }
+    problems
+}
+
+pub(super) fn has_login_failures(situation: Situation<'_>) -> bool {
+    situation.reports.values().any(|(_, report)| !report.login_problems.failures.is_empty())
+}
+
+/// Returns the problems with logins to Kafka, one of each kind, because several nodes often have the same.
+pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
+    type Texts = fn(&LoginProblems) -> &Vec<String>;
+    type Describe = fn(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText;
+    let kinds: [(&str, Texts, Describe); 2] = [
+        (LOGIN, |problems| &problems.failures, login_failed),
+        ("certificates", |problems| &problems.expiring_certificates, certificate_expires),
+    ];
+    kinds.into_iter().filter_map(move |(key, texts, describe)| {
+        let reports = situation.reports.iter().map(|(node, (_, report))| (*node, texts(&report.login_problems)));
+        let affected: BTreeMap<NodeId, &Vec<String>> = reports.filter(|(_, texts)| !texts.is_empty()).collect();
+        let texts = affected.values().copied().flatten().cloned().collect();
+        let nodes = affected.into_keys().collect::<BTreeSet<NodeId>>();
+        (!nodes.is_empty()).then(|| Problem::ticket(key, describe(&nodes, texts), PERSISTENT_AFTER))
+    })
+}

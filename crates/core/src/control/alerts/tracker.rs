@@ -1,0 +1,230 @@
+//! Adds how long each problem has lasted, so that people are told when it matters, and once.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::all_problems::{JudgedTopology, problems};
+use super::problem::{END_AFTER, Problem, Situation};
+use crate::control::broker_views::observed_brokers;
+use crate::control::changes::lost_replicas::unexplained_losses;
+use crate::control::context::Now;
+use crate::decide::partition_health::FreshFailures;
+use tanist_model::notification::{AlertLevel, Notification};
+use tanist_model::operator::impact::BrokerTrouble;
+use tanist_model::operator::view::BrokerView;
+use tanist_model::time::Timestamp;
+use tanist_text::render::alerts::{AlertText, over};
+use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
+
+/// A problem that was absent for less than this has lasted all the time.
+const GAP_MAX: Duration = Duration::from_secs(5);
+
+/// A new leader must watch consumer groups for up to this long to see that one has stopped. Until then, it keeps the alerts
+/// about groups that it has taken over.
+const GROUPS_JUDGED_WITHIN: Duration = Duration::from_mins(10);
+
+/// If a problem returns after this time, its alert is about a new failure. A failure that changes its kind can be missing for
+/// ten seconds.
+const NEW_FAILURE_AFTER: Duration = Duration::from_secs(15);
+
+/// The shortest time between two changes of an alert. A higher level does not wait.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often the alerts are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Returns the failures that `status` shows, without those that no incident confirms: Tanist's own network may be the reason.
+fn confirmed_failures(Situation { snapshot, readings, .. }: Situation<'_>) -> FreshFailures {
+    let is_confirmed = |broker: &&BrokerView| {
+        let incident = snapshot.constraints.incidents.get(&broker.id);
+        broker.trouble == Some(BrokerTrouble::DiskHangs) || incident.is_some_and(|incident| incident.kind.is_failure())
+    };
+    FreshFailures::of(observed_brokers(snapshot).iter().filter(is_confirmed), readings)
+}
+
+/// Remembers how long each problem has lasted.
+#[derive(Debug, Default)]
+pub(crate) struct AlertTracker {
+    first_check_at: Option<Timestamp>,
+    check_due_at: Timestamp,
+    judged: Option<JudgedTopology>,
+    /// Since when writes wait for followers, according to the log ends.
+    writes_wait_since: Option<Timestamp>,
+    /// When each level of each problem was first and last justified.
+    lasting: BTreeMap<(String, AlertLevel, Duration), (Timestamp, Timestamp)>,
+    /// When each alert was last seen to be justified, and when it was changed.
+    alerts: BTreeMap<String, AlertTimes>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct AlertTimes {
+    justified_at: Timestamp,
+    changed_at: Timestamp,
+}
+
+impl AlertTracker {
+    pub(crate) fn is_check_due(&self, now: Timestamp) -> bool {
+        self.check_due_at <= now
+    }
+
+    /// Returns the alerts that are active now. `known` are those that were active before.
+    pub(crate) fn check(
+        &mut self,
+        now: Now,
+        situation: Situation<'_>,
+        known: &BTreeMap<String, Notification>,
+    ) -> BTreeMap<String, Notification> {
+        self.check_due_at = now.at.plus(CHECK_INTERVAL);
+        let topology = &situation.snapshot.topology;
+        self.writes_wait_since = situation.readings.partitions_that_wait().map(|waiting| waiting.since).min();
+        let failures = confirmed_failures(situation);
+        let is_current =
+            |judged: &JudgedTopology| Arc::ptr_eq(&judged.topology, topology) && judged.failures == failures;
+        let judged = self.judged.take().filter(is_current).unwrap_or_else(|| JudgedTopology {
+            topology: Arc::clone(topology),
+            unhealthy: failures.unhealthy_partitions(topology),
+            lost_replicas: unexplained_losses(situation.state, topology),
+            failures,
+        });
+        let problems = problems(situation, &judged);
+        self.judged = Some(judged);
+        self.update(now, problems, known)
+    }
+
+    fn update(
+        &mut self,
+        now: Now,
+        problems: Vec<Problem>,
+        known: &BTreeMap<String, Notification>,
+    ) -> BTreeMap<String, Notification> {
+        self.lasting.retain(|_, (_, last)| now.at.since(*last) < GAP_MAX);
+        self.alerts.retain(|key, _| known.contains_key(key));
+        let mut active = BTreeMap::new();
+        let problems: Vec<_> = problems.into_iter().map(|problem| (self.level(now.at, &problem), problem)).collect();
+        // If the reason for an outage changes, its page stays until the alert about the new reason has become one.
+        let is_no_page_yet = |(level, problem): &(Option<AlertLevel>, Problem)| {
+            let is_page = |alert: &Notification| alert.level == AlertLevel::Page;
+            problem.levels.iter().any(|(level, _)| *level == AlertLevel::Page)
+                && *level != Some(AlertLevel::Page)
+                && !known.get(&problem.key).is_some_and(is_page)
+        };
+        if problems.iter().any(is_no_page_yet) {
+            let pages = known.iter().filter(|(_, alert)| alert.level == AlertLevel::Page);
+            active.extend(pages.map(|(key, alert)| (key.clone(), alert.clone())));
+        }
+        for (level, problem) in problems {
+            if active.contains_key(&problem.key) && level != Some(AlertLevel::Page) {
+                continue;
+            }
+            let alert = match (known.get(&problem.key), level) {
+                (None, None) => None,
+                (None, Some(level)) => {
+                    self.alerts.insert(problem.key.clone(), AlertTimes { justified_at: now.at, changed_at: now.at });
+                    let since_wall_ms = self.began_wall_ms(now, &problem, level);
+                    let Problem { key, incident, text: AlertText { title, details }, .. } = problem;
+                    Some(Notification { key, level, title, details, incident, since_wall_ms })
+                }
+                (Some(alert), level) => self.changed(now, alert, problem, level),
+            };
+            active.extend(alert.map(|alert| (alert.key.clone(), alert)));
+        }
+        // A problem that has just disappeared may return.
+        let gone: Vec<&Notification> = known.values().filter(|alert| !active.contains_key(&alert.key)).collect();
+        let is_new_leader = now.at.since(*self.first_check_at.get_or_insert(now.at)) < GROUPS_JUDGED_WITHIN;
+        for alert in gone {
+            let is_inherited = !self.alerts.contains_key(&alert.key);
+            if is_new_leader && is_inherited && [GROUPS_STOPPED, GROUPS_RETENTION].contains(&alert.key.as_str()) {
+                active.insert(alert.key.clone(), alert.clone());
+                continue;
+            }
+            let (key, incident) = (alert.key.clone(), alert.incident);
+            let over = Problem { key, incident, text: over(alert), since_wall_ms: None, levels: Vec::new() };
+            active.extend(self.changed(now, alert, over, None).map(|alert| (alert.key.clone(), alert)));
+        }
+        active
+    }
+
+    /// Returns the highest level that is justified for long enough.
+    fn level(&mut self, now: Timestamp, problem: &Problem) -> Option<AlertLevel> {
+        let mut highest = None;
+        for (level, after) in &problem.levels {
+            let times = self.lasting.entry((problem.key.clone(), *level, *after)).or_insert((now, now));
+            times.1 = now;
+            if *after <= now.since(times.0) {
+                highest = highest.max(Some(*level));
+            }
+        }
+        highest
+    }
+
+    /// Returns when a problem began. People hear of it only after it has lasted for a while. A page begins when clients notice
+    /// something, also if its broker has had an incident for much longer.
+    fn began_wall_ms(&self, now: Now, problem: &Problem, level: AlertLevel) -> u64 {
+        let is_page = level == AlertLevel::Page;
+        let levels = problem.levels.iter().filter(|(other, _)| !is_page || *other == AlertLevel::Page);
+        let times = levels.filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
+        let writes_wait_since = if is_page { self.writes_wait_since } else { None };
+        let first = times.map(|(first, _)| *first).chain(writes_wait_since).min();
+        let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or_default();
+        let noticed = now.wall_ms.saturating_sub(ms(now.at.since(first.unwrap_or(now.at))));
+        match problem.since_wall_ms {
+            Some(since) if !is_page => since,
+            // The incident began shortly before, so it is the same failure.
+            Some(since) if noticed.saturating_sub(since) < ms(NEW_FAILURE_AFTER) => since.min(noticed),
+            _ => noticed,
+        }
+    }
+
+    /// Returns the alert with its new text and level, or `None` if it is over.
+    fn changed(
+        &mut self,
+        time @ Now { at: now, .. }: Now,
+        alert: &Notification,
+        problem: Problem,
+        level: Option<AlertLevel>,
+    ) -> Option<Notification> {
+        let mut since_wall_ms = problem.since_wall_ms.unwrap_or(alert.since_wall_ms);
+        if alert.level == AlertLevel::Page && level.is_none_or(|level| level == AlertLevel::Page) {
+            since_wall_ms = alert.since_wall_ms;
+        }
+        if let Some(level) = level {
+            let becomes_page = level == AlertLevel::Page && alert.level != AlertLevel::Page;
+            if becomes_page || NEW_FAILURE_AFTER <= now.since(self.times(now, &alert.key).justified_at) {
+                since_wall_ms = self.began_wall_ms(time, &problem, level);
+            }
+            self.times(now, &alert.key).justified_at = now;
+        } else if self.is_over(now, &alert.key) && !self.returns_soon(now, &problem) {
+            return None;
+        }
+        // If a level may soon be justified again, the alert keeps it.
+        let soon = problem.levels.iter().filter(|(_, after)| *after <= END_AFTER).map(|(level, _)| *level).max();
+        let level = level.max(soon.map(|soon| soon.min(alert.level))).unwrap_or(AlertLevel::Information);
+        let AlertText { title, details } = problem.text;
+        let new = Notification { level, title, details, since_wall_ms, ..alert.clone() };
+        let times = self.times(now, &alert.key);
+        if new == *alert || level <= alert.level && now.since(times.changed_at) < UPDATE_INTERVAL {
+            return Some(alert.clone());
+        }
+        times.changed_at = now;
+        Some(new)
+    }
+
+    /// Returns whether a level of the problem is about to be justified. The alert would begin again soon after its end.
+    fn returns_soon(&self, now: Timestamp, problem: &Problem) -> bool {
+        problem.levels.iter().any(|(level, after)| {
+            let times = self.lasting.get(&(problem.key.clone(), *level, *after));
+            times.is_some_and(|(first, _)| after.saturating_sub(now.since(*first)) <= END_AFTER)
+        })
+    }
+
+    /// Returns whether an alert has not been justified for long enough to end it.
+    fn is_over(&mut self, now: Timestamp, key: &str) -> bool {
+        END_AFTER <= now.since(self.times(now, key).justified_at)
+    }
+
+    /// A new leader does not know the times of the alerts that it takes over, so they begin now.
+    fn times(&mut self, now: Timestamp, key: &str) -> &mut AlertTimes {
+        self.alerts.entry(key.to_owned()).or_insert(AlertTimes { justified_at: now, changed_at: now })
+    }
+}

@@ -1,0 +1,63 @@
+//! Each broker as the nodes see it, for `status` and for the alerts.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::BrokerId;
+use tanist_model::operator::impact::BrokerTrouble;
+use tanist_model::operator::view::{BrokerView, ObservationView};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::BrokerState;
+
+/// Kafka fences a broker without heartbeats after 9 s.
+const FENCED_AFTER: Duration = Duration::from_secs(10);
+
+/// Returns each broker as the nodes see it.
+pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
+    let mut ids: BTreeSet<BrokerId> = snapshot.topology.brokers.keys().copied().collect();
+    ids.extend(snapshot.reports.values().flat_map(|received| received.report.brokers.keys().copied()));
+    let view = |id: BrokerId| {
+        let registration = snapshot.topology.brokers.get(&id);
+        let load = snapshot.loads.get(&id).copied().unwrap_or_default();
+        let observations = snapshot.reports.iter().filter_map(|(node, received)| {
+            let observation = received.report.brokers.get(&id)?;
+            let view = ObservationView {
+                reachability: observation.reachability,
+                unchanged_for: observation.unchanged_for.saturating_add(received.age),
+                metadata_lag: observation.metadata_lag.state,
+            };
+            Some((*node, view))
+        });
+        let view = BrokerView {
+            id,
+            rack: registration.and_then(|registration| registration.rack.clone()),
+            state: registration.map_or(BrokerState::Unregistered, |registration| registration.state),
+            partitions_led: load.partitions_led,
+            replicas: load.replicas,
+            trouble: None,
+            observations: observations.collect(),
+            failed_log_dirs: None,
+            detection: None,
+        };
+        BrokerView { trouble: trouble(&view, snapshot), ..view }
+    };
+    ids.into_iter().map(view).collect()
+}
+
+fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
+    let incident = snapshot.constraints.incidents.get(&broker.id);
+    let lasts = incident.and_then(|incident| incident.failed_at).map(|at| snapshot.taken_at.since(at));
+    // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut off from the controllers,
+    // Kafka would have fenced it by now.
+    let hangs = Some(FENCED_AFTER) < lasts && broker.state == BrokerState::Active && broker.is_lagging();
+    match incident.map(|incident| incident.kind) {
+        Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
+        _ if !broker.is_unreachable() => None,
+        Some(FindingKind::ClientListenerUnreachable) => Some(BrokerTrouble::CutOff),
+        Some(FindingKind::BrokerUnresponsive) if broker.state == BrokerState::Active => {
+            Some(BrokerTrouble::Unresponsive)
+        }
+        _ => Some(BrokerTrouble::Down),
+    }
+}

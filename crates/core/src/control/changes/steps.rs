@@ -1,0 +1,371 @@
+//! Carries out requested changes, one after the other.
+//!
+//! Each step becomes a short plan, which takes the same way as a failover. While Kafka copies data, no plan runs, so a
+//! failover never waits. If a broker fails, copying stops until the failover is over.
+//!
+//! Only one change moves partitions at a time, and the others wait in a queue. Changes of settings and new topics do not
+//! wait for it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::effects::{measure_after, measure_before};
+use crate::control::context::LlmReview;
+use crate::control::failover::decision::{DecisionContext, Proposal, act_verdict, single_step};
+use crate::control::failover::failback::record_waiting;
+use crate::control::failover::review::{PlanContext, awaited_outcome, request_review_once};
+use crate::control::records::IncidentRef;
+use crate::control::state::{Incident, State};
+use crate::decide::change::{NextStep, ThrottleWatch, next_step, out_of_date, set_throttle};
+use crate::decide::detect::is_unreachable;
+use crate::decide::plan::{plan_digest, plan_leader_moves};
+use crate::decide::policy::Mode;
+use tanist_model::change::{Change, ChangeId, ChangeRefusal, ChangeStage, ChangeStatus, ChangeStep, ReplicaChange};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::plan::{Origin, OriginalAssignment, Plan};
+use tanist_model::record::{Body, Inaction, NoPlan, StepRefusal};
+use tanist_model::review::{ProceedReason, ReviewOutcome};
+use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
+
+/// How long a change waits after a broker has failed. By then, other brokers lead its partitions.
+const WAIT_AFTER_FAILURE: Duration = Duration::from_secs(30);
+
+/// How long a change waits for a broker that should get replicas. Most restarts take less.
+const WAIT_FOR_BROKER: Duration = Duration::from_mins(10);
+
+/// Continues the changes that run, and ends those that too few people approved in time.
+pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
+    let (state, snapshot) = (round.step.state, round.snapshot);
+    for (id, change) in &state.changes {
+        if matches!(change.status, ChangeStatus::AwaitingApproval { expires_at } if expires_at <= snapshot.taken_at) {
+            round.records.write_status(*id, ChangeStatus::Expired);
+        } else if matches!(change.status, ChangeStatus::AwaitingApproval { .. }) {
+            review_first_step(round, *id, change);
+        }
+    }
+    measure_after(round);
+    let may_act = !snapshot.constraints.paused && round.step.options.policy.mode != Mode::Observe;
+    if !may_act || !state.intents.is_empty() || round.predates_last_plan() {
+        return;
+    }
+    if remove_left_rates(round) == Progress::Sent {
+        return;
+    }
+    let moves_nothing = |(_, change): &(&ChangeId, &Change)| change.is_active() && change.plan.partition_count() == 0;
+    let others = state.changes.iter().filter(moves_nothing).map(|(id, change)| (*id, change));
+    for (id, change) in others.chain(state.queue().into_iter().take(1)) {
+        if !is_backing_off(round, id) && continue_change(round, id, change) == Progress::Sent {
+            return;
+        }
+    }
+}
+
+fn is_backing_off(round: &DecisionContext<'_, '_>, id: ChangeId) -> bool {
+    round.incidents.get(&id.0).is_some_and(|memory| memory.is_backing_off(round.step.now.at))
+}
+
+/// Removes the throttle rates that a change had to leave on brokers, once these are back.
+fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> Progress {
+    let state = round.step.state;
+    // The rates may belong to this change by now.
+    if state.changes.values().any(|change| change.needs_cleanup) {
+        return Progress::Waits;
+    }
+    for (id, change) in state.changes.iter().filter(|(_, change)| !change.rates_left_on.is_empty()) {
+        let step = cleanup(change, round).filter(|step| step.is_not_empty() && !is_backing_off(round, *id));
+        if step.is_some_and(|step| send(round, *id, change, ChangeStage::Cleanup, step) == Progress::Sent) {
+            return Progress::Sent;
+        }
+    }
+    Progress::Waits
+}
+
+/// Returns the step that removes what is left of a change's throttle, without the settings of brokers that have failed.
+fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeStep> {
+    let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
+    let mut step = change.cleanup()?;
+    if let ChangeStep::ChangeSettings { settings } = &mut step {
+        let works = |broker| snapshot.topology.is_active(broker) && !is_unreachable(broker, snapshot, policy);
+        settings.retain(|setting| match setting.owner.broker() {
+            Some(broker) => works(broker) && (change.needs_cleanup || change.rates_left_on.contains(&broker)),
+            None => change.needs_cleanup,
+        });
+    }
+    Some(step)
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    /// A request to Kafka was recorded. No other one may run at the same time.
+    Sent,
+    Waits,
+}
+
+fn continue_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> Progress {
+    let copies = watch_copies(round, id, change);
+    let is_recent = |incident: &&Incident| round.snapshot.taken_at.since(incident.failed_at) < WAIT_AFTER_FAILURE;
+    let has_failed =
+        |again: bool| failures(round.step.state).filter(is_recent).any(|incident| (1 < incident.failures) == again);
+    let stop = if copies.must_stop || has_failed(false) {
+        StopCopies::All
+    } else if has_failed(true) {
+        StopCopies::OfFailedBrokers
+    } else {
+        StopCopies::None
+    };
+    match next_part(change, round, stop) {
+        NextPart::Send(ChangeStage::Step(_), ChangeStep::Reassign { .. }) if copies.disturb_others => {
+            record_waiting(round, id.0, Inaction::ReplicasBehind);
+        }
+        NextPart::Send(stage @ ChangeStage::Step(_), ChangeStep::Reassign { partitions }) => {
+            return reassign(round, id, change, stage, partitions);
+        }
+        NextPart::Wait if copies.must_stop => record_waiting(round, id.0, Inaction::ReplicasBehind),
+        NextPart::Send(stage, step) => return send(round, id, change, stage, step),
+        NextPart::Copying => {
+            if let Some(bytes_per_s) = copies.new_rate {
+                let step = set_throttle(&change.plan, bytes_per_s);
+                return send(round, id, change, ChangeStage::Throttle { bytes_per_s }, step);
+            }
+        }
+        NextPart::Wait => {}
+        NextPart::End => round.records.write_status(id, ChangeStatus::Done),
+    }
+    Progress::Waits
+}
+
+/// Sends a batch without the partitions whose new brokers are down.
+fn reassign(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    change: &Change,
+    stage: ChangeStage,
+    partitions: Vec<ReplicaChange>,
+) -> Progress {
+    let broker_down =
+        |change: &ReplicaChange| change.added().find(|broker| !round.snapshot.topology.is_active(*broker));
+    let (waiting, possible): (Vec<ReplicaChange>, _) =
+        partitions.into_iter().partition(|change| broker_down(change).is_some());
+    let Some(broker) = waiting.first().and_then(broker_down).filter(|_| possible.is_empty()) else {
+        return send(round, id, change, stage, ChangeStep::Reassign { partitions: possible });
+    };
+    let mut down = failures(round.step.state).filter(|incident| incident.finding.broker == broker);
+    if down.any(|incident| WAIT_FOR_BROKER <= round.snapshot.taken_at.since(incident.failed_at)) {
+        round.records.write_status(id, ChangeStatus::OutOfDate { why: ChangeRefusal::BrokerDown { broker } });
+    } else {
+        record_waiting(round, id.0, Inaction::BrokerDown(broker));
+    }
+    Progress::Waits
+}
+
+fn failures(state: &State) -> impl Iterator<Item = &Incident> {
+    state.incidents.values().filter(|incident| incident.finding.kind.is_failure())
+}
+
+/// Which running copies must stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum StopCopies {
+    None,
+    /// Those of partitions with a replica on a broker that keeps failing. Otherwise, no copy would ever end.
+    OfFailedBrokers,
+    /// Others take over the partitions of a failed broker, and copying must not delay that.
+    All,
+}
+
+/// Returns whether a partition keeps all complete copies that it needs if copying stops, because Kafka then deletes the new
+/// replicas. While others are missing, one of them may be the last spare one.
+fn keeps_enough_replicas(change: &ReplicaChange, topology: &Topology, dead: &BTreeSet<BrokerId>) -> bool {
+    let Some(partition) = topology.partitions.get(&change.partition) else { return false };
+    let in_sync = || partition.isr.iter().filter(|broker| !dead.contains(broker));
+    let left = in_sync().filter(|broker| change.from.contains(broker)).count();
+    0 < left && (left == in_sync().count() || left == change.from.len())
+}
+
+/// Returns the partitions whose replicas have another order than before the change. Kafka puts them into the order of the
+/// new list and leaves it so when copying stops. Minutes later, it would elect other leaders.
+fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<ReplicaChange> {
+    let restore = |change: &ReplicaChange| {
+        let current = &topology.partitions.get(&change.partition)?.replicas;
+        let is_reordered = *current != change.from && has_same_brokers(current, &change.from);
+        // A failback will restore the order from before a failover.
+        let awaits_failback = state.original_orders.contains_key(&change.partition);
+        let restored = || ReplicaChange { from: current.clone(), to: change.from.clone(), partition: change.partition };
+        (is_reordered && !awaits_failback).then(restored)
+    };
+    // If Kafka refuses the old order, removing the throttle matters more.
+    let changes = change.plan.replica_changes().filter(|_| change.failed_attempts == 0);
+    changes.filter_map(restore).collect()
+}
+
+enum NextPart {
+    Send(ChangeStage, ChangeStep),
+    /// Kafka copies data.
+    Copying,
+    Wait,
+    End,
+}
+
+fn next_part(change: &Change, round: &DecisionContext<'_, '_>, stop: StopCopies) -> NextPart {
+    let (topology, reassigning) = (&round.snapshot.topology, &round.snapshot.reassigning);
+    let cleanup = || if change.needs_cleanup { cleanup(change, round) } else { None };
+    if change.status != ChangeStatus::Running || stop != StopCopies::None {
+        let is_copied = |id: &PartitionId| {
+            reassigning.contains(id) || topology.partitions.get(id).is_some_and(|partition| partition.reassigning)
+        };
+        let dead: BTreeSet<BrokerId> = failures(round.step.state).map(|incident| incident.finding.broker).collect();
+        let must_stop = |moved: &ReplicaChange| {
+            let replicas = topology.partitions.get(&moved.partition).map(|partition| &partition.replicas);
+            let has_failed = replicas.is_some_and(|replicas| replicas.iter().any(|broker| dead.contains(broker)));
+            stop != StopCopies::OfFailedBrokers || change.status != ChangeStatus::Running || has_failed
+        };
+        let copied = change.plan.replica_changes().filter(|moved| is_copied(&moved.partition));
+        let stopped = copied.filter(|moved| must_stop(moved) && keeps_enough_replicas(moved, topology, &dead));
+        let partitions: PartitionSet = stopped.map(|moved| moved.partition).collect();
+        if !partitions.is_empty() {
+            return NextPart::Send(ChangeStage::StopCopying, ChangeStep::CancelReassignments { partitions });
+        }
+        // While a copy is kept because others are missing, its throttle must stay.
+        let is_copying = change.plan.replica_changes().any(|moved| is_copied(&moved.partition));
+        if change.status == ChangeStatus::Running || is_copying {
+            return NextPart::Wait;
+        }
+        let partitions = if dead.is_empty() { reordered(change, round.step.state, topology) } else { Vec::new() };
+        if !partitions.is_empty() {
+            return NextPart::Send(ChangeStage::StopCopying, ChangeStep::Reassign { partitions });
+        }
+        return cleanup().map_or(NextPart::Wait, |step| NextPart::Send(ChangeStage::Cleanup, step));
+    }
+    match next_step(&change.plan, usize::from(change.steps_done), topology, reassigning) {
+        NextStep::Send { index, step } => {
+            NextPart::Send(ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX)), step)
+        }
+        NextStep::Copying { .. } => NextPart::Copying,
+        NextStep::Done => match cleanup().filter(ChangeStep::is_not_empty) {
+            Some(step) => NextPart::Send(ChangeStage::Cleanup, step),
+            None => NextPart::End,
+        },
+    }
+}
+
+/// How the copies of a change affect other replicas.
+#[derive(Debug, Clone, Copy, Default)]
+struct Copies {
+    /// Other replicas have fallen behind, so no new copies may begin.
+    disturb_others: bool,
+    /// Another limit for copies would be better.
+    new_rate: Option<u64>,
+    must_stop: bool,
+}
+
+fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> Copies {
+    let (now, topology) = (round.step.now.at, &round.snapshot.topology);
+    let memory = round.incidents.entry(id.0).or_default();
+    let planned = change.plan.preview.throttle_bytes_per_s.filter(|_| change.has_begun());
+    let Some(planned) = planned.filter(|_| change.status == ChangeStatus::Running) else {
+        memory.throttle = None;
+        return Copies::default();
+    };
+    // Replicas on a broker that keeps failing are behind for another reason.
+    let unstable = round.step.state.incidents.values().filter(|incident| 1 < incident.failures);
+    let unstable: BTreeSet<BrokerId> = unstable.map(|incident| incident.finding.broker).collect();
+    let watch = memory.throttle.get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, (topology, &unstable)));
+    let current = change.throttle_bytes_per_s.unwrap_or(planned);
+    let rate = watch.next_rate(now, &change.plan, (topology, &unstable), current);
+    Copies {
+        disturb_others: watch.is_worse(),
+        new_rate: rate.filter(|rate| *rate != current),
+        must_stop: rate.is_none(),
+    }
+}
+
+/// Records the intent to carry out a part of a change, if the guard allows it.
+fn send(
+    round: &mut DecisionContext<'_, '_>,
+    id: ChangeId,
+    change: &Change,
+    stage: ChangeStage,
+    step: ChangeStep,
+) -> Progress {
+    let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
+    if !change.has_begun() && 0 < change.plan.partition_count() {
+        let readings = round.step.observations.tracker.readings();
+        if let Some(why) = out_of_date(&change.plan, readings, &round.step.state.past_changes()) {
+            round.records.write_status(id, ChangeStatus::OutOfDate { why });
+            return Progress::Waits;
+        }
+    }
+    let plan = match plan_of(step, Origin::Change { change: id, stage, by: change.by.clone() }, round) {
+        Ok(plan) => plan,
+        Err(why) => {
+            record_waiting(round, id.0, Inaction::NoPlan(why));
+            return Progress::Waits;
+        }
+    };
+    let proposal = Proposal::restore(plan, snapshot, policy);
+    if let Some(Ruling::Held(objections)) = proposal.ruling() {
+        let can_pass = |objection: &Objection| {
+            !matches!(objection, Objection::NamesUnregistered(_) | Objection::NamesCordoned(_) | Objection::MinIsr(_))
+        };
+        match stage {
+            ChangeStage::Step(step) if !objections.iter().all(can_pass) => {
+                let (step, refusal) = (step.saturating_add(1), Some(StepRefusal::InvalidReplicas));
+                round.records.write_status(id, ChangeStatus::Failed { step, refusal, kafka_message: None });
+            }
+            _ => record_waiting(round, id.0, Inaction::Held(objections.clone())),
+        }
+        return Progress::Waits;
+    }
+    // Nobody has approved the plan of a change that began by itself.
+    if !change.has_begun()
+        && change.approvals.is_empty()
+        && let Some((plan, digest)) = proposal.plan()
+    {
+        let subject =
+            PlanContext { incident: Some(id.0), finding: None, plan, digest, snapshot, change: Some(&change.plan) };
+        match awaited_outcome(round.step, round.incidents, subject) {
+            None => return Progress::Waits,
+            Some(ReviewOutcome::Hold(_)) => {
+                let expires_at = snapshot.taken_at.plus(policy.act.approval_expires);
+                round.records.write_status(id, ChangeStatus::AwaitingApproval { expires_at });
+                return Progress::Waits;
+            }
+            Some(ReviewOutcome::Proceed(_)) => {}
+        }
+    }
+    let verdict = act_verdict(policy, snapshot.taken_at);
+    if let ChangeStage::Step(_) = stage {
+        measure_before(round, id, change);
+    }
+    let review = Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson));
+    let decision = proposal.decision(snapshot, verdict, review, None);
+    round.records.write(IncidentRef::Open(id.0), Body::Decided(Box::new(decision)));
+    Progress::Sent
+}
+
+fn plan_of(step: ChangeStep, origin: Origin, round: &DecisionContext<'_, '_>) -> Result<Plan, NoPlan> {
+    let ChangeStep::MoveLeaders { partitions } = step else { return Ok(single_step(origin, step)) };
+    let order = |change: ReplicaChange| OriginalAssignment {
+        partitions: [change.partition].into_iter().collect(),
+        leader: change.to.first().copied(),
+        replicas: change.to,
+    };
+    let orders: Vec<OriginalAssignment> = partitions.into_iter().map(order).collect();
+    plan_leader_moves(origin, &orders, round.snapshot, &round.step.options.policy)
+}
+
+/// Asks the language model about a change, so that people can read its answer before they approve.
+fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) {
+    let snapshot = round.snapshot;
+    if change.review.is_some() || round.step.options.llm_review == LlmReview::Off {
+        return;
+    }
+    let next = next_step(&change.plan, 0, &snapshot.topology, &snapshot.reassigning);
+    let NextStep::Send { index, step } = next else { return };
+    let stage = ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX));
+    if let Ok(plan) = &plan_of(step, Origin::Change { change: id, stage, by: change.by.clone() }, round) {
+        let (digest, change) = (plan_digest(plan), Some(&*change.plan));
+        let subject = PlanContext { incident: Some(id.0), finding: None, plan, digest, snapshot, change };
+        request_review_once(round.step, round.incidents, subject);
+    }
+}

@@ -1,0 +1,8 @@
+//! The life of an incident: from a finding to a verdict, and on to the failback that closes it.
+
+pub(super) mod decision;
+pub(super) mod failback;
+pub(super) mod incident;
+pub(super) mod open_requests;
+pub(super) mod probe_requests;
+pub(super) mod review;

@@ -1,0 +1,7 @@
+//! Answers people and programs, and turns what they request into records.
+
+pub(super) mod changes;
+pub(super) mod operators;
+pub(super) mod restart;
+pub mod router;
+pub(super) mod status;
