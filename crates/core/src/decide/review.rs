@@ -15,7 +15,7 @@ use tanist_model::ids::{BrokerId, Digest};
 use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, StatementId};
 
 /// The system message. It is the same for every plan, so that servers can cache it.
-pub const PROMPT: &str = include_str!("prompt.txt");
+pub const PROMPT: &str = include_str!("review/prompt.txt");
 
 /// Returns the user message: the plan in one sentence, then one line for each statement.
 pub fn user_message(brief: &ReviewBrief) -> String {

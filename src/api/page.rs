@@ -98,11 +98,11 @@ pub(super) fn public(access: Arc<Access>) -> Router {
         .route("/sign-in/callback", get(sign_in::finish))
         .route("/sign-out", post(sign_in::sign_out))
         .with_state(access)
-        .route("/tanist.css", asset("text/css; charset=utf-8", include_str!("tanist.css")))
-        .route("/tanist.js", asset("text/javascript; charset=utf-8", include_str!("tanist.js")))
-        .route("/icon.svg", asset("image/svg+xml", include_str!("icon.svg")))
+        .route("/tanist.css", asset("text/css; charset=utf-8", include_str!("page/tanist.css")))
+        .route("/tanist.js", asset("text/javascript; charset=utf-8", include_str!("page/tanist.js")))
+        .route("/icon.svg", asset("image/svg+xml", include_str!("page/icon.svg")))
         // Browsers ask for this one if a text has no icon.
-        .route("/favicon.ico", asset("image/svg+xml", include_str!("icon.svg")))
+        .route("/favicon.ico", asset("image/svg+xml", include_str!("page/icon.svg")))
 }
 
 /// Returns a page, or the stream that keeps an open page up to date.

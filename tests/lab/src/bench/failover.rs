@@ -101,7 +101,7 @@ impl LeaderFault {
 const PARTITION_COUNTS: [i32; 3] = [6, 500, MANY_PARTITIONS];
 const MANY_PARTITIONS: i32 = 2_000;
 
-const STORED_RESULTS: &str = include_str!("../../../../../benches/results/failover.ndjson");
+const STORED_RESULTS: &str = include_str!("../../../../benches/results/failover.ndjson");
 
 /// Returns how long Kafka alone refuses acks=all after the leader of this many partitions was killed: the median of the
 /// results in the repository. Returns `None` if there are no results, or if Kafka did not recover.
