@@ -1,7 +1,10 @@
 //! Checks the layers inside of the crates: a module uses only lower layers, and the pure crates use nothing that would make a
 //! decision depend on more than its arguments. Comments and string literals do not count.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+
+const CONTROL: &str = "crates/core/src/control";
 
 /// The modules of the core and of the program, with their layers. A module uses strictly lower layers and itself.
 const LAYERS: &[(&str, u8)] = &[
@@ -68,6 +71,62 @@ fn modules_use_only_lower_layers() {
 }
 
 #[test]
+fn controller_keeps_the_order_of_its_table() {
+    let table = std::fs::read_to_string(source(CONTROL).with_extension("rs")).unwrap();
+    let rows: Vec<&str> = table.lines().filter_map(|line| line.strip_prefix("//! |")?.split('|').next()).collect();
+    let row_of = |file: &str| {
+        let module = file.split("::").next().unwrap();
+        let row = rows.iter().position(|names| names.contains(&format!("`{module}`")));
+        (row.unwrap_or_else(|| panic!("add {module} to the table in control.rs")), module.to_owned())
+    };
+    for (file, imports) in controller_imports() {
+        let (own_row, own) = row_of(&file);
+        for (row, module) in imports.iter().map(|imported| row_of(imported)) {
+            assert!(module == own || own_row < row, "control::{file} must not use {module}");
+        }
+    }
+}
+
+#[test]
+fn controller_has_no_circle_of_imports() {
+    // Take away the files that import none of the remaining ones. What is left is in a circle, or imports one.
+    let mut left = controller_imports();
+    while let Some(free) = left.keys().find(|file| left[*file].iter().all(|other| !left.contains_key(other))).cloned() {
+        left.remove(&free);
+    }
+    assert!(left.is_empty(), "{left:#?}");
+}
+
+fn source(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+/// Returns the files of the controller, such as `alerts::tracker`, each with the other ones that it imports.
+fn controller_imports() -> BTreeMap<String, BTreeSet<String>> {
+    let folder = source(CONTROL);
+    let module =
+        |file: &Path| file.strip_prefix(&folder).unwrap().with_extension("").display().to_string().replace('/', "::");
+    let files: BTreeMap<String, PathBuf> = rust_files(&folder)
+        .into_iter()
+        .map(|file| (module(&file), file))
+        .filter(|(name, _)| !name.starts_with("tests"))
+        .collect();
+    let imports = |name: &str, file: &Path| {
+        let parent = name.rsplit_once("::").map(|(parent, _)| format!("{parent}::")).unwrap_or_default();
+        let text = std::fs::read_to_string(file).unwrap();
+        let paths = text.lines().filter_map(|line| {
+            let sibling = line.strip_prefix("use super::").map(|path| format!("{parent}{path}"));
+            sibling.or_else(|| line.strip_prefix("use crate::control::").map(str::to_owned))
+        });
+        // The longest name is that of the file, and not that of its folder.
+        let file_of =
+            |path: String| files.keys().rfind(|file| path.starts_with(&format!("{file}::"))).cloned().expect(&path);
+        paths.map(file_of).collect()
+    };
+    files.iter().map(|(name, file)| (name.clone(), imports(name, file))).collect()
+}
+
+#[test]
 fn forbidden_imports_are_reported() {
     let check = |name: &str, text: &str, expected: &[&str]| assert_eq!(violations(name, text), expected, "{text}");
     check(
@@ -75,8 +134,8 @@ fn forbidden_imports_are_reported() {
         "use crate::{decide::Plan, control::Controller};",
         &["must not use control"],
     );
-    check("src/config/mod.rs", "use crate::adapters::clock;", &["must not use adapters"]);
-    check("src/new/mod.rs", "", &["is in no layer: add it to LAYERS in tests/logic/layers.rs"]);
+    check("src/config.rs", "use crate::adapters::clock;", &["must not use adapters"]);
+    check("src/new.rs", "", &["is in no layer: add it to LAYERS in tests/logic/layers.rs"]);
     check("simulations/src/lib.rs", "fn now() -> std::time::Instant {}", &["`Instant` in a pure crate"]);
     check("crates/model/src/time.rs", "// An Instant of tokio\nconst TEXT: &str = \"HashMap\";", &[]);
     check("crates/core/src/decide/score.rs", "fn score() {}\n#[cfg(test)]\nmod tests { use std::fs; }", &[]);
