@@ -2,14 +2,21 @@
 //!
 //! This crate is the program: it connects [`tanist_core`] to the world. `ARCHITECTURE.md` describes all crates.
 //!
-//! - [`driver`] is the event loop. It carries out the controller's effects through the traits in [`ports`].
-//! - [`adapters`] implement these traits, with sockets, disks and clocks.
-//! - [`api`] contains the command line, the HTTP server and the web page, and [`config`] the settings.
-//! - [`app`] connects all parts.
+//! Each module uses only those below it:
+//!
+//! - [`cli`] runs in a person's terminal.
+//! - `demo` runs simulated clusters with their nodes and their page.
+//! - `node` is a running node: its start, its background services and its answers.
+//! - [`server`] is how others reach a node. [`driver`] is the event loop, and carries out the controller's effects through the traits
+//!   in [`ports`]. [`adapters`] implement these traits, with sockets, disks and clocks.
+//! - [`commands`] says what commands mean, and [`config`] reads the settings.
 
 pub mod adapters;
-pub mod api;
-pub mod app;
+pub mod cli;
+pub mod commands;
 pub mod config;
+mod demo;
 pub mod driver;
+mod node;
 pub mod ports;
+pub mod server;

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    tanist::app::main().into()
+    tanist::cli::main().into()
 }

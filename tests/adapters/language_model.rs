@@ -9,7 +9,7 @@ use mock::{Manner, Mock, body, completion, said, status, streamed};
 use serde_json::json;
 use tanist::adapters::clock;
 use tanist::adapters::language_model::{LanguageModel, ModelOptions};
-use tanist::api::mcp::chat_tools;
+use tanist::commands::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
 use tanist_core::decide::review::{PROMPT, ProceedReason, ReviewOutcome, apply_review, user_message};
 use tanist_model::ids::BrokerId;

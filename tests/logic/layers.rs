@@ -17,8 +17,11 @@ const LAYERS: &[(&str, u8)] = &[
     ("src/driver", 2),
     ("src/adapters", 2),
     ("src/config", 1),
-    ("src/api", 1),
-    ("src/app", 3),
+    ("src/commands", 1),
+    ("src/server", 2),
+    ("src/node", 3),
+    ("src/demo", 4),
+    ("src/cli", 5),
 ];
 
 const PURE_CRATES: &[&str] = &["crates/model/src", "crates/text/src", "crates/core/src", "simulations/src"];

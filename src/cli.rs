@@ -1,0 +1,211 @@
+//! The program in a person's terminal: runs the command that `commands` has read, and turns errors into an exit status.
+//!
+//! Each command, or family of commands, has a file. `query` has those that only ask a node, and `client` reaches the node.
+
+mod certificates;
+mod chat;
+mod client;
+mod demotion;
+mod doctor;
+mod help;
+mod import;
+mod init;
+mod manual;
+mod mcp;
+mod query;
+mod repeat;
+mod restart;
+mod simulate;
+mod test_alerts;
+mod watch;
+
+use std::ffi::OsString;
+use std::io::Write;
+use std::path::Path;
+
+use clap::FromArgMatches as _;
+
+use crate::adapters::http_client::install_ring;
+use crate::commands::address::ApiAddress;
+use crate::commands::arguments::{Arguments, Command, KafkaSource, Target};
+use crate::commands::exit::{CommandError, ExitStatus};
+use crate::commands::output::{OutputFormat, OutputStyle};
+use crate::config::{self, Settings};
+use crate::node;
+use crate::node::data_dir::CLUSTER_FILE;
+use client::ApiEndpoint;
+use query::run_query;
+use tanist_model::checkup::ModeSource;
+use tanist_text::render;
+
+/// Runs the command line and returns the exit status. Errors are printed with all their causes.
+pub fn main() -> ExitStatus {
+    let arguments = match help::program().try_get_matches().and_then(|matches| Arguments::from_arg_matches(&matches)) {
+        Ok(arguments) => arguments,
+        // clap also reports `--help` and `--version` as errors, but these go to standard output.
+        Err(error) if error.use_stderr() && wants_json(std::env::args_os().skip(1)) => {
+            let message = error.to_string().trim_end().to_owned();
+            return print_error(&CommandError { status: ExitStatus::Usage, message }.into(), OutputFormat::Json);
+        }
+        Err(error) => error.exit(),
+    };
+    let output = arguments.output();
+    let command = match arguments.into_command() {
+        Ok(command) => command,
+        Err(error) => return print_error(&error.into(), output),
+    };
+    install_ring();
+    let runtime = match tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => return print_error(&anyhow::Error::new(error).context("cannot start the async runtime"), output),
+    };
+    let result = runtime.block_on(async {
+        match command {
+            Command::CheckConfig(file) => check_config(&file, output),
+            Command::CreateCertificates { hosts, folder } => {
+                certificates::create(&hosts, &folder, output, &mut std::io::stdout())
+            }
+            Command::Completions(shell) => Ok(manual::write_completions(shell, &mut std::io::stdout())),
+            Command::ManPages(folder) => manual::write_man_pages(&folder),
+            Command::Simulate(simulation) => simulate::simulate(simulation, output, &mut std::io::stdout()).await,
+            Command::Doctor { kafka, acls } => run_doctor(kafka, acls, output).await,
+            Command::PrintConfig(file) => print_config(file.as_deref(), output),
+            Command::ImportConfig { file, secrets, existing } => import::run(&file, &secrets, existing, output),
+            Command::TestAlerts { config, level } => test_alerts::run_test(&load(&config)?, level, output).await,
+            Command::Watch(arguments) => watch::run(arguments, output).await,
+            Command::Run(config) => node::run(load(&config)?, output).await,
+            Command::Init { config, if_needed } => {
+                let settings = load(&config)?;
+                if if_needed && settings.node.data_dir.join(CLUSTER_FILE).exists() {
+                    return Ok(ExitStatus::Yes);
+                }
+                init::init(&settings, output).await
+            }
+            Command::Rejoin(config) => init::rejoin(&load(&config)?, output).await,
+            Command::Ask { query, target } => {
+                run_query(query, find_endpoint(target)?, OutputStyle::for_stdout(output), &mut std::io::stdout()).await
+            }
+        }
+    });
+    // A task that hangs on a dead disk must not keep the process alive.
+    runtime.shutdown_timeout(std::time::Duration::from_secs(1));
+    result.unwrap_or_else(|error| print_error(&error, output))
+}
+
+async fn run_doctor(kafka: KafkaSource, acls: bool, output: OutputFormat) -> anyhow::Result<ExitStatus> {
+    // Ctrl+C must not leave the folder with the secrets behind.
+    let stopped = node::stop_signal()?;
+    let (settings, source, _secrets) = match kafka {
+        KafkaSource::Settings(file) => {
+            (config::load_kafka(&file, std::env::vars_os())?, ModeSource::SettingsFile, None)
+        }
+        KafkaSource::Servers { servers, properties } => {
+            let properties = properties.as_deref().map(import::Properties::read).transpose()?;
+            let (settings, secrets) = import::settings_of(&servers, properties.as_ref())?;
+            (settings, ModeSource::Default, Some(secrets))
+        }
+    };
+    let checked =
+        async { if acls { doctor::print_acls(&settings).await } else { doctor::run(&settings, source, output).await } };
+    tokio::select! {
+        result = checked => result,
+        () = stopped => Err(CommandError { status: ExitStatus::No, message: "stopped before the end".to_owned() }.into()),
+    }
+}
+
+/// Finds out whether an invalid command line asks for JSON output.
+fn wants_json(arguments: impl Iterator<Item = OsString>) -> bool {
+    let mut after_flag = false;
+    for argument in arguments {
+        if (after_flag && argument == "json")
+            || ["-ojson", "-o=json", "--output=json"].iter().any(|spelling| argument == *spelling)
+        {
+            return true;
+        }
+        after_flag = argument == "-o" || argument == "--output";
+    }
+    false
+}
+
+/// Prints an error to standard error, or as a line of JSON to standard output.
+fn print_error(error: &anyhow::Error, output: OutputFormat) -> ExitStatus {
+    let status = ExitStatus::of_error(error);
+    // If the stream is closed, there is no other place to report the error.
+    let _ = match output {
+        OutputFormat::Table => writeln!(std::io::stderr(), "tanist: {error:#}"),
+        OutputFormat::Json => write!(std::io::stdout(), "{}", error_json(error, status)),
+    };
+    status
+}
+
+fn error_json(error: &anyhow::Error, status: ExitStatus) -> String {
+    let causes: Vec<String> = error.chain().map(ToString::to_string).collect();
+    render::json::line("error", serde_json::json!({ "status": u8::from(status), "causes": causes }))
+}
+
+fn load(file: &Path) -> anyhow::Result<Settings> {
+    Ok(config::load(file, std::env::vars_os())?)
+}
+
+fn check_config(file: &Path, output: OutputFormat) -> anyhow::Result<ExitStatus> {
+    let checked = config::check(file, std::env::vars_os());
+    match output {
+        OutputFormat::Table => {
+            checked?;
+            writeln!(std::io::stdout(), "{}: good", file.display())?;
+            Ok(ExitStatus::Yes)
+        }
+        OutputFormat::Json => {
+            let problems = checked.err().map(|error| error.problems).unwrap_or_default();
+            let result = serde_json::json!({ "good": problems.is_empty(), "problems": problems });
+            write!(std::io::stdout(), "{}", render::json::line("config_check", result))?;
+            Ok(if problems.is_empty() { ExitStatus::Yes } else { ExitStatus::Usage })
+        }
+    }
+}
+
+fn print_config(file: Option<&Path>, output: OutputFormat) -> anyhow::Result<ExitStatus> {
+    let settings = file.map_or_else(|| Ok(Settings::example()), load)?;
+    let text = match output {
+        OutputFormat::Table => config::print(&settings),
+        OutputFormat::Json => render::json::line("config", config::to_json(&settings)),
+    };
+    write!(std::io::stdout(), "{text}")?;
+    Ok(ExitStatus::Yes)
+}
+
+fn find_endpoint(target: Target) -> anyhow::Result<ApiEndpoint> {
+    let tls = target.tls;
+    if let Some(address) = target.server {
+        return Ok(ApiEndpoint { address, tls, others: Vec::new() });
+    }
+    let settings = target.config.map_or_else(|| Ok(Settings::example()), |config| load(&config))?;
+    // The other nodes answer only people who have a certificate.
+    let others = settings.other_nodes().map(|(_, address)| ApiAddress::Tcp(address.to_string()));
+    let others = if tls.is_some() { others.collect() } else { Vec::new() };
+    Ok(ApiEndpoint { address: ApiAddress::Unix(settings.api.socket.clone()), tls, others })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_output_is_recognized_in_every_spelling() {
+        let is_json = |line: &str| wants_json(line.split(' ').map(OsString::from));
+        let json_lines =
+            ["statu -o json", "-o json statu", "--output json statu", "statu --output=json", "-ojson x", "-o=json x"];
+        assert_eq!(json_lines.map(is_json), [true; 6]);
+        assert_eq!(["statu", "-o table json", "plan show json -o", ""].map(is_json), [false; 4]);
+    }
+
+    #[test]
+    fn error_json_contains_status_and_all_causes() {
+        let cause = CommandError { status: ExitStatus::Unreachable, message: "connection refused".to_owned() };
+        let error = anyhow::Error::new(cause).context("cannot ask \"n1\"");
+        let line = error_json(&error, ExitStatus::of_error(&error));
+        let expected =
+            r#"{"error":{"causes":["cannot ask \"n1\"","connection refused"],"status":3},"kind":"error","version":1}"#;
+        assert_eq!(line, format!("{expected}\n"));
+    }
+}

@@ -1,0 +1,50 @@
+//! `tanist node certificates`: creates the certificates with which the three nodes recognise each other, or renews them.
+
+use std::io::Write;
+use std::path::Path;
+
+use crate::commands::exit::ExitStatus;
+use crate::commands::output::OutputFormat;
+use crate::node::certificates::{AUTHORITY, AUTHORITY_KEY, NODE_YEARS, issue};
+use tanist_text::render;
+
+pub(crate) fn create(
+    hosts: &[String],
+    folder: &Path,
+    output: OutputFormat,
+    to: &mut dyn Write,
+) -> anyhow::Result<ExitStatus> {
+    let names = issue(hosts, folder)?.iter().map(|file| file.display().to_string()).collect::<Vec<_>>();
+    match output {
+        OutputFormat::Table => {
+            let key = folder.join(AUTHORITY_KEY);
+            writeln!(
+                to,
+                "Created {}.\nCopy {AUTHORITY} and the two files of a node to its machine. The certificates are valid for \
+                 {NODE_YEARS} years. To renew them, run this command again with the same folder. Keep {} safe: with \
+                 it, anyone can create a certificate for a node.",
+                names.join(", "),
+                key.display()
+            )?;
+        }
+        OutputFormat::Json => write!(to, "{}", render::json::line("certificates", serde_json::json!(names)))?,
+    }
+    Ok(ExitStatus::Yes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn authority_stays_the_same_when_certificates_are_renewed() {
+        let folder = tempfile::tempdir().unwrap();
+        let hosts = ["tanist-1", "tanist-2", "tanist-3"].map(str::to_owned);
+        let read = |name: &str| std::fs::read_to_string(folder.path().join(name)).unwrap();
+        create(&hosts, folder.path(), OutputFormat::Table, &mut Vec::new()).unwrap();
+        let (authority, node) = (read(AUTHORITY), read("node-2.crt"));
+        create(&hosts, folder.path(), OutputFormat::Table, &mut Vec::new()).unwrap();
+        assert_eq!(read(AUTHORITY), authority);
+        assert_ne!(read("node-2.crt"), node);
+    }
+}

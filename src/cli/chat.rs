@@ -1,0 +1,193 @@
+//! `tanist ask` and `tanist chat`: read sentences from the terminal, and print the answers.
+
+use std::io::Write;
+
+use crate::commands::conversation::{Conversation, SHOW_SOURCES, show};
+use crate::commands::exit::ExitStatus;
+use crate::commands::output::OutputStyle;
+use crate::commands::respondent::Respondent;
+use tanist_model::operator::RequestBody;
+use tanist_model::operator::chat::{Focus, Sentence};
+
+const WELCOME: &str = "\
+Ask a question, or say what to change. To choose from a list, type its number. `quit` ends the chat.
+";
+
+const PROMPT: &str = "\ntanist> ";
+
+/// Answers a single sentence.
+pub(crate) async fn ask(
+    session: &mut impl Respondent,
+    sentence: Sentence,
+    style: OutputStyle,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<ExitStatus> {
+    let answer = session.ask(&RequestBody::Interpret { sentence, focus: Focus::default() }).await?;
+    show(session, answer, style, out).await.map(|last| ExitStatus::of_answer(&last))
+}
+
+/// Answers one line after the other. An error ends only the current answer.
+///
+/// The input blocks this task while it waits for a line. The connection to the node has tasks of its own.
+pub(crate) async fn chat(
+    session: &mut impl Respondent,
+    mut lines: impl Iterator<Item = std::io::Result<String>>,
+    prompt: Prompt,
+    style: OutputStyle,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<ExitStatus> {
+    let mut conversation = Conversation::default();
+    if prompt == Prompt::Shown {
+        out.write_all(WELCOME.as_bytes())?;
+    }
+    loop {
+        if prompt == Prompt::Shown {
+            out.write_all(PROMPT.as_bytes())?;
+        }
+        out.flush()?;
+        let Some(line) = lines.next() else { return Ok(ExitStatus::Yes) };
+        let line = line?;
+        match line.trim() {
+            "" => {}
+            "quit" | "exit" | "bye" => return Ok(ExitStatus::Yes),
+            typed => {
+                if let Err(error) = conversation.answer(session, typed, style, out).await {
+                    writeln!(out, "{error:#}")?;
+                }
+                if !conversation.sources.is_empty() && typed != SHOW_SOURCES {
+                    writeln!(out, "\nTo see what this rests on, type: {SHOW_SOURCES}")?;
+                }
+            }
+        }
+    }
+}
+
+/// Whether the chat shows a prompt. A pipe needs none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Prompt {
+    Shown,
+    Hidden,
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+    use crate::commands::address::AskError;
+    use crate::commands::conversation::CALLS_MAX;
+    use crate::commands::output::OutputFormat;
+    use tanist_model::change::ChangeCommand;
+    use tanist_model::operator::OperatorResponse;
+    use tanist_model::operator::chat::{ChatMessage, Interpretation, Meaning, ModelTurn, ToolCall};
+    use tanist_model::review::NoReview;
+    use tanist_text::render::Style;
+
+    /// A node whose language model says what a test has written down.
+    struct ScriptedNode {
+        turns: VecDeque<ModelTurn>,
+        /// The requests of the tools, and the last conversation that the model got.
+        asked: Vec<RequestBody>,
+        heard: Vec<ChatMessage>,
+    }
+
+    impl Respondent for ScriptedNode {
+        async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+            Ok(match body {
+                RequestBody::Converse { messages } => {
+                    self.heard.clone_from(messages);
+                    OperatorResponse::Said(self.turns.pop_front().unwrap_or(ModelTurn::Off))
+                }
+                RequestBody::Interpret { focus, .. } => OperatorResponse::Interpreted(Box::new(Interpretation {
+                    meaning: Meaning::Command("tanist maintenance list".to_owned()),
+                    focus: focus.clone(),
+                })),
+                _ => {
+                    self.asked.push(body.clone());
+                    OperatorResponse::Maintenance(std::collections::BTreeMap::new())
+                }
+            })
+        }
+
+        async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+            self.ask(body).await
+        }
+    }
+
+    /// Types the lines, and returns what the chat writes and the node gets. `script` has one turn of the model on each line:
+    /// `tool {arguments}` after a `>`, the status of a failed request after a `!`, the beginning of its text before `...`, or its text.
+    async fn converse(script: &str, typed: &[&str]) -> (String, ScriptedNode) {
+        let turn = |line: &str| match (line.strip_prefix('>'), line.strip_prefix('!')) {
+            (Some(calls), _) => {
+                let call = |call: &str| {
+                    let (tool, arguments) = call.trim().split_once(' ').unwrap_or((call.trim(), "{}"));
+                    ToolCall { id: "c".to_owned(), tool: tool.to_owned(), arguments: arguments.to_owned() }
+                };
+                ModelTurn::Message(ChatMessage::Calls(calls.split('&').map(call).collect()))
+            }
+            (_, Some("")) => ModelTurn::Failed(NoReview::Unreachable),
+            (_, Some(status)) => ModelTurn::Failed(NoReview::Refused { status: status.parse().unwrap() }),
+            _ if line.ends_with("...") => ModelTurn::Writing(line.replace("...", "")),
+            _ => ModelTurn::Message(ChatMessage::Model(line.to_owned())),
+        };
+        let turns = script.lines().map(turn).collect();
+        let mut node = ScriptedNode { turns, asked: Vec::new(), heard: Vec::new() };
+        let style = OutputStyle { format: OutputFormat::Table, style: Style::plain(200), terminal_lines: None };
+        let (mut out, lines) = (Vec::new(), typed.iter().map(|line| Ok((*line).to_owned())));
+        chat(&mut node, lines, Prompt::Hidden, style, &mut out).await.unwrap();
+        (String::from_utf8(out).unwrap(), node)
+    }
+
+    #[tokio::test]
+    async fn model_looks_things_up_and_answers() {
+        let (endless, thorough) = ("> status\n".repeat(20), "> status\n".repeat(CALLS_MAX) + "Now I know.");
+        // What the model does, what the chat must show, and how many requests the node gets.
+        let cases: [(&str, &str, usize); 25] = [
+            ("> status\nAll 12 partitions work.", "All 12 partitions work.", 1),
+            ("> status\n> risks\nb3 is the weak spot.", "> risks\nb3 is the weak spot.", 2),
+            ("> status & risks & advise\nBalance the leaders.", "> advise\nBalance the leaders.", 3),
+            ("> restart_check {\"broker\":\"b2\"}\nYes.", "> restart_check{\"broker\":\"b2\"}\nYes.", 1),
+            ("> why {\"question\":\"b2\"}\nIt crashed.", "It crashed.", 1),
+            ("> why {\"question\":\"orders-3 5 min ago\"}\nb1 led it.", "b1 led it.", 1),
+            ("> partitions {\"problem\":\"offline\"}\nNone.", "None.", 1),
+            ("> capacity {\"times\":\"3\"}\nThe disks last.", "The disks last.", 1),
+            ("> report {\"since\":\"2h\"}\nTwo outages.", "Two outages.", 1),
+            ("> changes {\"change\":\"chg-31\"}\nIt runs.", "It runs.", 1),
+            ("> suggest_change {\"change\":\"replicas orders 3\"}\nApprove chg-4.", "Approve chg-4.", 1),
+            // Mistakes go back to the model.
+            ("> restart_check {\"broker\":\"x\"}\nWhich broker?", "Which broker?", 0),
+            ("> risks {broken\nWhich broker?", "Which broker?", 0),
+            ("> approve {\"change\":\"chg-4\"}\nI cannot do that.", "I cannot do that.", 0),
+            ("> suggest_change {\"change\":\"approve chg-4\"}\nI cannot do that.", "I cannot do that.", 0),
+            // The chat goes on without the model.
+            ("It is fine.", "The model used no tool", 0),
+            ("!", "check llm.url.\nWithout it:\n\n> tanist maintenance list", 1),
+            ("> status\n!401", "llm.key_file.\nWithout it:", 2),
+            ("!400", "supports tools.\nWithout it:", 1),
+            ("> suggest_change {\"change\":\"replicas orders 3\"}\n!", "It has suggested a change", 1),
+            ("> status\nb2 is...\nb2 is do...\nb2 is down.", "> status\nb2 is down.\n", 1),
+            ("> status\u{1b}[2J\nAll\u{1b}[2J", "> status\\u{1b}[2J\nAll\\u{1b}[2J", 0),
+            (&thorough, "Now I know.", 8),
+            (&endless, "found no answer with 8 tools", 9),
+            ("", "> tanist maintenance list\n\nno broker is in maintenance", 1),
+        ];
+        for (script, expected, requests) in cases {
+            let (text, node) = converse(script, &["what now?"]).await;
+            assert!(text.contains(expected), "{script}: {text}");
+            assert_eq!(node.asked.len(), requests, "{script}: {:?}", node.asked);
+            let may_wait_only =
+                |body: &RequestBody| !matches!(body, RequestBody::Change(ChangeCommand::Propose { .. }));
+            assert!(node.asked.iter().all(may_wait_only), "{:?}", node.asked);
+        }
+    }
+
+    #[tokio::test]
+    async fn conversation_remembers_what_was_said_but_not_what_tools_answered() {
+        let (text, node) =
+            converse("> status\nb2 is down.\nSince 03:12.", &["what is wrong?", "sources", "since when?"]).await;
+        assert!(text.contains("> status\nno broker is in maintenance"), "{text}");
+        let person = |text: &str| ChatMessage::Person(text.to_owned());
+        let model = ChatMessage::Model("b2 is down.".to_owned());
+        assert_eq!(node.heard, [person("what is wrong?"), model, person("since when?")]);
+    }
+}

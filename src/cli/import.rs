@@ -1,0 +1,176 @@
+//! `tanist config import`: reads the file of a Kafka client, and writes the files with its secrets.
+
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::io::{self, Read as _, Write};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::Path;
+
+use anyhow::Context;
+use uuid::Uuid;
+
+use crate::commands::arguments::ExistingFiles;
+use crate::commands::exit::{CommandError, ExitStatus};
+use crate::commands::output::OutputFormat;
+use crate::config::import::{Imported, NewFile, Sources, import};
+use crate::config::{self, Settings};
+use crate::node::data_dir::TemporaryFolder;
+use tanist_text::render;
+
+/// In bytes. Truststores with all public authorities have about 200 KiB.
+const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+
+pub(super) fn run(
+    file: &Path,
+    secrets: &Path,
+    existing: ExistingFiles,
+    output: OutputFormat,
+) -> anyhow::Result<ExitStatus> {
+    let imported = import_file(file, secrets, existing)?;
+    match output {
+        OutputFormat::Table => {
+            write!(io::stdout(), "{}", imported.settings)?;
+            write!(io::stderr(), "{}", summary(&imported))?;
+        }
+        OutputFormat::Json => write!(io::stdout(), "{}", render::json::line("config_import", to_json(&imported)))?,
+    }
+    Ok(ExitStatus::Yes)
+}
+
+/// Reads the file of a Kafka client, and writes its secrets into a folder.
+fn import_file(file: &Path, secrets: &Path, existing: ExistingFiles) -> anyhow::Result<Imported> {
+    import_properties(&Properties::read(file)?, secrets, existing)
+}
+
+/// The properties of a Kafka client.
+pub(super) struct Properties {
+    /// Where they come from, for errors.
+    pub(super) source: String,
+    pub(super) content: Vec<u8>,
+}
+
+impl Properties {
+    pub(super) fn read(file: &Path) -> Result<Self, CommandError> {
+        let source = file.display().to_string();
+        let content = read(file).map_err(|error| usage(format!("cannot read {source} ({error}): check the path")))?;
+        Ok(Self { source, content })
+    }
+}
+
+fn import_properties(properties: &Properties, secrets: &Path, existing: ExistingFiles) -> anyhow::Result<Imported> {
+    let Properties { source: name, content } = properties;
+    let folder = std::path::absolute(secrets).with_context(|| format!("cannot use {}", secrets.display()))?;
+    let sources = Sources { file: &read, variable: &|name| std::env::var_os(name)?.into_string().ok() };
+    let imported = import(content, &folder, &sources)
+        .map_err(|error| usage(format!("cannot import {name}; nothing was written:\n  {error}")))?;
+    if !imported.files.is_empty() {
+        write_files(&folder, &imported.files, existing)?;
+    }
+    Ok(imported)
+}
+
+/// Returns settings for a cluster that the command line names, as in Kafka's own tools. Keep the folder as long as the
+/// settings are used.
+pub(super) fn settings_of(
+    servers: &str,
+    properties: Option<&Properties>,
+) -> anyhow::Result<(Settings, TemporaryFolder)> {
+    let folder = TemporaryFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4().simple())));
+    DirBuilder::new().mode(0o700).create(&folder.0).with_context(|| {
+        format!("cannot create {}: set TMPDIR to a folder in which this user may write", folder.0.display())
+    })?;
+    let imported =
+        properties.map(|properties| import_properties(properties, &folder.0, ExistingFiles::Keep)).transpose()?;
+    let login = imported.map(|imported| imported.settings).unwrap_or_default();
+    let login = login.lines().filter(|line| !line.contains("kafka.bootstrap."));
+    let text: String = login.map(|line| format!("{line}\n")).collect();
+    let text = format!("kafka.bootstrap.servers = {}\n{text}", serde_json::Value::from(servers));
+    Ok((config::parse_kafka("--bootstrap-server", &text, std::env::vars_os())?, folder))
+}
+
+fn usage(message: String) -> CommandError {
+    CommandError { status: ExitStatus::Usage, message }
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let mut content = Vec::new();
+    let result = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content));
+    match result {
+        Err(error) => Err(error.to_string()),
+        Ok(_) if content.len() as u64 > FILE_BYTES_MAX => Err("larger than 4 MiB".to_owned()),
+        Ok(_) => Ok(content),
+    }
+}
+
+fn write_files(folder: &Path, files: &[NewFile], existing: ExistingFiles) -> anyhow::Result<()> {
+    let found = files.iter().find(|file| file.path.symlink_metadata().is_ok());
+    if let Some(found) = found.filter(|_| existing == ExistingFiles::Keep) {
+        return Err(usage(format!(
+            "{} exists; nothing was written: add --force to replace it, or choose another folder with --secrets",
+            found.path.display()
+        ))
+        .into());
+    }
+    std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    for file in files {
+        write_secret(file, existing)
+            .with_context(|| format!("cannot write {}: choose another folder with --secrets", file.path.display()))?;
+    }
+    Ok(())
+}
+
+/// Creates a file that only its owner can read.
+fn write_secret(file: &NewFile, existing: ExistingFiles) -> io::Result<()> {
+    if existing == ExistingFiles::Replace {
+        // Do not write into the old file, because others may be allowed to read it.
+        match std::fs::remove_file(&file.path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+    }
+    let mut new = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&file.path)?;
+    new.write_all(file.content.as_bytes())
+}
+
+/// Says what was written and ignored, and what to do next.
+fn summary(imported: &Imported) -> String {
+    let files: Vec<String> =
+        imported.files.iter().map(|file| format!("{}: {}", file.path.display(), file.description)).collect();
+    let mut to_do = vec!["Copy the printed lines into the settings file of each node.".to_owned()];
+    to_do.extend_from_slice(&imported.to_do);
+    let parts = [("Written", &files), ("Read and not needed", &imported.ignored), ("To do", &to_do)];
+    let filled = parts.into_iter().filter(|(_, lines)| !lines.is_empty());
+    filled.map(|(title, lines)| format!("\n{title}:\n  {}\n", lines.join("\n  "))).collect()
+}
+
+fn to_json(imported: &Imported) -> serde_json::Value {
+    let files: Vec<String> = imported.files.iter().map(|file| file.path.display().to_string()).collect();
+    serde_json::json!({
+        "settings": imported.settings,
+        "files": files,
+        "ignored": imported.ignored,
+        "to_do": imported.to_do,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn existing_secret_is_replaced_only_with_force() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("kafka.password");
+        let write = |content: &str, existing| {
+            let file = NewFile { path: path.clone(), content: content.to_owned(), description: String::new() };
+            write_files(folder.path(), &[file], existing)
+        };
+        write("first", ExistingFiles::Keep).unwrap();
+        assert!(write("second", ExistingFiles::Keep).unwrap_err().to_string().contains("--force"));
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "first");
+        write("third", ExistingFiles::Replace).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "third");
+        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+}

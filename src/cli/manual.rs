@@ -1,0 +1,25 @@
+//! Man pages and completions, which packages contain. They come from the definition of the command line.
+
+use std::io::Write;
+use std::path::Path;
+
+use anyhow::Context;
+use clap::CommandFactory as _;
+use clap_complete::Shell;
+
+use crate::commands::arguments::Arguments;
+use crate::commands::exit::ExitStatus;
+
+const PROGRAM: &str = "tanist";
+
+pub(super) fn write_completions(shell: Shell, to: &mut dyn Write) -> ExitStatus {
+    clap_complete::generate(shell, &mut Arguments::command(), PROGRAM, to);
+    ExitStatus::Yes
+}
+
+pub(super) fn write_man_pages(folder: &Path) -> anyhow::Result<ExitStatus> {
+    let failed = || format!("cannot write man pages to {}", folder.display());
+    std::fs::create_dir_all(folder).with_context(failed)?;
+    clap_mangen::generate_to(Arguments::command(), folder).with_context(failed)?;
+    Ok(ExitStatus::Yes)
+}

@@ -1,0 +1,17 @@
+//! What commands mean: their arguments, their output and their exit status. The terminal, the chat, the web page and the server
+//! for AI assistants all read commands with this module. It reaches neither a node nor Kafka.
+
+pub mod address;
+pub mod arguments;
+pub mod assistant;
+mod change;
+pub mod conversation;
+mod demotion;
+pub mod exit;
+pub mod output;
+pub mod people;
+pub mod respondent;
+pub mod restart;
+pub mod simulate;
+mod since;
+pub mod terminal;

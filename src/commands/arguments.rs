@@ -1,0 +1,1004 @@
+//! The command line: clap parses the arguments, and [`Command`] says what they mean. The module `cli` runs the command.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::time::Duration;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use clap::{Args, Parser, Subcommand};
+use strum::VariantNames as _;
+
+use super::address::{ApiAddress, TlsFiles};
+use super::change::{ChangeArguments, size};
+use super::demotion::{DemoteArguments, PromoteArguments};
+use super::output::OutputFormat;
+use super::people::{PersonName, role_request, token_request};
+use super::restart::{RestartArguments, RestartCall};
+use super::simulate::{DemoArguments, SimulateArguments, Simulation};
+use super::since::Since;
+use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest};
+use tanist_model::ids::{BrokerId, IdError, IncidentId, Person, RecordIndex};
+use tanist_model::maintenance::MAINTENANCE_MAX;
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::capacity::Traffic;
+use tanist_model::operator::chat::Sentence;
+use tanist_model::operator::event::{EventFilter, PastPartition};
+use tanist_model::operator::group::GroupQuery;
+use tanist_model::operator::question::{Detail, Moment, NamedPartition, QuestionError, WhyQuestion};
+use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
+use tanist_model::operator::restart_check::{Interruption, RestartCheck};
+use tanist_model::operator::risk::FailureTarget;
+use tanist_model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserRole};
+
+/// One list has at most this many records.
+const LIST_RECORDS_MAX: u32 = 200;
+
+/// An answer in the chat or for an assistant lists at most this many partitions. The worst come first.
+const CHAT_PARTITIONS_MAX: u32 = 20;
+
+/// Move Kafka leadership away from failed brokers, and explain every decision
+#[derive(Debug, Parser)]
+#[command(name = "tanist", version, after_help = EXIT_HELP)]
+pub struct Arguments {
+    #[command(flatten)]
+    common: CommonArguments,
+    #[command(subcommand)]
+    command: CommandArguments,
+}
+
+const EXIT_HELP: &str = "\
+New to Tanist? Begin with `tanist demo`.
+Is something wrong? `tanist status` says what it is, and which command to run.
+
+Exit status:
+  0  success
+  1  the answer is no, or a check failed
+  2  wrong arguments or settings
+  3  the node did not answer
+  4  the plan needs approval, or the guard stops it
+  5  Tanist has no majority";
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Options for all commands")]
+struct CommonArguments {
+    /// Use the node that has this settings file
+    #[arg(long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Use the node at this address
+    #[arg(long, global = true, value_name = "unix:PATH|HOST:PORT")]
+    server: Option<ApiAddress>,
+    /// Show this certificate to the node at HOST:PORT (PEM)
+    #[arg(long, global = true, value_name = "FILE", requires = "tls_key")]
+    tls_cert: Option<PathBuf>,
+    /// Private key of this certificate (PEM)
+    #[arg(long, global = true, value_name = "FILE", requires = "tls_ca")]
+    tls_key: Option<PathBuf>,
+    /// Certificate of the authority that signed the node's certificate (PEM)
+    #[arg(long, global = true, value_name = "FILE", requires = "tls_cert")]
+    tls_ca: Option<PathBuf>,
+    /// Print text for people, or one line of JSON for programs
+    #[arg(short, long, global = true, value_enum, default_value_t = OutputFormat::Table)]
+    output: OutputFormat,
+}
+
+#[derive(Debug, Subcommand)]
+enum CommandArguments {
+    /// Open the web page for a Kafka cluster: read-only, and without any settings
+    ///
+    /// It needs only the right Describe, and writes only into a temporary folder. Without --bootstrap-server, it reads the
+    /// variables of kafka-ui, such as KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS.
+    Watch(WatchClusterArguments),
+    /// Run the node that is described in --config FILE
+    Run,
+    /// Show what is wrong, what happens next, and the state of all brokers
+    Status,
+    /// Show how far the replicas of each broker are behind
+    Brokers {
+        #[command(flatten)]
+        watch: WatchArguments,
+    },
+    /// List partitions, the worst first
+    Partitions(PartitionArguments),
+    /// Show how far consumer groups are behind, in records and in time, and why
+    Groups {
+        /// Show the members and partitions of this group
+        name: Option<String>,
+        /// Show only the groups that read this topic
+        #[arg(long, conflicts_with = "name")]
+        topic: Option<TopicName>,
+    },
+    /// Check whether a broker may be restarted now (exit status 0 means yes)
+    ///
+    /// The answer is no while another broker is down or still catches up, while another one may hang, and if partitions
+    /// would stop. Do not restart the broker after any other exit status than 0.
+    RestartCheck {
+        /// The broker to restart, for example b3
+        broker: BrokerId,
+        /// Wait up to this long for a yes, for example 10m
+        #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, default_value = "0s")]
+        wait: Duration,
+        /// Accept that partitions stop which need all their replicas, such as topics with one replica
+        #[arg(long)]
+        accept_interruption: bool,
+    },
+    /// Restart brokers and controllers one after the other, with a command of yours
+    ///
+    /// For example: tanist restart --all --command 'ssh kafka-{broker} sudo systemctl restart kafka'
+    ///
+    /// Tanist moves the leaders away first, and goes on only when all replicas are in sync. It stops at the first surprise.
+    /// The command runs here, with your rights. The nodes never see it.
+    Restart(RestartArguments),
+    /// Approve a plan or a change, so that it can run
+    Approve {
+        /// Its ID, for example 50a4345521fd or chg-31
+        id: ApprovalId,
+    },
+    /// Reject a plan or a change, or end a running change (moved partitions stay where they are)
+    Reject {
+        /// Its ID, for example 50a4345521fd or chg-31
+        id: ApprovalId,
+        /// Tell your colleagues why
+        #[arg(long)]
+        reason: Reason,
+    },
+    /// Show plans
+    #[command(subcommand)]
+    Plan(PlanArguments),
+    /// Show and verify the audit log, which contains every decision
+    #[command(subcommand)]
+    Audit(AuditArguments),
+    /// Check what Tanist can do on your cluster, and how long clients would wait after a failure
+    ///
+    /// It only asks Kafka, changes nothing, and needs no running node. Name the cluster with --bootstrap-server, or use the
+    /// settings of a node (--config FILE).
+    Doctor {
+        /// Addresses of brokers, as in Kafka's own tools
+        #[arg(long, value_name = "HOST:PORT", conflicts_with = "config")]
+        bootstrap_server: Option<String>,
+        /// Properties with the login, as in Kafka's own tools
+        #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
+        command_config: Option<PathBuf>,
+        /// Print the commands that grant the rights that Tanist needs
+        #[arg(long)]
+        acls: bool,
+    },
+    /// Explain a decision: name a partition, a broker, an incident or a time
+    Why {
+        /// An incident (`inc-17`), a broker (`b2`), a partition (`orders-7`), a time in UTC (`03:12`), a partition at a time
+        /// (`orders-7 5 min ago`), or `not b3 orders-7`: why b3 does not lead orders-7
+        #[arg(required = true, value_name = "QUESTION")]
+        question: Vec<String>,
+        /// Also show votes, steps, scores and records
+        #[arg(long)]
+        details: bool,
+    },
+    /// Ask a question or request a change in plain English, for example: tanist ask "can I restart broker 2?"
+    ///
+    /// A request becomes a plan, as with `tanist change`. Tanist repeats it in fixed words.
+    Ask {
+        /// The question or request
+        #[arg(required = true, value_name = "SENTENCE")]
+        sentence: Vec<String>,
+    },
+    /// Ask several questions one after the other, in plain English
+    Chat,
+    /// Let an AI assistant, such as Claude Code, ask questions and suggest changes (MCP)
+    ///
+    /// The assistant starts this command itself. A change that it suggests waits until a person approves it.
+    Mcp,
+    /// Show what would hurt next, the worst first, and how to prevent it
+    Risks {
+        /// Show only what stops if these brokers or racks fail together, for example `b3` or `b1,rack:a`
+        #[arg(long, value_name = "BROKER|rack:NAME", value_delimiter = ',')]
+        if_fails: Vec<FailureTarget>,
+    },
+    /// Show how large the topics are, how much arrives, their own settings, and when disks are full
+    Capacity {
+        /// Forecast for this many times the present traffic
+        #[arg(long, value_name = "FACTOR", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
+        times: u32,
+        /// Add a new topic that receives this much per second, for example 50MB (three replicas, kept for 7 days)
+        #[arg(long, value_name = "SIZE", value_parser = size, default_value = "0")]
+        new_topic: u64,
+    },
+    /// Show what has changed in the cluster: brokers, leaders, in-sync replicas, topics and settings
+    Events {
+        /// Go back this far, for example 30m, 2d or 02:44 (UTC)
+        #[arg(long, value_name = "TIME", default_value = "1h")]
+        since: Since,
+        /// Show only changes of this topic
+        #[arg(long)]
+        topic: Option<TopicName>,
+        /// Show only changes of this partition, for example orders-7
+        #[arg(long)]
+        partition: Option<NamedPartition>,
+        /// Show only changes of this broker
+        #[arg(long)]
+        broker: Option<BrokerId>,
+        /// Show who led the partition at this time (UTC), for example 03:12, 2026-11-22T03:12 or "5 min ago"
+        #[arg(long, value_name = "TIME", requires = "partition", conflicts_with_all = ["since", "topic", "broker"])]
+        at: Option<Moment>,
+    },
+    /// Sum up what failed, what Tanist did, and how long clients waited with and without it
+    Report {
+        /// Go back this far, for example 30d or 12h
+        #[arg(long, value_name = "TIME", default_value = "30d")]
+        since: Since,
+    },
+    /// Show the few changes that would help most, each with its effect, its cost and its command
+    Advise,
+    /// Change topics, replicas and leaders (--dry-run shows only the plan)
+    Change(ChangeArguments),
+    /// Move the leadership away from brokers, and keep it away (copies no data)
+    ///
+    /// To see only the plan: tanist change demote BROKER --dry-run
+    Demote(DemoteArguments),
+    /// Move the leadership back to demoted brokers
+    Promote(PromoteArguments),
+    /// Restore the leaders and the replica order from before an incident
+    Undo {
+        /// ID of the incident, such as inc-17
+        incident: IncidentId,
+    },
+    /// Stop all automatic changes
+    #[command(
+        after_help = "Kafka finishes copies that a change has begun. To stop them, run `tanist change pause` first. If Tanist has no majority, create a file named PAUSE in the data directory of any node instead."
+    )]
+    Pause {
+        /// Tell your colleagues why
+        #[arg(long)]
+        reason: Reason,
+    },
+    /// Allow automatic changes again
+    Resume,
+    /// Tell Tanist about planned work on a broker, so that it raises no alerts
+    #[command(subcommand)]
+    Maintenance(MaintenanceArguments),
+    /// List the open alerts, or test who receives them
+    Alerts {
+        #[command(subcommand)]
+        command: Option<AlertsArguments>,
+    },
+    /// Try a failure in a dry run on a simulated Kafka cluster, from a scenario or at random
+    Simulate(SimulateArguments),
+    /// Break a simulated Kafka cluster in your browser, and compare Tanist with Kafka alone
+    Demo(DemoArguments),
+    /// Check or print settings
+    #[command(subcommand)]
+    Config(ConfigArguments),
+    /// Prepare the data directory of a node
+    #[command(subcommand)]
+    Node(NodeArguments),
+    /// Print the completions for a shell
+    Completions { shell: clap_complete::Shell },
+    /// Write man pages
+    #[command(hide = true)]
+    ManPages { folder: PathBuf },
+    /// Decide what people and programs may do, and create their tokens
+    #[command(subcommand)]
+    People(PeopleArguments),
+}
+
+/// The arguments of `tanist watch`.
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
+pub struct WatchClusterArguments {
+    /// Addresses of brokers, as in Kafka's own tools
+    #[arg(long, value_name = "HOST:PORT")]
+    pub bootstrap_server: Option<String>,
+    /// Properties with the login, as in Kafka's own tools
+    #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
+    pub command_config: Option<PathBuf>,
+    /// Accept visitors at this address of the machine; 0.0.0.0 means all of them
+    #[arg(long, value_name = "IP", env = "TANIST_WATCH_BIND", default_value = "127.0.0.1")]
+    pub bind: IpAddr,
+    /// Port of the page [default: 7403; with the variables of kafka-ui, its port]
+    #[arg(long)]
+    pub port: Option<u16>,
+}
+
+#[derive(Debug, Subcommand)]
+enum PeopleArguments {
+    /// List everybody who has a role or a token
+    List,
+    /// Give somebody a role
+    Role {
+        /// The user name, the name in the certificate, or the name at the identity provider
+        name: PersonName,
+        /// docs/api.md says what each role may do
+        #[arg(value_parser = PossibleValuesParser::new(UserRole::VARIANTS).try_map(|role| role.parse::<UserRole>()))]
+        role: UserRole,
+    },
+    /// Create a token, with which a person or a program uses the web page and the HTTP API
+    ///
+    /// It works on all nodes. An earlier token of the same person is no longer valid.
+    Token { name: PersonName },
+    /// Revoke the token of somebody at once
+    Revoke { name: PersonName },
+}
+
+impl PeopleArguments {
+    fn into_query(self) -> Query {
+        match self {
+            Self::List => Query::Single(RequestBody::People),
+            Self::Role { name: PersonName(person), role } => Query::Single(role_request(person, role)),
+            Self::Token { name: PersonName(person) } => Query::NewToken(person),
+            Self::Revoke { name: PersonName(person) } => Query::Single(token_request(person, None)),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Args)]
+struct WatchArguments {
+    /// Repeat the question every 2 s until Ctrl+C
+    #[arg(long)]
+    watch: bool,
+}
+
+#[derive(Debug, Args)]
+struct PartitionArguments {
+    /// List only the partitions of this topic
+    #[arg(long)]
+    topic: Option<TopicName>,
+    #[command(flatten)]
+    problem: ProblemArguments,
+    #[command(flatten)]
+    filter: PartitionFilter,
+    /// List all partitions, not only as many as fit the terminal
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    watch: WatchArguments,
+}
+
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+struct ProblemArguments {
+    /// List only partitions without a leader
+    #[arg(long)]
+    offline: bool,
+    /// List only partitions that refuse acks=all writes, because too few replicas are in sync
+    #[arg(long)]
+    under_min_isr: bool,
+    /// List only partitions that refuse acks=all writes after the loss of one more in-sync replica
+    #[arg(long)]
+    at_min_isr: bool,
+    /// List only partitions with a replica that is not in sync. Reassignments do not count
+    #[arg(long)]
+    under_replicated: bool,
+    /// List only partitions with a replica that is 5 s or more behind its leader
+    #[arg(long)]
+    lagging: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum PlanArguments {
+    /// List all open plans
+    List,
+    /// Show the steps, side effects and scores of a plan
+    Show {
+        /// ID of the plan; its first digits are enough
+        #[arg(value_name = "PLAN")]
+        digest: DigestPrefix,
+    },
+}
+
+/// What a person approves or rejects.
+#[derive(Debug, Clone)]
+enum ApprovalId {
+    /// The first digits of a plan's ID.
+    Plan(DigestPrefix),
+    Change(ChangeId),
+}
+
+impl FromStr for ApprovalId {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let plan = || text.parse().map(Self::Plan);
+        text.parse().map(Self::Change).or_else(|_| plan()).map_err(|_| {
+            "expected the ID of a plan or of a change, such as 50a4345521fd or chg-31: `tanist plan list` and `tanist \
+             change list` show them"
+                .to_owned()
+        })
+    }
+}
+
+#[derive(Debug, Subcommand)]
+enum AuditArguments {
+    /// List the newest records
+    List {
+        /// List at most this many records
+        #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=i64::from(LIST_RECORDS_MAX)))]
+        last: u32,
+        /// List only the records of this incident or change, such as inc-17 or chg-31
+        #[arg(long, value_name = "ID", value_parser = incident_or_change)]
+        incident: Option<IncidentId>,
+        /// Begin with this record instead of listing the newest
+        #[arg(long, value_name = "NUMBER")]
+        since: Option<RecordIndex>,
+    },
+    /// Show a complete record
+    Show {
+        /// Number of the record
+        #[arg(value_name = "NUMBER")]
+        index: RecordIndex,
+    },
+    /// Check that no record was changed, removed or inserted
+    Verify,
+    /// Print all records, each as one line of JSON
+    Export {
+        /// Begin with this record
+        #[arg(long, value_name = "NUMBER", default_value = "1")]
+        from: RecordIndex,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+enum MaintenanceArguments {
+    /// Move the leadership away from a broker, and ignore it for a while: no alerts and no failover
+    ///
+    /// This also silences the alerts of this broker in Alertmanager.
+    Begin {
+        /// The ID of the broker (separate several by commas)
+        #[arg(long, required = true, value_delimiter = ',', value_name = "ID")]
+        broker: Vec<BrokerId>,
+        /// How long the work takes at most, for example 2h or 30m
+        #[arg(long = "for", value_name = "TIME", value_parser = maintenance_time)]
+        lasts: Duration,
+        /// Tell your colleagues why
+        #[arg(long)]
+        reason: Reason,
+    },
+    /// End planned work early
+    End {
+        /// The ID of the broker (separate several by commas)
+        #[arg(long, required = true, value_delimiter = ',', value_name = "ID")]
+        broker: Vec<BrokerId>,
+    },
+    /// List the brokers in maintenance
+    List,
+}
+
+/// Incidents and changes share their numbers.
+pub(crate) fn incident_or_change(text: &str) -> Result<IncidentId, IdError> {
+    text.parse().or_else(|error| text.parse().map(|ChangeId(id)| id).map_err(|_| error))
+}
+
+fn maintenance_time(text: &str) -> Result<Duration, String> {
+    let time = humantime::parse_duration(text).map_err(|error| format!("{error}; for example: 2h"))?;
+    let is_valid = (Duration::from_secs(60)..=MAINTENANCE_MAX).contains(&time);
+    is_valid.then_some(time).ok_or_else(|| "must be from 1m to 30d".to_owned())
+}
+
+#[derive(Debug, Subcommand)]
+enum AlertsArguments {
+    /// Send a sample to each receiver in the settings, and report whether it arrived
+    Test {
+        /// Choose how urgent the sample is
+        #[arg(long, value_enum, default_value_t = AlertLevel::Information)]
+        level: AlertLevel,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+enum ConfigArguments {
+    /// Report all errors in a settings file
+    Check {
+        /// Settings file
+        file: PathBuf,
+    },
+    /// Print all settings with explanations: the defaults, or the values in --config FILE
+    Print,
+    /// Print Tanist's settings for the client.properties of a Kafka client
+    Import {
+        /// The client.properties, for Java or librdkafka
+        file: PathBuf,
+        /// Write passwords, certificates and keys into this folder
+        #[arg(long, value_name = "DIR", default_value = ".")]
+        secrets: PathBuf,
+        /// Replace existing files in this folder
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Subcommand)]
+enum NodeArguments {
+    /// Prepare an empty data directory for a new node
+    Init {
+        /// Do nothing if it is prepared already
+        #[arg(long)]
+        if_needed: bool,
+    },
+    /// Prepare an empty data directory for a node that has lost its data and got a new ID
+    Rejoin,
+    /// Create the certificates with which the nodes recognise each other, or renew them
+    Certificates {
+        /// The machines of nodes 1, 2 and 3, for example tanist-1,tanist-2,tanist-3
+        #[arg(long = "for", value_name = "HOST,HOST,HOST", required = true, value_delimiter = ',')]
+        hosts: Vec<String>,
+        /// The folder for the files. If it has an authority already, that one signs the new certificates
+        #[arg(long, value_name = "FOLDER", default_value = "tanist-certificates")]
+        folder: PathBuf,
+    },
+}
+
+/// What a command line means.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Command {
+    /// Run a single node that keeps nothing.
+    Watch(WatchClusterArguments),
+    /// Run the node that has this settings file.
+    Run(PathBuf),
+    /// Prepare an empty data directory. With `if_needed`, accept one that is prepared already.
+    Init { config: PathBuf, if_needed: bool },
+    /// Prepare the data directory of a node whose data was lost.
+    Rejoin(PathBuf),
+    /// Check a settings file.
+    CheckConfig(PathBuf),
+    /// Print the settings of a file, or the defaults.
+    PrintConfig(Option<PathBuf>),
+    /// Convert the client.properties of a Kafka client. `secrets` is the folder for passwords, certificates and keys.
+    ImportConfig { file: PathBuf, secrets: PathBuf, existing: ExistingFiles },
+    /// Send a sample to each receiver of alerts.
+    TestAlerts { config: PathBuf, level: AlertLevel },
+    /// Check a Kafka cluster. With `acls`, print the rights that Tanist needs there instead.
+    Doctor { kafka: KafkaSource, acls: bool },
+    /// Create or renew the certificates of the nodes.
+    CreateCertificates { hosts: Vec<String>, folder: PathBuf },
+    /// Print the completions for a shell.
+    Completions(clap_complete::Shell),
+    /// Write man pages into a folder.
+    ManPages(PathBuf),
+    /// Run a simulation.
+    Simulate(Simulation),
+    /// Send a request to a node.
+    Ask { query: Query, target: Target },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ExistingFiles {
+    Keep,
+    Replace,
+}
+
+/// Where `tanist doctor` finds the addresses and the login of a Kafka cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KafkaSource {
+    /// The settings file of a node.
+    Settings(PathBuf),
+    /// `properties` is the file of a Kafka client.
+    Servers { servers: String, properties: Option<PathBuf> },
+}
+
+/// A request to a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Query {
+    /// A request with one answer.
+    Single(RequestBody),
+    /// Print the open alerts.
+    Alerts,
+    /// Print a list once.
+    List(Listing),
+    /// Print a list again and again until Ctrl+C.
+    Watch(Listing),
+    /// Ask whether a broker may be restarted, and wait up to `wait` for a yes.
+    RestartCheck { check: RestartCheck, wait: Duration },
+    /// Run the commands of a rolling restart. Only the command line does this.
+    Restart(RestartCall),
+    /// Print the new replicas of the change or preview that this command shows, for `kafka-reassign-partitions`.
+    Reassignment(ChangeCommand),
+    /// Answer a sentence.
+    Ask(Sentence),
+    /// Answer sentences from standard input.
+    Chat,
+    /// Serve an AI assistant.
+    Mcp,
+    /// Create the only token of a person.
+    NewToken(Person),
+    /// Export all records page by page.
+    Export { from: RecordIndex },
+}
+
+/// A list that changes all the time.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Listing {
+    Brokers,
+    Partitions {
+        topic: Option<TopicName>,
+        problem: Option<PartitionProblem>,
+        filter: PartitionFilter,
+        amount: ListAmount,
+    },
+}
+
+/// How much of a long list to print.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ListAmount {
+    /// As much as fits the terminal. Everything if the output is not a terminal.
+    Fitting,
+    All,
+}
+
+/// The node that receives a request: the address, else the node with these settings, else the default socket.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Target {
+    pub server: Option<ApiAddress>,
+    pub config: Option<PathBuf>,
+    /// Certificates for connections over TCP.
+    pub tls: Option<TlsFiles>,
+}
+
+/// A command line that clap accepts but that makes no sense.
+#[derive(Debug, thiserror::Error)]
+pub enum UsageError {
+    #[error("`tanist {0}` needs the settings of the node: add --config FILE")]
+    NoConfig(&'static str),
+    #[error("name the Kafka cluster: add --bootstrap-server HOST:PORT, or --config FILE with the settings of a node")]
+    NoCluster,
+    /// The question of `tanist why` is not clear.
+    #[error(transparent)]
+    Question(#[from] QuestionError),
+    /// The sentence of `tanist ask` is empty or too long.
+    #[error(transparent)]
+    Sentence(#[from] IdError),
+}
+
+impl Arguments {
+    pub fn output(&self) -> OutputFormat {
+        self.common.output
+    }
+
+    /// Returns what the command line means.
+    pub fn into_command(self) -> Result<Command, UsageError> {
+        let CommonArguments { config, server, tls_cert, tls_key, tls_ca, output: _ } = self.common;
+        let tls = tls_cert.zip(tls_key).zip(tls_ca).map(|((cert, key), ca)| TlsFiles { cert, key, ca });
+        let config_for = |command| config.clone().ok_or(UsageError::NoConfig(command));
+        let query = match self.command {
+            CommandArguments::Watch(arguments) => return Ok(Command::Watch(arguments)),
+            CommandArguments::Run => return config_for("run").map(Command::Run),
+            CommandArguments::Node(NodeArguments::Certificates { hosts, folder }) => {
+                return Ok(Command::CreateCertificates { hosts, folder });
+            }
+            CommandArguments::Completions { shell } => return Ok(Command::Completions(shell)),
+            CommandArguments::ManPages { folder } => return Ok(Command::ManPages(folder)),
+            CommandArguments::Node(NodeArguments::Init { if_needed }) => {
+                return Ok(Command::Init { config: config_for("node init")?, if_needed });
+            }
+            CommandArguments::Node(NodeArguments::Rejoin) => return config_for("node rejoin").map(Command::Rejoin),
+            CommandArguments::Alerts { command: None } => Query::Alerts,
+            CommandArguments::Alerts { command: Some(AlertsArguments::Test { level }) } => {
+                return Ok(Command::TestAlerts { config: config_for("alerts test")?, level });
+            }
+            CommandArguments::Config(ConfigArguments::Check { file }) => return Ok(Command::CheckConfig(file)),
+            CommandArguments::Config(ConfigArguments::Print) => return Ok(Command::PrintConfig(config)),
+            CommandArguments::Config(ConfigArguments::Import { file, secrets, force }) => {
+                let existing = if force { ExistingFiles::Replace } else { ExistingFiles::Keep };
+                return Ok(Command::ImportConfig { file, secrets, existing });
+            }
+            CommandArguments::Doctor { bootstrap_server, command_config, acls } => {
+                let kafka = match (bootstrap_server, config) {
+                    (Some(servers), _) => KafkaSource::Servers { servers, properties: command_config },
+                    (None, Some(config)) => KafkaSource::Settings(config),
+                    (None, None) => return Err(UsageError::NoCluster),
+                };
+                return Ok(Command::Doctor { kafka, acls });
+            }
+            CommandArguments::Demo(arguments) => return Ok(Command::Simulate(Simulation::Demo(arguments))),
+            CommandArguments::Simulate(arguments) => return Ok(Command::Simulate(arguments.into_simulation())),
+            CommandArguments::Audit(command) => command.into_query(),
+            CommandArguments::Approve { id } => Query::Single(match id {
+                ApprovalId::Plan(digest) => RequestBody::Approve { digest },
+                ApprovalId::Change(change) => RequestBody::Change(ChangeCommand::Approve { change }),
+            }),
+            CommandArguments::Reject { id, reason } => Query::Single(match id {
+                ApprovalId::Plan(digest) => RequestBody::Reject { digest, reason },
+                ApprovalId::Change(change) => RequestBody::Change(ChangeCommand::Reject { change, reason }),
+            }),
+            CommandArguments::Plan(PlanArguments::List) => Query::Single(RequestBody::PlanList),
+            CommandArguments::Plan(PlanArguments::Show { digest }) => Query::Single(RequestBody::PlanShow { digest }),
+            CommandArguments::Status => Query::Single(RequestBody::Status),
+            CommandArguments::Brokers { watch } => watch.query(Listing::Brokers),
+            CommandArguments::Partitions(arguments) => arguments.into_query(),
+            CommandArguments::Groups { name, topic } => {
+                let topics = topic.iter().map(|topic| topic.text().to_owned()).collect();
+                Query::Single(RequestBody::Groups(GroupQuery { name, topics }))
+            }
+            CommandArguments::RestartCheck { broker, wait, accept_interruption } => {
+                let interruption = if accept_interruption { Interruption::Accepted } else { Interruption::Forbidden };
+                Query::RestartCheck { check: RestartCheck { broker, interruption }, wait }
+            }
+            CommandArguments::Restart(arguments) => arguments.into_query(),
+            CommandArguments::Why { question, details } => {
+                let mut question: WhyQuestion = question.join(" ").parse()?;
+                question.detail = if details { Detail::Full } else { question.detail };
+                Query::Single(RequestBody::Why { question })
+            }
+            CommandArguments::Ask { sentence } => Query::Ask(sentence.join(" ").parse()?),
+            CommandArguments::Chat => Query::Chat,
+            CommandArguments::Mcp => Query::Mcp,
+            CommandArguments::Risks { if_fails } if if_fails.is_empty() => Query::Single(RequestBody::Risks),
+            CommandArguments::Risks { if_fails } => {
+                Query::Single(RequestBody::Forecast { failed: if_fails.into_iter().collect() })
+            }
+            CommandArguments::Capacity { times, new_topic } => {
+                Query::Single(RequestBody::Capacity(Traffic { times, new_topic_bytes_per_s: new_topic }))
+            }
+            CommandArguments::Events { at: Some(at), partition: Some(partition), .. } => {
+                Query::Single(RequestBody::PastPartition(PastPartition { partition, at }))
+            }
+            CommandArguments::Report { since: Since(since) } => {
+                Query::Single(RequestBody::Incidents { since, limit: LIST_RECORDS_MAX })
+            }
+            CommandArguments::Events { since: Since(since), topic, partition, broker, at: _ } => {
+                Query::Single(RequestBody::Events(EventFilter { since, topic, partition, broker }))
+            }
+            CommandArguments::Advise => Query::Single(RequestBody::Change(ChangeCommand::Advise)),
+            CommandArguments::Change(arguments) => arguments.into_query(),
+            CommandArguments::Demote(arguments) => propose(arguments.into()),
+            CommandArguments::Promote(arguments) => propose(arguments.into()),
+            CommandArguments::Undo { incident } => Query::Single(RequestBody::Undo { incident }),
+            CommandArguments::Pause { reason } => Query::Single(RequestBody::Pause { reason }),
+            CommandArguments::Resume => Query::Single(RequestBody::Resume),
+            CommandArguments::Maintenance(command) => Query::Single(command.request_body()),
+            CommandArguments::People(command) => command.into_query(),
+        };
+        Ok(Command::Ask { query, target: Target { server, config, tls } })
+    }
+}
+
+fn propose(request: ChangeRequest) -> Query {
+    Query::Single(RequestBody::Change(ChangeCommand::Propose { request }))
+}
+
+/// Reads a command of the chat, such as `tanist restart-check b2`.
+pub(crate) fn read_request(command: &str) -> anyhow::Result<RequestBody> {
+    read_words(command.split_whitespace())
+}
+
+/// Reads a command that has one answer. The first word is the name of the program.
+pub(super) fn read_words<'a>(words: impl Iterator<Item = &'a str> + Clone) -> anyhow::Result<RequestBody> {
+    match Arguments::try_parse_from(words.clone())?.into_command()? {
+        Command::Ask { query: Query::Single(request), .. } => Ok(request),
+        Command::Ask { query: Query::RestartCheck { check, .. }, .. } => Ok(RequestBody::RestartCheck(check)),
+        Command::Ask { query: Query::List(Listing::Brokers), .. } => Ok(RequestBody::Brokers),
+        Command::Ask { query: Query::List(Listing::Partitions { topic, problem, filter, .. }), .. } => {
+            let page = PartitionPage::Worst { limit: CHAT_PARTITIONS_MAX };
+            Ok(RequestBody::Partitions(PartitionQuery { topic, problem, filter, page }))
+        }
+        _ => anyhow::bail!("the chat cannot run this. Run it in a terminal: {}", words.collect::<Vec<_>>().join(" ")),
+    }
+}
+
+impl WatchArguments {
+    fn query(self, listing: Listing) -> Query {
+        if self.watch { Query::Watch(listing) } else { Query::List(listing) }
+    }
+}
+
+impl PartitionArguments {
+    fn into_query(self) -> Query {
+        let amount = if self.all { ListAmount::All } else { ListAmount::Fitting };
+        self.watch.query(Listing::Partitions {
+            topic: self.topic,
+            problem: self.problem.chosen(),
+            filter: self.filter,
+            amount,
+        })
+    }
+}
+
+impl ProblemArguments {
+    fn chosen(&self) -> Option<PartitionProblem> {
+        let flags = [
+            (self.offline, PartitionProblem::Offline),
+            (self.under_min_isr, PartitionProblem::UnderMinIsr),
+            (self.at_min_isr, PartitionProblem::AtMinIsr),
+            (self.under_replicated, PartitionProblem::UnderReplicated),
+            (self.lagging, PartitionProblem::Lagging),
+        ];
+        flags.into_iter().find(|(chosen, _)| *chosen).map(|(_, problem)| problem)
+    }
+}
+
+impl MaintenanceArguments {
+    fn request_body(self) -> RequestBody {
+        match self {
+            Self::Begin { broker, lasts, reason } => {
+                RequestBody::BeginMaintenance { brokers: broker.into_iter().collect(), lasts, reason }
+            }
+            Self::End { broker } => RequestBody::EndMaintenance { brokers: broker.into_iter().collect() },
+            Self::List => RequestBody::Maintenance,
+        }
+    }
+}
+
+impl AuditArguments {
+    fn into_query(self) -> Query {
+        Query::Single(match self {
+            Self::List { last, incident, since } => RequestBody::AuditList { limit: last, incident, since },
+            Self::Show { index } => RequestBody::AuditShow { index },
+            Self::Verify => RequestBody::AuditVerify,
+            Self::Export { from } => return Query::Export { from },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arguments_are_valid_for_clap() {
+        <Arguments as clap::CommandFactory>::command().debug_assert();
+    }
+
+    #[test]
+    fn commands_for_a_node_become_api_requests() {
+        assert_eq!(request("status"), RequestBody::Status);
+        assert_eq!(request("plan list -o json"), RequestBody::PlanList);
+        let digest: DigestPrefix = "0123456789ab".parse().unwrap();
+        assert_eq!(request("approve 0123456789ab"), RequestBody::Approve { digest: digest.clone() });
+        let change = ChangeId(IncidentId(31));
+        assert_eq!(request("approve chg-31"), RequestBody::Change(ChangeCommand::Approve { change }));
+        let reason: Reason = "not-now".parse().unwrap();
+        assert_eq!(request("reject 0123456789ab --reason not-now"), RequestBody::Reject { digest, reason });
+        let list = RequestBody::AuditList { limit: 5, incident: Some(IncidentId(17)), since: Some(RecordIndex(3)) };
+        assert_eq!(request("audit list --last 5 --incident inc-17 --since 3"), list);
+        let question = "why not b3 partition orders-7".parse().unwrap();
+        assert_eq!(request("why not broker 3 orders-7"), RequestBody::Why { question });
+        let (brokers, lasts) = ([2, 3].map(BrokerId).into(), Duration::from_secs(7200));
+        let begin = RequestBody::BeginMaintenance { brokers, lasts, reason: "disks".parse().unwrap() };
+        assert_eq!(request("maintenance begin --broker 2,b3 --for 2h --reason disks"), begin);
+        assert_eq!(request("risks"), RequestBody::Risks);
+        assert_eq!(request("advise"), RequestBody::Change(ChangeCommand::Advise));
+        let failed = ["b3", "rack:a"].map(|target| target.parse().unwrap()).into();
+        assert_eq!(request("risks --if-fails 3,rack:a"), RequestBody::Forecast { failed });
+        let filter = EventFilter {
+            since: Duration::from_secs(7200),
+            topic: None,
+            partition: Some("orders-7".parse().unwrap()),
+            broker: Some(BrokerId(3)),
+        };
+        assert_eq!(request("events --since 2h --partition orders-7 --broker b3"), RequestBody::Events(filter));
+        let past = PastPartition { partition: "orders-7".parse().unwrap(), at: "03:12".parse().unwrap() };
+        assert_eq!(request("events --partition orders-7 --at 03:12"), RequestBody::PastPartition(past));
+        assert_eq!(request("undo inc-17"), RequestBody::Undo { incident: IncidentId(17) });
+    }
+
+    #[test]
+    fn changes_and_previews_can_become_files() {
+        let preview = ChangeCommand::Preview { request: ChangeRequest::Drain { broker: BrokerId(4) } };
+        assert_eq!(asks("change drain b4 --dry-run"), Query::Single(RequestBody::Change(preview.clone())));
+        assert_eq!(asks("change --dry-run drain b4"), Query::Single(RequestBody::Change(preview.clone())));
+        assert_eq!(asks("change drain b4 --dry-run=reassignment"), Query::Reassignment(preview));
+        let show = ChangeCommand::Show { change: ChangeId(IncidentId(31)) };
+        assert_eq!(asks("change export chg-31"), Query::Reassignment(show));
+    }
+
+    #[test]
+    fn chat_and_assistants_cannot_run_a_restart_command() {
+        for line in [
+            "restart --all --command {broker}",
+            "restart b1 k101 --command {broker}",
+            "restart resume --command {broker}",
+        ] {
+            assert!(matches!(asks(line), Query::Restart(_)), "{line}");
+            assert!(read_request(&format!("tanist {line}")).is_err(), "{line}");
+        }
+        assert_eq!(request("restart status --config n.toml"), RequestBody::RestartStatus);
+    }
+
+    #[test]
+    fn words_of_a_sentence_need_no_quotes() {
+        assert_eq!(asks("ask can I restart b2?"), Query::Ask("can I restart b2?".parse().unwrap()));
+        assert!(meant("ask").is_err());
+    }
+
+    #[test]
+    fn questions_about_the_cluster_have_options() {
+        let (topic, problem) = (Some("orders.v1".parse().unwrap()), Some(PartitionProblem::AtMinIsr));
+        let fitting =
+            Listing::Partitions { topic, problem, filter: PartitionFilter::default(), amount: ListAmount::Fitting };
+        assert_eq!(asks("partitions --topic orders.v1 --at-min-isr"), Query::List(fitting));
+        let all = Listing::Partitions {
+            topic: None,
+            problem: None,
+            filter: PartitionFilter::default(),
+            amount: ListAmount::All,
+        };
+        assert_eq!(asks("partitions --all"), Query::List(all.clone()));
+        assert_eq!(asks("partitions --watch --all"), Query::Watch(all));
+        let check = RestartCheck { broker: BrokerId(3), interruption: Interruption::Forbidden };
+        assert_eq!(asks("restart-check 3 --wait 10m"), Query::RestartCheck { check, wait: Duration::from_secs(600) });
+    }
+
+    #[test]
+    fn node_and_config_commands_send_no_request() {
+        let config = PathBuf::from("n.toml");
+        assert_eq!(meant("run --config n.toml").unwrap(), Command::Run(config.clone()));
+        assert!(matches!(meant("-o json node rejoin --config n").unwrap(), Command::Rejoin(_)));
+        assert_eq!(meant("config check n.toml").unwrap(), Command::CheckConfig(config.clone()));
+        let test = meant("alerts test --level page --config n.toml").unwrap();
+        assert_eq!(test, Command::TestAlerts { config, level: AlertLevel::Page });
+        assert_eq!(meant("config print").unwrap(), Command::PrintConfig(None));
+        let (file, secrets) = (PathBuf::from("c.properties"), PathBuf::from("."));
+        let import = Command::ImportConfig { file, secrets, existing: ExistingFiles::Keep };
+        assert_eq!(meant("config import c.properties").unwrap(), import);
+    }
+
+    #[test]
+    fn tls_options_are_parsed_with_the_server_address() {
+        let whom = |line: &str| {
+            let Command::Ask { target: whom, .. } = meant(line).unwrap() else {
+                panic!("{line} is not sent to a node")
+            };
+            whom
+        };
+        let plain = Target { server: Some(ApiAddress::Unix("/s".into())), config: None, tls: None };
+        assert_eq!(whom("status --server unix:/s"), plain);
+        let secured = whom("status --server n:1 --tls-cert c --tls-key k --tls-ca a");
+        assert_eq!(secured.tls, Some(TlsFiles { cert: "c".into(), key: "k".into(), ca: "a".into() }));
+    }
+
+    #[test]
+    fn invalid_command_lines_are_rejected() {
+        let refused = [
+            "",
+            "run",
+            "node init",
+            "alerts test",
+            "doctor",
+            "why",
+            "why orders",
+            "plan show xyz",
+            "approve 012345678 extra",
+            "approve inc-17",
+            "audit list --last 0",
+            "audit list --last 201",
+            "undo seventeen",
+            "maintenance begin --broker 2 --reason disks",
+            "maintenance begin --broker 2 --for 31d --reason disks",
+            "maintenance begin --broker two --for 2h --reason disks",
+            "maintenance end",
+            "partitions --topic a/b",
+            "partitions --offline --lagging",
+            "restart --all",
+            "restart --command {broker}",
+            "restart b1 --all --command {broker}",
+            "restart --all --command reboot",
+            "restart resume",
+            "restart-check",
+            "restart-check b2 --wait 10",
+            "risks --if-fails rack:",
+            "events --at 03:12",
+            "events --partition orders-7 --at yesterday",
+            "events --since soon",
+            "pause",
+            "pause --reason ",
+            "status --server nowhere",
+            "status --tls-cert c",
+            "status -o xml",
+        ];
+        for line in refused {
+            assert!(meant(line).is_err(), "{line}");
+        }
+    }
+
+    fn asks(line: &str) -> Query {
+        let Command::Ask { query, .. } = meant(line).unwrap() else { panic!("{line} asks nothing") };
+        query
+    }
+
+    fn request(line: &str) -> RequestBody {
+        let Query::Single(body) = asks(line) else { panic!("{line} is not a single request") };
+        body
+    }
+
+    fn meant(line: &str) -> anyhow::Result<Command> {
+        let words =
+            std::iter::once("tanist").chain(line.split(' ').filter(|word| !line.is_empty() || !word.is_empty()));
+        Ok(Arguments::try_parse_from(words)?.into_command()?)
+    }
+}

@@ -1,0 +1,85 @@
+//! What a language model can do: the tools of the MCP server and of the chat, and their answers.
+
+mod tool_names;
+pub(crate) mod tools;
+
+use rmcp::model::Tool;
+use serde_json::{Value, json};
+
+use super::respondent::Respondent;
+use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::chat::ToolCall;
+use tanist_text::render::{self, Style};
+use tool_names::name_tools;
+
+/// An assistant needs no line breaks.
+const WIDTH_COLUMNS: u16 = 1000;
+
+/// The chat's language model may be small.
+const CHAT_OUTPUT_BYTES_MAX: usize = 12_000;
+
+/// Returns an answer as an assistant reads it.
+pub(crate) fn answer_text(answer: &OperatorResponse, bytes_max: usize) -> String {
+    shorten(name_tools(&render::answer(answer, Style::plain(WIDTH_COLUMNS))), bytes_max)
+}
+
+/// Carries out a tool call of the chat's language model. Errors are answers, too, so that the model can correct them.
+pub(super) async fn use_tool(session: &mut impl Respondent, call: &ToolCall) -> String {
+    let arguments = if call.arguments.is_empty() { "{}" } else { &call.arguments };
+    let arguments =
+        serde_json::from_str(arguments).map_err(|error| format!("The arguments are no JSON object: {error}"));
+    let request = match arguments.and_then(|arguments| tools::request(&call.tool, arguments)) {
+        Ok(request) => request,
+        Err(mistake) => return mistake,
+    };
+    match session.ask_or_preview(&request).await {
+        Ok(answer) => answer_text(&answer, CHAT_OUTPUT_BYTES_MAX),
+        Err(error) => format!("{:#}", anyhow::Error::new(error)),
+    }
+}
+
+/// Returns the tools of the chat's language model, as OpenAI's protocol writes them. Small models fail with more than ten.
+pub fn chat_tools() -> Value {
+    let is_offered = |tool: &Tool| !matches!(tool.name.as_ref(), "brokers" | "events" | "groups");
+    let tool = |tool: Tool| {
+        let function = json!({ "name": tool.name, "description": tool.description, "parameters": *tool.input_schema });
+        json!({ "type": "function", "function": function })
+    };
+    tools::list().into_iter().filter(is_offered).map(tool).collect()
+}
+
+pub(crate) fn is_refusal(answer: &OperatorResponse) -> bool {
+    matches!(
+        answer,
+        OperatorResponse::NotFound(_)
+            | OperatorResponse::Refused(_)
+            | OperatorResponse::NotLeader { .. }
+            | OperatorResponse::NoQuorum { .. }
+            | OperatorResponse::OutcomeUnknown
+    )
+}
+
+/// Cuts a long text after a line, and says so.
+pub(super) fn shorten(mut text: String, bytes_max: usize) -> String {
+    if let Some(start) = text.get(..text.floor_char_boundary(bytes_max)).filter(|start| start.len() < text.len()) {
+        let end = start.rfind('\n').map_or(start.len(), |end| end + 1);
+        text.truncate(end);
+        text.push_str(
+            "The rest is left out, because the answer is too long. Ask about a shorter time or a single topic.\n",
+        );
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_answers_end_after_a_line() {
+        assert_eq!(shorten("all good\n".to_owned(), CHAT_OUTPUT_BYTES_MAX), "all good\n");
+        let text = shorten("é is a letter with two bytes\n".repeat(CHAT_OUTPUT_BYTES_MAX / 10), CHAT_OUTPUT_BYTES_MAX);
+        assert!(text.len() < CHAT_OUTPUT_BYTES_MAX + 200, "{}", text.len());
+        assert!(text.contains("two bytes\nThe rest is left out"), "{}", &text[text.len() - 200..]);
+    }
+}

@@ -1,0 +1,261 @@
+//! `tanist ask` and `tanist chat`: a node finds out what a sentence means, and then answers the ordinary requests.
+
+use std::io::Write;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::arguments::read_request;
+use super::assistant::use_tool;
+use super::output::{OutputFormat, OutputStyle};
+use super::respondent::Respondent;
+use tanist_model::change::advice::Remedy;
+use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn};
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::review::NoReview;
+use tanist_text::render::{escape, model_turn, request_command};
+
+/// Shows the tools' outputs behind the last answer of the language model.
+pub(crate) const SHOW_SOURCES: &str = "sources";
+
+/// For one answer, the language model may use this many tools.
+pub(crate) const CALLS_MAX: usize = 8;
+
+/// After this time, the chat goes on without the model.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// This many messages of a conversation are sent again.
+const REMEMBERED_MAX: usize = 12;
+
+/// What the chat remembers.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Conversation {
+    pub(crate) focus: Focus,
+    /// The commands that the operator may choose now by their numbers.
+    choices: Vec<String>,
+    /// What people and the language model have said.
+    said: Vec<ChatMessage>,
+    /// The tools that the last answer rests on, with their outputs. They are too long for a form.
+    #[serde(skip)]
+    pub(crate) sources: Vec<(String, String)>,
+}
+
+impl Conversation {
+    /// Returns the commands that answer the open question.
+    pub(crate) fn choices(&self) -> &[String] {
+        &self.choices
+    }
+
+    pub(crate) async fn answer(
+        &mut self,
+        session: &mut impl Respondent,
+        typed: &str,
+        style: OutputStyle,
+        out: &mut (impl Write + Send),
+    ) -> anyhow::Result<()> {
+        if typed == SHOW_SOURCES && !self.sources.is_empty() {
+            for (call, output) in &self.sources {
+                writeln!(out, "> {call}\n{output}")?;
+            }
+            return Ok(());
+        }
+        self.sources.clear();
+        let number = typed.trim_end_matches('.').parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+        // The buttons of the page send the command itself.
+        let chosen = number.or_else(|| self.choices.iter().position(|choice| choice == typed));
+        let answer = match chosen.and_then(|place| self.choices.get(place)).cloned() {
+            Some(command) => {
+                let meaning = Meaning::Command(command);
+                OperatorResponse::Interpreted(Box::new(Interpretation { meaning, focus: self.focus.clone() }))
+            }
+            None => {
+                if self.converse(session, typed, out).await? {
+                    return Ok(());
+                }
+                let request = RequestBody::Interpret { sentence: typed.parse()?, focus: self.focus.clone() };
+                session.ask(&request).await?
+            }
+        };
+        if let OperatorResponse::Interpreted(found) = &answer {
+            self.focus = found.focus.clone();
+            self.choices = if let Meaning::Unclear(open) = &found.meaning { open.choices.clone() } else { Vec::new() };
+        }
+        match show(session, answer, style, out).await? {
+            OperatorResponse::Advice(view) => {
+                self.choices = view.advice.iter().map(|advice| advice_command(&advice.remedy)).collect();
+            }
+            OperatorResponse::Change(view) => self.focus.change = view.summary.id.or(self.focus.change),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the tools that the last answer rests on, with their outputs.
+    pub(crate) fn sources(&self) -> &[(String, String)] {
+        &self.sources
+    }
+
+    /// Lets the language model answer. Returns `false` if the chat has to answer without it.
+    async fn converse(
+        &mut self,
+        session: &mut impl Respondent,
+        typed: &str,
+        out: &mut (impl Write + Send),
+    ) -> anyhow::Result<bool> {
+        let turn = tokio::time::timeout(ANSWER_TIME_MAX, self.let_model_use_tools(session, typed, out)).await;
+        match turn.unwrap_or(Ok(ModelTurn::Failed(NoReview::Deadline)))? {
+            ModelTurn::Off => return Ok(false),
+            ModelTurn::Message(text @ ChatMessage::Model(_)) => {
+                if self.sources.is_empty() {
+                    writeln!(out, "\nThe model used no tool, so nothing in this answer comes from the cluster.")?;
+                }
+                self.said.extend([ChatMessage::Person(typed.to_owned()), text]);
+                self.said.drain(..self.said.len().saturating_sub(REMEMBERED_MAX));
+                self.choices.clear();
+                return Ok(true);
+            }
+            failed @ ModelTurn::Failed(_) => writeln!(out, "{}", model_turn(&failed))?,
+            _ => writeln!(out, "The language model found no answer with {CALLS_MAX} tools.")?,
+        }
+        // The same sentence would request the change a second time.
+        let suggests = |call: &str| call.starts_with("suggest_change") && !call.contains("--dry-run");
+        if let Some((_, output)) = self.sources.iter().rfind(|(call, _)| suggests(call)) {
+            writeln!(out, "It has suggested a change, with this result:\n\n{output}")?;
+            return Ok(true);
+        }
+        self.sources.clear();
+        writeln!(out, "Without it:\n")?;
+        Ok(false)
+    }
+
+    /// Carries out the model's calls of the tools of `tanist mcp`, and returns its last turn.
+    async fn let_model_use_tools(
+        &mut self,
+        session: &mut impl Respondent,
+        typed: &str,
+        out: &mut (impl Write + Send),
+    ) -> anyhow::Result<ModelTurn> {
+        let mut messages = [self.said.as_slice(), &[ChatMessage::Person(typed.to_owned())]].concat();
+        loop {
+            let calls = match next_turn(session, &messages, out).await? {
+                ModelTurn::Message(ChatMessage::Calls(calls)) if self.sources.len() + calls.len() <= CALLS_MAX => calls,
+                last => return Ok(last),
+            };
+            messages.push(ChatMessage::Calls(calls.clone()));
+            for call in calls {
+                let name = escape(&format!("{}{}", call.tool, call.arguments.replace("{}", "")));
+                writeln!(out, "> {name}")?;
+                // If the time ends meanwhile, the node may still carry out the call.
+                self.sources.push((name.clone(), "No answer in time. See: tanist change list".to_owned()));
+                let text = use_tool(session, &call).await;
+                self.sources.pop();
+                self.sources.push((name, text.clone()));
+                messages.push(ChatMessage::Result { call: call.id, text });
+            }
+        }
+    }
+}
+
+/// Returns the model's next turn, and shows its text while it arrives.
+async fn next_turn(
+    session: &mut impl Respondent,
+    messages: &[ChatMessage],
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<ModelTurn> {
+    let (request, mut shown_bytes) = (RequestBody::Converse { messages: messages.to_vec() }, 0);
+    loop {
+        out.flush()?;
+        let OperatorResponse::Said(turn) = session.ask(&request).await? else { return Ok(ModelTurn::Off) };
+        if !turn.text().is_empty() {
+            let text = model_turn(&turn);
+            out.write_all(text.get(shown_bytes..).unwrap_or_default().as_bytes())?;
+            shown_bytes = text.len();
+        }
+        if !matches!(turn, ModelTurn::Writing(_)) {
+            out.write_all(if 0 < shown_bytes { b"\n" } else { b"" })?;
+            return Ok(turn);
+        }
+    }
+}
+
+/// Returns the command that follows a piece of advice.
+fn advice_command(remedy: &Remedy) -> String {
+    match remedy {
+        Remedy::Change { request, .. } | Remedy::Refused { request, .. } => request_command(request),
+        // Only people can do this. The answer says how.
+        Remedy::LongerTimeout { .. } | Remedy::Producers => "tanist advise".to_owned(),
+    }
+}
+
+/// Shows what was understood, sends the request, and shows its answer. Returns the last answer.
+pub(crate) async fn show(
+    session: &mut impl Respondent,
+    answer: OperatorResponse,
+    style: OutputStyle,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<OperatorResponse> {
+    let request = match &answer {
+        OperatorResponse::Interpreted(found) => match &found.meaning {
+            Meaning::Command(command) => Some(read_request(command)?),
+            Meaning::Unclear(_) | Meaning::NotUnderstood => None,
+        },
+        _ => None,
+    };
+    // Programs get the same JSON as from the ordinary commands.
+    if request.is_none() || style.format == OutputFormat::Table {
+        out.write_all(style.render(&answer)?.as_bytes())?;
+    }
+    let Some(request) = request else { return Ok(answer) };
+    let last = session.ask_or_preview(&request).await?;
+    if style.format == OutputFormat::Table {
+        writeln!(out)?;
+    }
+    out.write_all(style.render(&last)?.as_bytes())?;
+    Ok(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tanist_model::ids::Rack;
+    use tanist_text::chat::{Context, Names, known_sentences, understand};
+
+    #[test]
+    fn every_known_sentence_has_a_valid_command() {
+        let examples = [
+            ("{topic}", "orders"),
+            ("{partition}", "orders-3"),
+            ("{broker}", "b3"),
+            ("{rack}", "rack b"),
+            ("{old_number}", "2"),
+            ("{number}", "4"),
+            ("{old_period}", "3 days"),
+            ("{period}", "2 days"),
+            ("{size}", "5 MB"),
+            ("{time}", "03:12"),
+            ("{setting}", "retention.ms"),
+            ("{value}", "zstd"),
+            ("{change}", "chg-31"),
+            ("{incident}", "inc-17"),
+            ("{new}", "refunds"),
+        ];
+        let names = Names { topics: ["orders".to_owned()].into(), racks: [Rack("b".to_owned())].into() };
+        let context =
+            Context { names: &names, focus: &Focus::default(), now: jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0) };
+        for (sentence, run) in known_sentences() {
+            let typed = examples.iter().fold(sentence.to_owned(), |text, (slot, example)| text.replace(slot, example));
+            let commands = match (understand(&typed.parse().unwrap(), context).meaning, run) {
+                (Meaning::Command(command), Some(run)) => {
+                    let verb = run.split(['{', '=']).next().unwrap().trim_end();
+                    assert!(command.starts_with(&format!("tanist {verb}")), "{typed}: {command} instead of {run}");
+                    vec![command]
+                }
+                (Meaning::Unclear(open), None) => open.choices,
+                (found, run) => panic!("{typed}: {found:?} instead of {run:?}"),
+            };
+            for command in commands {
+                read_request(&command).unwrap_or_else(|error| panic!("{command}: {error}"));
+            }
+        }
+    }
+}

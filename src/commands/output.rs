@@ -1,0 +1,75 @@
+//! Writes answers as text or as JSON.
+
+use std::io::Write;
+
+use clap::ValueEnum;
+use serde_json::json;
+
+use super::exit::ExitStatus;
+use super::terminal;
+use tanist_model::ids::Person;
+use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::view::StatusView;
+use tanist_text::render::{self, Style};
+
+#[derive(Debug, Clone, Copy)]
+pub struct OutputStyle {
+    pub format: OutputFormat,
+    /// For [`OutputFormat::Table`].
+    pub style: Style,
+    /// The lines of the terminal, if standard output is one.
+    pub terminal_lines: Option<u16>,
+}
+
+/// Lines of the terminal that a list leaves for its summary, its head and the next prompt.
+const OTHER_LINES: u16 = 6;
+
+impl OutputStyle {
+    /// Returns the style that fits standard output now.
+    pub fn for_stdout(format: OutputFormat) -> Self {
+        Self { format, style: terminal::stdout_style(), terminal_lines: terminal::stdout_lines() }
+    }
+
+    /// Writes an answer and returns its exit status.
+    pub fn print(self, answer: &OperatorResponse, out: &mut impl Write) -> anyhow::Result<ExitStatus> {
+        out.write_all(self.render(answer)?.as_bytes())?;
+        Ok(ExitStatus::of_answer(answer))
+    }
+
+    /// Returns how many rows of a list fit the terminal.
+    pub(crate) fn rows(self) -> Option<u32> {
+        let lines = self.terminal_lines.filter(|_| self.format == OutputFormat::Table)?;
+        Some(u32::from(lines.saturating_sub(OTHER_LINES)).max(5))
+    }
+
+    pub(crate) fn new_token(self, person: &Person, token: &str) -> String {
+        match self.format {
+            OutputFormat::Table => format!(
+                "{token}\n\nThis is the new token of {person}, for all nodes. Tanist does not show it again.\n\
+                 To change what {person} may do: tanist people role NAME ROLE\n"
+            ),
+            OutputFormat::Json => render::json::line("token", json!({ "person": person, "token": token })),
+        }
+    }
+
+    pub(crate) fn alerts(self, view: &StatusView) -> String {
+        match self.format {
+            OutputFormat::Table => render::open_alerts(&view.alerts, self.style),
+            OutputFormat::Json => render::json::line("alerts", json!({ "alerts": view.alerts })),
+        }
+    }
+
+    pub(crate) fn render(self, answer: &OperatorResponse) -> Result<String, serde_json::Error> {
+        match self.format {
+            OutputFormat::Table => Ok(render::answer(answer, self.style)),
+            OutputFormat::Json => render::json::answer(answer),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum OutputFormat {
+    // A doc comment here would become part of `--help` and make every help text three times as long.
+    Table,
+    Json,
+}

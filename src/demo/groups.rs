@@ -1,0 +1,61 @@
+//! Two consumer groups for `tanist demo`, because the simulated Kafka has none. Their commits follow the simulated logs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::node::node_clock::NodeClock;
+use crate::node::services::consumer_groups::GroupReports;
+use tanist_core::monitor::groups::{DescribedGroup, GroupMonitor, GroupsReading, LogRange};
+use tanist_core::monitor::{SharedMonitor, TopicMetrics};
+use tanist_model::ids::{Offset, PartitionId};
+use tanist_model::operator::group::{GroupState, Member, ReadingCost};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// The names of the groups, and the percentage of the records that each of their two members manages to read.
+const GROUPS: [(&str, [u64; 2]); 2] = [("billing", [100, 100]), ("reports", [100, 20])];
+
+/// Starts a task that ends when the result is dropped.
+pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> GroupReports {
+    let (reports, reported) = watch::channel(None);
+    tokio::spawn(async move {
+        let mut groups = GroupMonitor::default();
+        while !reports.is_closed() {
+            if let Some((context, topics)) = monitor.with(|known| known.group_context().zip(known.topic_metrics())) {
+                let reading = reading(&topics, clock.wall_ms());
+                groups.note_logs(&reading);
+                reports.send_replace(Some(Arc::new(groups.report(reading, &context, ReadingCost::default()))));
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+    });
+    reported
+}
+
+fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> GroupsReading {
+    let (mut reading, mut log_ends) = (GroupsReading { wall_ms, ..GroupsReading::default() }, log_ends.sorted_lookup());
+    for (id, partition) in &topology.partitions {
+        if let Some(end) = partition.leader.and_then(|leader| log_ends.get(id, leader)).map(|end| end.offset) {
+            reading.logs.insert(*id, LogRange { start: Offset(0), last_stable: end, end });
+        }
+    }
+    let Some(coordinator) = topology.brokers.keys().copied().find(|broker| topology.is_active(*broker)) else {
+        return reading;
+    };
+    for (group, percentages) in GROUPS {
+        let (mut members, mut commits) = (Vec::new(), BTreeMap::new());
+        for (number, percent) in (0..).zip(percentages) {
+            let own: Vec<PartitionId> = reading.logs.keys().copied().filter(|id| id.number % 2 == number).collect();
+            commits
+                .extend(own.iter().filter_map(|id| Some((*id, Offset(reading.logs.get(id)?.end.0 * percent / 100)))));
+            let name = format!("{group}-{}", number + 1);
+            members.push((Member { id: name.clone(), name, host: format!("app-{}", number + 1) }, own));
+        }
+        let found = DescribedGroup { coordinator, state: GroupState::Stable, members: Some(members), commits };
+        reading.groups.insert(group.to_owned(), found);
+    }
+    reading
+}

@@ -1,0 +1,214 @@
+//! The nodes of `tanist demo` answer people and monitoring systems with the code of real nodes. Only their
+//! controllers and monitors live in the simulation.
+
+use std::collections::BTreeMap;
+use std::fs::DirBuilder;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinHandle;
+use uuid::Uuid;
+
+use super::groups::simulate_groups;
+use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
+use crate::adapters::store::events::EventFiles;
+use crate::config::{self, Settings};
+use crate::driver::{self, PendingRequest};
+use crate::node::answers::history_reader::HistoryReader;
+use crate::node::answers::monitoring_pages::MonitoringPages;
+use crate::node::answers::request_handler::RequestHandler;
+use crate::node::answers::servers::start_servers;
+use crate::node::data_dir::TemporaryFolder;
+use crate::node::kafka_access::KafkaAccess;
+use crate::node::node_clock::NodeClock;
+use crate::node::services::event_recorder::record_events;
+use crate::node::services::history::new_record;
+use crate::node::{AUDIT_QUERY_TIMEOUT, QUEUED_REQUESTS_MAX};
+use crate::server::access::{Access, Sessions, Visitor};
+use crate::server::http::HttpServer;
+use crate::server::page::site::SiteOptions;
+use crate::server::people::People;
+use crate::server::socket::SocketServer;
+use tanist_core::control::Now;
+use tanist_model::canonical_json::to_canonical_bytes;
+use tanist_model::chain::ChainHead;
+use tanist_model::ids::{ClusterId, NodeId, Person};
+use tanist_model::operator::{OperatorResponse, UserRole};
+use tanist_model::tanist_setting::ChangedSettings;
+use tanist_sim::demo::{Demo, NODES};
+
+pub(super) struct SimulatedNodes {
+    nodes: BTreeMap<NodeId, SimulatedNode>,
+    /// All nodes share one audit log, because their copies are equal.
+    audit: AuditStore,
+    head: ChainHead,
+    heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
+    /// The requests that a controller has, with their tickets.
+    unanswered: Vec<(u64, oneshot::Sender<OperatorResponse>)>,
+    /// Contains the sockets and the audit log.
+    _folder: TemporaryFolder,
+}
+
+struct SimulatedNode {
+    clock: watch::Sender<Now>,
+    changed_settings: watch::Sender<ChangedSettings>,
+    /// Requests for the controller.
+    questions: mpsc::Receiver<PendingRequest>,
+    socket: PathBuf,
+    pages: SocketAddr,
+    /// Records what changes in the cluster.
+    recording: JoinHandle<()>,
+}
+
+impl Drop for SimulatedNode {
+    fn drop(&mut self) {
+        // Otherwise, it could create the deleted folder again.
+        self.recording.abort();
+    }
+}
+
+impl SimulatedNodes {
+    pub(super) async fn start(demo: &Demo) -> anyhow::Result<Self> {
+        let name = Uuid::new_v4().simple().to_string();
+        let folder =
+            TemporaryFolder(std::env::temp_dir().join(format!("tanist-demo-{}", name.get(..8).unwrap_or(&name))));
+        let identity = Identity { node: NodeId(1), cluster: cluster() };
+        let options = AuditOptions { dir: folder.0.join("audit"), identity, answer_within: AUDIT_QUERY_TIMEOUT };
+        DirBuilder::new()
+            .mode(0o700)
+            .create(&folder.0)
+            .with_context(|| format!("cannot create {}", folder.0.display()))?;
+        let (audit, _) = AuditStore::open(options, ChainHead::GENESIS).await?;
+        let heads = watch::Sender::default();
+        let mut nodes = BTreeMap::new();
+        let mut pages = BTreeMap::new();
+        for id in NODES {
+            let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into()).await.context("cannot listen on 127.0.0.1")?;
+            pages.insert(id, (http.address()?, http));
+        }
+        let addresses: BTreeMap<NodeId, SocketAddr> = pages.iter().map(|(id, (address, _))| (*id, *address)).collect();
+        for (id, (_, http)) in pages {
+            let history = (audit.clone(), heads.subscribe());
+            nodes.insert(id, SimulatedNode::start(id, demo, &folder.0, history, (http, &addresses)).await?);
+        }
+        Ok(Self { nodes, audit, head: ChainHead::GENESIS, heads, unanswered: Vec::new(), _folder: folder })
+    }
+
+    /// Returns the addresses of the nodes' web pages.
+    pub(super) fn pages(&self) -> Vec<(NodeId, SocketAddr)> {
+        self.nodes.iter().map(|(id, node)| (*id, node.pages)).collect()
+    }
+
+    /// Says how people reach the nodes.
+    pub(super) fn addresses(&self) -> Vec<String> {
+        let Some(first) = self.nodes.values().next() else { return Vec::new() };
+        let server = format!("--server unix:{}", first.socket.display());
+        vec![
+            format!("See what a Tanist node shows: http://{}", first.pages),
+            "The three nodes also answer commands. In another terminal, try:".to_owned(),
+            format!("  tanist status {server}"),
+            format!("  tanist chat {server}"),
+            format!("  curl http://{}/metrics", first.pages),
+        ]
+    }
+
+    /// Passes the requests of people to the controllers, and their answers back. Call this often.
+    pub(super) async fn exchange(&mut self, demo: &mut Demo) -> anyhow::Result<()> {
+        for (id, node) in &mut self.nodes {
+            node.clock.send_replace(demo.time_of(*id));
+            if let Some(settings) = demo.changed_settings(*id) {
+                driver::publish(&node.changed_settings, settings);
+            }
+            while let Ok(PendingRequest { request, reply }) = node.questions.try_recv() {
+                // Dropping `reply` says that there is no answer.
+                self.unanswered.extend(demo.request(*id, request).map(|ticket| (ticket, reply)));
+            }
+        }
+        for (ticket, reply) in std::mem::take(&mut self.unanswered) {
+            match demo.take_answer(ticket) {
+                // The person may have gone.
+                Some(answer) => drop(reply.send(answer)),
+                None if reply.is_closed() => {}
+                None => self.unanswered.push((ticket, reply)),
+            }
+        }
+        self.store_records(demo).await
+    }
+
+    async fn store_records(&mut self, demo: &Demo) -> anyhow::Result<()> {
+        let mut batch = Vec::new();
+        for record in demo.records_after(self.head.index) {
+            let bytes = to_canonical_bytes(record)?;
+            self.head = self.head.extend(&bytes);
+            batch.push(new_record(self.head, bytes, record));
+        }
+        if !batch.is_empty() {
+            self.audit.append(batch).await?;
+            self.heads.send_replace(NODES.into_iter().map(|id| (id, self.head)).collect());
+        }
+        Ok(())
+    }
+}
+
+/// Lets everybody on this machine do everything.
+pub(super) fn access(people: People) -> Access {
+    let local = Visitor { person: Person("you".to_owned()), role: UserRole::Admin };
+    Access { people, local, provider: None, sessions: Sessions::default(), start_token: None }
+}
+
+fn cluster() -> ClusterId {
+    ClusterId("simulated".to_owned())
+}
+
+impl SimulatedNode {
+    async fn start(
+        id: NodeId,
+        demo: &Demo,
+        folder: &Path,
+        (audit, heads): (AuditStore, watch::Receiver<BTreeMap<NodeId, ChainHead>>),
+        (http, addresses): (HttpServer, &BTreeMap<NodeId, SocketAddr>),
+    ) -> anyhow::Result<Self> {
+        let mut settings = Settings::example();
+        demo.adapt(&mut settings.policy);
+        let (socket, monitor) = (folder.join(format!("{id}.sock")), demo.monitor(id));
+        let changed_settings = watch::Sender::default();
+        let people = People::new(BTreeMap::new(), changed_settings.subscribe());
+        let commands = SocketServer::bind(&socket).await?;
+        let pages = http.address()?;
+        let others = addresses.iter().filter(|(other, _)| **other != id);
+        let others = others.map(|(other, address)| (*other, format!("http://{address}"))).collect();
+        let (clock, now) = watch::channel(demo.time_of(id));
+        let clock_of_node = NodeClock::Simulated(now);
+        let events = EventFiles::new(folder.join(format!("{id}-events")), settings.events.size_max.0);
+        let recording = tokio::spawn(record_events(monitor.clone(), events.clone(), clock_of_node.clone()));
+        let (questions_of_people, questions) = mpsc::channel(QUEUED_REQUESTS_MAX);
+        let peers = NODES.into_iter().filter(|other| *other != id).collect();
+        let mut kafka = KafkaAccess::from_settings(&settings);
+        // The simulated brokers have no addresses.
+        kafka.brokers.clear();
+        let handler = Arc::new(RequestHandler {
+            history_reader: HistoryReader::new(id, peers, cluster(), audit, heads),
+            questions: questions_of_people,
+            kafka,
+            groups: simulate_groups(monitor.clone(), clock_of_node.clone()),
+            monitor,
+            clock: clock_of_node,
+            answer_settings: settings.answer_settings(),
+            detect_timeout: settings.policy.detect.timeout,
+            alerts: settings.alerts.clone(),
+            mode: watch::channel(demo.mode()).1,
+            people: people.clone(),
+            events,
+            chat_model: None,
+        });
+        let monitoring = MonitoringPages::new(handler, Box::new(BTreeMap::new), settings.metrics.topics);
+        // The servers run until the process ends.
+        let site = SiteOptions { settings: config::values(&settings), nodes: others, ..SiteOptions::default() };
+        start_servers((commands, http), access(people), site, monitoring, std::future::pending());
+        Ok(Self { clock, changed_settings, questions, socket, pages, recording })
+    }
+}

@@ -1,0 +1,466 @@
+//! The page of `tanist demo`: two simulated clusters get the same faults, and only one of them has Tanist.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use axum::routing::{get, post};
+use maud::{Markup, html};
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use crate::server::access::Access;
+use crate::server::page::incident::Scale;
+use crate::server::page::parts::{self, Sign};
+use crate::server::page::{OPEN_PAGES_MAX, forms, frame, updates, wants_updates};
+use crate::server::routes::secure;
+use tanist_model::ids::NodeId;
+use tanist_model::operator::incident::IncidentResponse;
+use tanist_sim::demo::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, WritePause};
+use tanist_text::render;
+use tanist_text::render::formatting::join_and;
+
+const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Visitors see what happens for so long.
+const SCALE: Scale = Scale { step: Duration::from_secs(2) };
+
+/// The card of a broker shows at most this many partitions.
+const TILES_MAX: usize = 6;
+
+/// A fault that visitors can cause.
+struct FaultText {
+    /// Its name in commands.
+    name: &'static str,
+    button: &'static str,
+    /// The state of the broker.
+    state: &'static str,
+    effect: &'static str,
+}
+
+const FAULTS: [FaultText; 4] = [
+    FaultText { name: "kill", button: "Kill", state: "dead", effect: "Its process dies." },
+    FaultText {
+        name: "stop",
+        button: "Freeze",
+        state: "hangs",
+        effect: "Its process hangs. Its connections stay open.",
+    },
+    FaultText {
+        name: "client-cut",
+        button: "Cut off",
+        state: "cut off",
+        effect: "Clients cannot connect to it. Other brokers can.",
+    },
+    FaultText {
+        name: "disk-stall",
+        button: "Stall disk",
+        state: "disk hangs",
+        effect: "It answers, but stores nothing. Tanist tells people.",
+    },
+];
+
+/// Connects the page with the simulation.
+#[derive(Clone)]
+pub(super) struct DemoPage {
+    pub view: watch::Receiver<Arc<DemoView>>,
+    /// What visitors do, as commands of the terminal.
+    pub commands: mpsc::Sender<String>,
+    /// Tells the simulation that somebody has opened the page.
+    pub opened: Arc<watch::Sender<bool>>,
+    /// Where the nodes have their own pages.
+    pub nodes: Vec<(NodeId, SocketAddr)>,
+}
+
+#[derive(Clone)]
+struct Server {
+    page: DemoPage,
+    free: Arc<Semaphore>,
+}
+
+/// Returns the routes of the page.
+pub(super) fn router(page: DemoPage, access: Access) -> Router {
+    let server = Server { page, free: Arc::new(Semaphore::new(OPEN_PAGES_MAX)) };
+    let routes = Router::new().route("/", get(show)).route("/do", post(command)).with_state(server);
+    secure(routes, access)
+}
+
+async fn show(State(Server { page, free }): State<Server>, headers: HeaderMap) -> Response {
+    if wants_updates(&headers) {
+        return updates(free, REFRESH_INTERVAL, move || {
+            let fragments = page.fragments();
+            async move { Some(fragments) }
+        });
+    }
+    page.opened.send_replace(true);
+    Html(page.html().into_string()).into_response()
+}
+
+async fn command(State(Server { page, .. }): State<Server>, headers: HeaderMap, body: String) -> Response {
+    if !forms::is_own(&headers) {
+        return forms::foreign();
+    }
+    let mut view = page.view.clone();
+    view.mark_unchanged();
+    // If the simulation has ended, there is nothing to break any more.
+    if let Some(command) = forms::field(&body, "do")
+        && page.commands.send(command).await.is_ok()
+    {
+        let _ = view.changed().await;
+    }
+    Redirect::to("/").into_response()
+}
+
+impl DemoPage {
+    fn html(&self) -> Markup {
+        let view = self.view.borrow().clone();
+        let content = html! {
+            script src="/tanist.js" defer {}
+            div.notice id="notice" role="status" tabindex="-1" hidden { div {
+                b { "This page was last updated " span id="age" { "0\u{a0}s" } " ago." }
+                " The demo has ended. Start it again with " code { "tanist demo" } "."
+            } }
+            (self.header(&view))
+            main.page id="main" data-live="/" { @for part in self.parts(&view) { (part) } }
+            footer.foot { p { "Kafka and its clients are simulated. The three Tanist nodes run the real code." } }
+        };
+        frame::document(&title(&view), &content)
+    }
+
+    fn header(&self, view: &DemoView) -> Markup {
+        html! {
+            header.top id="top" {
+                a.brand href="/" { svg.mark aria-hidden="true" { use href="#mark" {} } b { "Tanist demo" } }
+                @if let Some(address) = self.living_node(view) {
+                    a.button href={ "http://" (address) "/" } { "Open the cluster page" }
+                }
+            }
+        }
+    }
+
+    /// Returns the page of a node that can answer, if there is one.
+    fn living_node(&self, view: &DemoView) -> Option<SocketAddr> {
+        let works = |id: &NodeId| {
+            view.nodes.iter().any(|(own, state)| own == id && matches!(state, NodeState::Leader | NodeState::Follower))
+        };
+        self.nodes.iter().find(|(id, _)| works(id)).map(|(_, address)| *address)
+    }
+
+    fn fragments(&self) -> Vec<String> {
+        let view = self.view.borrow().clone();
+        [title(&view), self.header(&view)]
+            .into_iter()
+            .chain(self.parts(&view))
+            .map(maud::PreEscaped::into_string)
+            .collect()
+    }
+
+    fn parts(&self, view: &DemoView) -> Vec<Markup> {
+        let (sign, headline, more) = verdict(view);
+        vec![
+            parts::verdict(sign, &headline, &more),
+            race(view),
+            faults(view),
+            html! { div.halves id="tanist" { (self.log(view)) (nodes(view)) } },
+            results(view),
+        ]
+    }
+
+    /// What Tanist did, with a link to the page of the incident.
+    fn log(&self, view: &DemoView) -> Markup {
+        let link = view.story.as_ref().zip(self.living_node(view));
+        html! {
+            section.part {
+                header {
+                    div { h2 { "What Tanist did" } " " p { "Times count from the failure." } }
+                    @if let Some((story, address)) = link {
+                        a href={ "http://" (address) "/incidents/" (story.report.id) } { "Open the incident" }
+                    }
+                }
+                @let stages = view.story.as_ref().map_or(&[][..], |story| &story.stages);
+                @if let (Some(story), []) = (&view.story, stages) { p { (story.headline) " " (story.reason) } }
+                @if view.story.is_none() { p.soft { "Nothing yet. It watches all brokers." } }
+                @if !stages.is_empty() { table.table { tbody {
+                    @for stage in stages { tr { td.num.nowrap { (render::duration(stage.after)) } td { (stage.text) } } }
+                } } }
+            }
+        }
+    }
+}
+
+fn title(view: &DemoView) -> Markup {
+    let (_, headline, _) = verdict(view);
+    html! { title { (headline.trim_end_matches('.')) " | Tanist demo" } }
+}
+
+/// Says what happened last, and how long writes stopped.
+fn verdict(view: &DemoView) -> (Sign, String, String) {
+    let Some(race) = &view.race else {
+        let more = "Tanist gives its partitions to the other brokers. Kafka alone first waits for 9 s.";
+        return (Sign::Waiting, "Break a Kafka broker, and compare.".to_owned(), more.to_owned());
+    };
+    if let Some(broker) = view.awaited_broker {
+        let more = "Your fault follows in a few seconds, when its replicas are in sync.";
+        return (Sign::Waiting, format!("{broker} starts again first."), more.to_owned());
+    }
+    let (broker, [with, alone]) = (race.broker, race.pauses);
+    let [cluster, _] = &view.clusters;
+    let broken: Vec<_> = cluster.brokers.iter().filter(|one| one.fault.is_some()).map(|one| one.id).collect();
+    if 1 < broken.len() && 0 < cluster.refusing {
+        let more =
+            "Kafka needs two replicas in sync for each write, so a failover cannot always help: repair a broker.";
+        return (Sign::Bad, format!("{} are broken at once.", join_and(broken)), more.to_owned());
+    }
+    let happened = happened(race);
+    if race.is_repaired {
+        let leads = cluster.brokers.iter().any(|one| one.id == broker && !one.leads.is_empty());
+        let next =
+            if leads { "leads partitions again" } else { "gets its partitions when it has been healthy for 20 s" };
+        return match (with, alone) {
+            (WritePause::Over(with), WritePause::Over(alone)) => (
+                Sign::Good,
+                format!("Writes stopped for {} with Tanist, and for {} without.", short(with), short(alone)),
+                format!("{broker} is back, and {next}."),
+            ),
+            _ => (Sign::Good, format!("{broker} is back."), format!("It {next}.")),
+        };
+    }
+    let kafka = match alone {
+        WritePause::None => String::new(),
+        WritePause::Ongoing(_) => format!("Kafka alone still waits for {broker}."),
+        WritePause::Over(time) | WritePause::UntilRepaired(time) => format!("Kafka alone needed {}.", short(time)),
+    };
+    match with {
+        WritePause::None => (Sign::Good, format!("{happened}, but writes go on."), kafka),
+        WritePause::Over(time) | WritePause::UntilRepaired(time) => {
+            let response = view.story.as_ref().map(|story| &story.report.response);
+            let who = match response {
+                Some(IncidentResponse::MovedLeadership { .. }) => {
+                    format!("Tanist has given the partitions of {broker} to other brokers.")
+                }
+                None | Some(IncidentResponse::Unfinished) => String::new(),
+                Some(_) => "Kafka itself did that: Tanist did not act.".to_owned(),
+            };
+            let more = format!("{who} {kafka}");
+            (Sign::Good, format!("{happened}, and writes were back after {}.", short(time)), more)
+        }
+        WritePause::Ongoing(_) => (Sign::Bad, format!("{happened}, and some partitions refuse writes."), kafka),
+    }
+}
+
+fn happened(race: &Race) -> String {
+    let broker = race.broker;
+    match <&str>::from(race.kind) {
+        "kill" => format!("{broker} died"),
+        "stop" => format!("{broker} hangs"),
+        "client-cut" => format!("Clients cannot connect to {broker}"),
+        "disk-stall" => format!("The disk of {broker} hangs"),
+        other => format!("{broker} has a fault ({other})"),
+    }
+}
+
+/// Both clusters below each other, with the same time scale.
+fn race(view: &DemoView) -> Markup {
+    let [with, alone] = &view.clusters;
+    let pauses = view.race.as_ref().map_or([WritePause::None; 2], |race| race.pauses);
+    let [pause, pause_alone] = pauses;
+    html! {
+        div.part id="race" {
+            div.race.demo {
+                (SCALE.axis())
+                (cluster("with", "With Tanist", with, pause, view.race.as_ref()))
+                (cluster("alone", "Kafka alone", alone, pause_alone, view.race.as_ref()))
+            }
+            ul.legend aria-label="Legend" {
+                li { b.tile { "p0" } " accepts writes" }
+                li { b.tile.did { "p1" } " accepts writes on another broker" }
+                li { b.tile.stopped { "p5" } " refuses writes" }
+            }
+        }
+    }
+}
+
+fn cluster(id: &str, name: &str, cluster: &DemoCluster, pause: WritePause, race: Option<&Race>) -> Markup {
+    let time = match pause {
+        WritePause::None => Duration::ZERO,
+        WritePause::Ongoing(time) | WritePause::Over(time) | WritePause::UntilRepaired(time) => time,
+    };
+    let is_ongoing = matches!(pause, WritePause::Ongoing(_));
+    let (bar, fill) = if id == "with" {
+        ("did", None)
+    } else {
+        ("", Some(if is_ongoing { "url(#hatch-bad)" } else { "url(#hatch)" }))
+    };
+    let note = match (pause, race) {
+        (WritePause::Ongoing(_), Some(race)) => format!("still waiting for {}", race.broker),
+        (WritePause::Over(_), _) => "writes are back".to_owned(),
+        (WritePause::UntilRepaired(_), _) => "until the repair".to_owned(),
+        _ => String::new(),
+    };
+    let head = format!("{id}-head");
+    html! {
+        section id=(id) aria-labelledby=(head) {
+            div.row.total {
+                b.at.bad[is_ongoing] { (short(time)) }
+                " " div { h2 id=(head) { (name) } " " p { @match (cluster.refusing, cluster.partitions) {
+                    (0, _) => { "All partitions accept writes." },
+                    (refusing, all) => { (refusing) " of " (all) " refuse writes." },
+                } } }
+                " " svg.lane aria-hidden="true" { @if !time.is_zero() {
+                    rect class=(bar) fill=[fill] width=(SCALE.percent(time)) height="100%" {}
+                    @if time < Duration::from_secs(7) {
+                        text.bad[is_ongoing] x=(SCALE.percent_after(time)) y="50%" { (note) }
+                    }
+                } }
+            }
+            ul.desk { @for one in &cluster.brokers { (broker(one, cluster)) } }
+        }
+    }
+}
+
+/// Returns a time with one or two decimals.
+fn short(time: Duration) -> String {
+    let ms = time.as_millis();
+    match ms {
+        0 => "0\u{a0}s".to_owned(),
+        1..1000 => format!("0.{:02}\u{a0}s", ms / 10),
+        _ => format!("{}.{}\u{a0}s", ms / 1000, ms % 1000 / 100),
+    }
+}
+
+fn broker(one: &DemoBroker, cluster: &DemoCluster) -> Markup {
+    let state = one.fault.map(|name| FAULTS.iter().find(|fault| fault.name == name).map_or(name, |fault| fault.state));
+    html! {
+        li.broker.down[one.fault.is_some() && !one.leads.is_empty()] {
+            p.head {
+                b { (one.id) } " "
+                @match state {
+                    Some(state) => span.bad { (state) },
+                    None => span.soft { @if one.leads.is_empty() { "leads nothing yet" } @else { "leads" } },
+                }
+            }
+            @if one.fault.is_some() && one.leads.is_empty() { p.soft { (new_leaders_text(cluster)) } }
+            p.tiles { @for (number, state) in one.leads.iter().take(TILES_MAX) {
+                @match state {
+                    PartitionState::Serves => b.tile { "p" (number) },
+                    PartitionState::ServesElsewhere => b.tile.did { "p" (number) span.visually-hidden { " moved" } },
+                    PartitionState::RefusesWrites => {
+                        b.tile.stopped { "p" (number) span.visually-hidden { " refuses writes" } }
+                    },
+                }
+                " "
+            } }
+            @if TILES_MAX < one.leads.len() { p.soft { "and " (one.leads.len() - TILES_MAX) " more" } }
+        }
+    }
+}
+
+/// Says which brokers lead partitions that another one led before.
+fn new_leaders_text(cluster: &DemoCluster) -> String {
+    let took_over =
+        |broker: &&DemoBroker| broker.leads.iter().any(|(_, state)| *state == PartitionState::ServesElsewhere);
+    let names: Vec<String> = cluster.brokers.iter().filter(took_over).map(|broker| broker.id.to_string()).collect();
+    if names.is_empty() { String::new() } else { format!("{} took over.", names.join(" and ")) }
+}
+
+/// A button that sends a command. The updates show its effect.
+fn button(command: &str, label: &str, subject: &str, is_main: bool) -> Markup {
+    let class = if is_main { "button main" } else { "button" };
+    html! { button class=(class) name="do" value=(command) { (label) span.visually-hidden { " " (subject) } } " " }
+}
+
+fn faults(view: &DemoView) -> Markup {
+    let [with, _] = &view.clusters;
+    html! {
+        section.part id="faults" {
+            (parts::heading("Break it yourself", "Both clusters are simulated. They get the same fault at the same time."))
+            form.desk method="post" action="/do" data-stay {
+                @for one in &with.brokers { fieldset id={ "break-" (one.id) } {
+                    legend { (one.id) }
+                    @if let Some(fault) = one.fault {
+                        @let label = if fault == "kill" { "Start" } else { "Repair" };
+                        (button(&format!("heal {}", one.id), label, &one.id.to_string(), true))
+                    } @else { @for fault in &FAULTS {
+                        (button(&format!("{} {}", fault.name, one.id), fault.button, &one.id.to_string(), false))
+                    } }
+                } }
+            }
+        }
+    }
+}
+
+fn nodes(view: &DemoView) -> Markup {
+    html! {
+        section.part {
+            (parts::heading("Tanist can fail, too", "Two of its three nodes are enough. Kill one, then a broker."))
+            form method="post" action="/do" data-stay { table.table {
+                thead { tr {
+                    th scope="col" { "Node" }
+                    th scope="col" { "Role" }
+                    th.num scope="col" { span.visually-hidden { "Faults" } }
+                } }
+                tbody { @for (id, state) in &view.nodes {
+                    @let name = id.to_string();
+                    tr {
+                        th scope="row" { (name) }
+                        td { @match state {
+                            NodeState::Leader => "leader",
+                            NodeState::Follower => "follower",
+                            NodeState::Dead => span.bad { "dead" },
+                            NodeState::CutOff => span.bad { "cut off" },
+                        } }
+                        td.num { div.actions { @match state {
+                            NodeState::Dead => (button(&format!("restart {id}"), "Start", &name, true)),
+                            NodeState::CutOff => (button(&format!("join {id}"), "Connect", &name, true)),
+                            NodeState::Leader | NodeState::Follower => {
+                                (button(&format!("crash {id}"), "Kill", &name, false))
+                                (button(&format!("cut {id}"), "Cut off", &name, false))
+                            },
+                        } } }
+                    }
+                } }
+            } }
+        }
+    }
+}
+
+/// What visitors have measured so far.
+fn results(view: &DemoView) -> Markup {
+    let running =
+        |name: &str| view.race.as_ref().filter(|race| !race.has_other_faults && <&str>::from(race.kind) == name);
+    let times = |name: &str| view.results.get(name).or_else(|| Some(&running(name)?.pauses));
+    let measured = |name: &str, place: usize| match times(name).and_then(|pauses| pauses.get(place)) {
+        None => html! { span.soft { "try it" } },
+        Some(WritePause::None) => html! { "not at all" },
+        Some(WritePause::Ongoing(_)) => html! { "still waiting" },
+        Some(WritePause::Over(time)) => html! { (short(*time)) },
+        // Kafka would have noticed these faults later.
+        Some(WritePause::UntilRepaired(time)) if matches!(name, "kill" | "stop") => {
+            html! { "more than " (short(*time)) }
+        }
+        Some(WritePause::UntilRepaired(_)) => html! { "until the repair" },
+    };
+    html! {
+        section.part id="results" {
+            (parts::heading("How long writes stop",
+                "The last measurement with one fault at a time. A write counts if all in-sync replicas have it."))
+            table.table {
+                thead { tr {
+                    th scope="col" { "Fault" }
+                    th.wide scope="col" { "What it does to a broker" }
+                    th.num scope="col" { "With Tanist" }
+                    th.num scope="col" { "Kafka alone" }
+                } }
+                tbody { @for fault in &FAULTS { tr {
+                    th scope="row" { (fault.button) }
+                    td.wide { (fault.effect) }
+                    td.num { b { (measured(fault.name, 0)) } }
+                    td.num { (measured(fault.name, 1)) }
+                } } }
+            }
+        }
+    }
+}

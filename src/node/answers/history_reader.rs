@@ -1,0 +1,204 @@
+//! Answers requests about the audit log from this node's own copy.
+
+mod incidents;
+mod plans;
+mod scan_back;
+mod verify;
+mod why;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use crate::adapters::ledger::LedgerHandle;
+use crate::adapters::store::audit::{AuditError, AuditQuery, AuditStore, PageLimit, RecordFilter};
+use crate::node::services::alerts::receiver_problems;
+use crate::node::services::permissions::PermissionProblem;
+use tanist_core::consensus::Members;
+use tanist_model::canonical_json::from_canonical_bytes;
+use tanist_model::chain::export::{ExportHeader, to_line};
+use tanist_model::chain::{ChainHead, ChainedRecord};
+use tanist_model::ids::{ClusterId, IncidentId, NodeId, RecordIndex};
+use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody, RequestRefusal};
+
+/// How many of the newest records are always read. In a calm cluster this is about a day.
+const RECENT_RECORDS_MAX: usize = 500;
+
+/// Size of one page of an export, in bytes.
+const EXPORT_PAGE_BYTES_MAX: usize = 512 << 10;
+
+pub(crate) struct HistoryReader {
+    pub(crate) me: NodeId,
+    /// The other nodes.
+    pub(crate) peers: Vec<NodeId>,
+    pub(crate) cluster: ClusterId,
+    pub(crate) store: AuditStore,
+    pub(crate) heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
+    /// A simulated node has none.
+    pub(crate) ledger: Option<LedgerHandle>,
+    /// A problem with the language model's server.
+    pub(crate) reviewer_problem: watch::Receiver<Option<String>>,
+    /// Permissions that this node lacks in Kafka.
+    pub(crate) permission_problem: watch::Receiver<PermissionProblem>,
+    /// The receivers of alerts that this node cannot reach, with the reasons.
+    pub(crate) receiver_problems: watch::Receiver<BTreeMap<String, String>>,
+}
+
+impl HistoryReader {
+    /// Returns a reader for a node without a Raft log, whose other parts report no problems.
+    pub(crate) fn new(
+        me: NodeId,
+        peers: Vec<NodeId>,
+        cluster: ClusterId,
+        store: AuditStore,
+        heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
+    ) -> Self {
+        let (reviewer_problem, receiver_problems) = (watch::channel(None).1, watch::channel(BTreeMap::new()).1);
+        let permission_problem = watch::channel(PermissionProblem::default()).1;
+        Self { me, peers, cluster, store, heads, ledger: None, reviewer_problem, permission_problem, receiver_problems }
+    }
+
+    /// Answers requests about the audit log. Returns `None` for all other requests.
+    ///
+    /// `session_timeout` is Kafka's `broker.session.timeout.ms`.
+    pub(super) async fn answer(&self, body: &RequestBody, session_timeout: Duration) -> Option<OperatorResponse> {
+        let answered = match body {
+            RequestBody::AuditList { limit: last, incident, since } => self.list(*last, *incident, *since).await,
+            RequestBody::AuditShow { index } => self.show(*index).await,
+            RequestBody::AuditVerify => self.verify().await,
+            RequestBody::AuditExport { from } => self.export(*from).await,
+            RequestBody::Why { question } => self.why(question, session_timeout).await,
+            _ => return None,
+        };
+        Some(answered.unwrap_or_else(history_unavailable))
+    }
+
+    /// Returns the problems of this node as full sentences for `tanist status`.
+    pub(crate) async fn problems(&self) -> Vec<String> {
+        let mut problems =
+            if let Some(ledger) = &self.ledger { self.ledger_problems(ledger).await } else { Vec::new() };
+        problems.extend(self.reviewer_problem.borrow().clone());
+        problems.extend(self.permission_problem.borrow().text.clone());
+        problems.extend(receiver_problems(&self.receiver_problems.borrow()));
+        let committed = self.heads.borrow().get(&self.me).copied();
+        if let (Ok(head), Some(committed)) = (self.store.head().await, committed)
+            && head.index.0.saturating_add(u64::try_from(RECENT_RECORDS_MAX).unwrap_or_default()) < committed.index.0
+        {
+            problems.push(format!(
+                "This node's audit log is being rebuilt: it contains {} of {} records.",
+                head.index, committed.index
+            ));
+        }
+        problems
+    }
+
+    /// Returns the problems of the Raft log and of the connections to the other nodes.
+    async fn ledger_problems(&self, ledger: &LedgerHandle) -> Vec<String> {
+        let Some(status) = ledger.status(Duration::from_secs(1)).await else {
+            return vec!["This node's Raft log does not answer: check its disk.".to_owned()];
+        };
+        let configured = self.peers.iter().copied().chain([self.me]).collect();
+        let mut problems = membership_problems(&status.peer.members, &configured);
+        for (node, reason) in &status.refusals {
+            problems.push(format!("The connection to {node} was refused: {reason}."));
+        }
+        for (node, link) in status.links.iter().filter(|(node, link)| !link.up && !status.refusals.contains_key(node)) {
+            let dropped = link.dropped_frames;
+            problems.push(format!(
+                "No connection to {node} ({dropped} messages dropped): check that it is running and reachable."
+            ));
+        }
+        problems
+    }
+
+    async fn list(
+        &self,
+        last: u32,
+        incident: Option<IncidentId>,
+        since: Option<RecordIndex>,
+    ) -> Result<OperatorResponse, AuditError> {
+        let records_max = usize::try_from(last).unwrap_or(usize::MAX);
+        let select = incident.map_or(RecordFilter::All, RecordFilter::Incident);
+        let query = match since {
+            Some(from) => AuditQuery { from, ..oldest_first(select, records_max) },
+            None => AuditQuery::newest_first(select, records_max),
+        };
+        let mut entries: Vec<AuditEntry> = self.entries(query).await?.collect();
+        entries.sort_by_key(|entry| entry.index);
+        Ok(OperatorResponse::Records(entries))
+    }
+
+    async fn show(&self, index: RecordIndex) -> Result<OperatorResponse, AuditError> {
+        let found = self.store.get(index).await?.and_then(decode_entry);
+        Ok(match found {
+            Some(entry) => OperatorResponse::Record(Box::new(entry)),
+            None => OperatorResponse::NotFound(NotFound::Record { index, last: self.store.head().await?.index }),
+        })
+    }
+
+    async fn export(&self, from: RecordIndex) -> Result<OperatorResponse, AuditError> {
+        let first = RecordIndex(from.0.max(1));
+        let mut lines = Vec::new();
+        if first.0 <= 1 {
+            let header = ExportHeader::new(&self.cluster.0, ChainHead::GENESIS).to_line();
+            let header = header.map_err(|error| AuditError::Down { why: error.to_string() })?;
+            lines.push(String::from_utf8_lossy(&header).into_owned());
+        }
+        let limit = PageLimit { records_max: PageLimit::MAX.records_max, bytes_max: EXPORT_PAGE_BYTES_MAX };
+        let page = self.store.find(AuditQuery::range(first, limit)).await?;
+        let next = page.links.last().filter(|_| page.more).map(|link| RecordIndex(link.index.0.saturating_add(1)));
+        lines.extend(page.links.iter().map(|link| String::from_utf8_lossy(&to_line(link)).into_owned()));
+        Ok(OperatorResponse::ExportPage { lines, next })
+    }
+
+    /// Returns the records of the first page of a query.
+    async fn entries(&self, query: AuditQuery) -> Result<impl Iterator<Item = AuditEntry> + use<>, AuditError> {
+        Ok(self.store.find(query).await?.links.into_iter().filter_map(decode_entry))
+    }
+}
+
+fn oldest_first(filter: RecordFilter, records_max: usize) -> AuditQuery {
+    AuditQuery { limit: PageLimit { records_max, ..PageLimit::MAX }, ..AuditQuery::oldest_first(filter) }
+}
+
+pub(super) fn history_unavailable(error: AuditError) -> OperatorResponse {
+    tracing::warn!(%error, "cannot read the audit log; the request was refused");
+    OperatorResponse::Refused(RequestRefusal::AuditRebuilding)
+}
+
+/// Says which nodes must still join or leave the Raft group, so that it matches `peers`. Such differences exist
+/// while a lost node is being replaced.
+fn membership_problems(members: &Members, configured: &BTreeSet<NodeId>) -> Vec<String> {
+    if members.voters.is_empty() {
+        return vec![
+            "The other two Tanist nodes have not admitted this node yet: check that their settings list it.".to_owned(),
+        ];
+    }
+    let is_learner = |node: &&NodeId| members.learners.contains(node);
+    let is_absent = |node: &&NodeId| !members.voters.contains(node) && !members.learners.contains(node);
+    let learners = configured
+        .iter()
+        .filter(is_learner)
+        .map(|node| format!("{node} is a learner: it receives all records and votes once it has caught up."));
+    let missing = configured.iter().filter(is_absent).map(|node| {
+        format!(
+            "{node} is not a member of the Tanist cluster yet: start it, and check that the leader's settings list it."
+        )
+    });
+    let removed = members.voters.difference(configured).map(|node| {
+        format!(
+            "{node} still votes, although the settings no longer list it: the new node replaces it once it has caught \
+             up."
+        )
+    });
+    learners.chain(missing).chain(removed).collect()
+}
+
+fn decode_entry(link: ChainedRecord) -> Option<AuditEntry> {
+    let record = from_canonical_bytes(&link.bytes).ok()?;
+    Some(AuditEntry { index: link.index, hash: Some(link.hash), record })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,252 @@
+//! Tests requests about the audit log, with a real Raft log and a real store.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::adapters::ledger::{Checkpoint, RaftLedger};
+use crate::commands::exit::ExitStatus;
+use crate::node::test_parts::{chained, cluster, links, record, start_ledger, store};
+use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
+use tanist_model::fixture::PLAN;
+use tanist_model::ids::{Person, RaftIndex, RequestId};
+use tanist_model::operator::view::{IncidentState, IncidentView, PlanState};
+use tanist_model::record::{Body, DecisionVerdict, Inaction, Record};
+use tanist_model::ruling::{Objection, Ruling};
+use tanist_text::render::Style;
+
+const ME: NodeId = NodeId(1);
+
+/// A node that answers requests about its audit log. The other two nodes send nothing.
+struct TestNode {
+    _folder: tempfile::TempDir,
+    reader: Arc<HistoryReader>,
+    ledger_handle: LedgerHandle,
+    heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
+    head: ChainHead,
+    _ledger: RaftLedger,
+}
+
+impl TestNode {
+    async fn with(records: &[Record]) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let started = start_ledger(folder.path(), ME.0, 3, links(ME.0, BTreeMap::new()).await);
+        let (store, _created) = store(folder.path(), ME.0, ChainHead::GENESIS).await;
+        let head = store.append(chained(records)).await.unwrap();
+        let (heads, heads_receiver) = watch::channel(BTreeMap::from([(ME, head)]));
+        let reader = HistoryReader::new(ME, vec![NodeId(2), NodeId(3)], cluster(), store, heads_receiver);
+        let reader = HistoryReader { ledger: Some(started.handle.clone()), ..reader };
+        let reader = Arc::new(reader);
+        Self { _folder: folder, reader, ledger_handle: started.handle, heads, head, _ledger: started.ledger }
+    }
+
+    /// Returns what the command line would print. The answer reaches it as JSON.
+    async fn ask(&self, body: RequestBody) -> (ExitStatus, String) {
+        let answer = self.reader.answer(&body, DEFAULT_SESSION_TIMEOUT).await.unwrap();
+        let answer = serde_json::from_str(&serde_json::to_string(&answer).unwrap()).unwrap();
+        (ExitStatus::of_answer(&answer), tanist_text::render::answer(&answer, Style::plain(200)))
+    }
+
+    fn set_head(&self, node: NodeId, head: ChainHead) {
+        self.heads.send_modify(|heads| {
+            heads.insert(node, head);
+        });
+    }
+
+    async fn verification_fails(&self, reason: &str) {
+        let (status, text) = self.ask(RequestBody::AuditVerify).await;
+        assert_eq!(status, ExitStatus::No, "{text}");
+        assert!(text.contains("the audit log of n1 is DAMAGED (1 fault)") && text.contains(reason), "{text}");
+    }
+}
+
+fn five_records() -> Vec<Record> {
+    (0..5).map(|n| record(n, Body::LeaderElected)).collect()
+}
+
+/// Returns the head after `records` further records.
+fn beyond(head: ChainHead, records: u8) -> ChainHead {
+    (0..records).fold(head, |head, n| head.extend(&[n]))
+}
+
+#[tokio::test]
+async fn verification_names_the_nodes_that_were_not_compared() {
+    let node = TestNode::with(&five_records()).await;
+    node.set_head(NodeId(3), node.head);
+    node.ledger_handle.set_checkpoint(Checkpoint { raft_index: RaftIndex(9), head: node.head });
+    let (status, text) = node.ask(RequestBody::AuditVerify).await;
+    assert_eq!(status, ExitStatus::Yes, "{text}");
+    let short = node.head.hash.short();
+    for part in [
+        "the audit log of n1 is complete and unchanged (5 records)\n".to_owned(),
+        format!("the last checkpoint on disk: record 5, hash {short}\n"),
+        format!("the records that Raft has committed: record 5, hash {short}\n"),
+        "n2: NOT compared, because it has sent nothing since this node started\n".to_owned(),
+        format!("n3: record 5, hash {short}\n"),
+    ] {
+        assert!(text.contains(&part), "{part:?} is not in\n{text}");
+    }
+}
+
+#[tokio::test]
+async fn history_shorter_than_checkpoint_fails_verification() {
+    let node = TestNode::with(&five_records()).await;
+    node.ledger_handle.set_checkpoint(Checkpoint { raft_index: RaftIndex(9), head: beyond(node.head, 2) });
+    node.verification_fails("record 5 is the last one here, but 7 according to the last checkpoint on disk").await;
+}
+
+#[tokio::test]
+async fn history_without_committed_record_fails_verification() {
+    let node = TestNode::with(&five_records()).await;
+    node.set_head(ME, beyond(node.head, 1));
+    node.verification_fails("record 5 is the last one here, but 6 according to the records that Raft has committed")
+        .await;
+}
+
+#[tokio::test]
+async fn history_shorter_than_on_other_node_fails_verification() {
+    let node = TestNode::with(&five_records()).await;
+    node.set_head(NodeId(2), beyond(node.head, 3));
+    node.verification_fails("record 5 is the last one here, but 8 according to n2").await;
+}
+
+#[tokio::test]
+async fn history_that_differs_from_other_node_fails_verification() {
+    let node = TestNode::with(&five_records()).await;
+    node.set_head(NodeId(3), beyond(ChainHead::GENESIS, 4));
+    node.verification_fails("record 4 differs from n3").await;
+}
+
+#[test]
+fn changed_and_missing_records_are_distinguished() {
+    use tanist_model::chain::{ChainCheck, verify as chain};
+    let links = || chained(&five_records()).into_iter().map(|append| append.link).collect::<Vec<_>>();
+    let fault = |links: Vec<ChainedRecord>| match chain(ChainHead::GENESIS, links) {
+        ChainCheck::Intact(_) => None,
+        ChainCheck::Broken { at, tampering } => Some(verify::chain_fault(at, tampering)),
+    };
+    let mut changed = links();
+    changed[2].bytes = b"{}".to_vec();
+    let mut dropped = links();
+    dropped.remove(2);
+    assert_eq!(fault(links()), None);
+    assert_eq!(fault(changed), Some(tanist_model::operator::ChainFault::Broken { index: RecordIndex(3) }));
+    assert_eq!(fault(dropped), Some(tanist_model::operator::ChainFault::Missing { index: RecordIndex(3) }));
+}
+
+#[tokio::test]
+async fn unknown_record_is_reported_with_last_index() {
+    let node = TestNode::with(&five_records()).await;
+    let (status, text) = node.ask(RequestBody::AuditShow { index: RecordIndex(9) }).await;
+    assert_eq!((status, text.as_str()), (ExitStatus::No, "no record 9: the last record is 5\n"));
+}
+
+/// Returns records without relevant content, one per second.
+fn filler(from_ms: u64, records: u64) -> Vec<Record> {
+    (0..records).map(|n| record(from_ms + 1000 * n, Body::LeaderElected)).collect()
+}
+
+/// A decision with a plan for partition `orders-7` in inc-2.
+fn decision(wall_ms: u64, verdict: DecisionVerdict) -> Record {
+    let (index, mut record) = tanist_model::fixture::history().swap_remove(4);
+    assert_eq!(index, RecordIndex(5));
+    let Body::Decided(decision) = &mut record.body else { panic!("{record:?}") };
+    if let DecisionVerdict::DoNothing(Inaction::Held(objections)) = &verdict {
+        decision.ruling = Some(Ruling::Held(objections.clone()));
+    }
+    decision.verdict = verdict;
+    Record { wall_ms, incident: Some(IncidentId(2)), ..record }
+}
+
+fn held() -> DecisionVerdict {
+    DecisionVerdict::DoNothing(Inaction::Held(vec![Objection::Paused]))
+}
+
+fn incident(last: IncidentState) -> IncidentView {
+    IncidentView {
+        id: IncidentId(2),
+        kind: tanist_model::finding::FindingKind::BrokerCrashed,
+        broker: tanist_model::ids::BrokerId(1),
+        open_for: Duration::ZERO,
+        state: Some(last),
+        failed_over: false,
+        failback: None,
+        lost_replicas: 0,
+        open_requests: Vec::new(),
+    }
+}
+
+#[tokio::test]
+async fn plan_list_shows_the_guards_ruling_in_observe_mode() {
+    let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, DecisionVerdict::WouldAct)]).await;
+    let plans = node.reader.plans(Vec::new(), &[incident(IncidentState::WouldAct(PLAN))]).await.unwrap();
+    assert_eq!(plans.len(), 1);
+    let plan = &plans[0];
+    assert_eq!((plan.digest, plan.decision_record, &plan.state), (PLAN, RecordIndex(2), &PlanState::WouldAct));
+    assert_eq!(plan.ruling, Some(Ruling::Allowed));
+    assert!(plan.topics.values().any(|name| name == "orders"));
+}
+
+#[tokio::test]
+async fn plan_list_shows_why_the_guard_stopped_a_plan() {
+    let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, held())]).await;
+    let last = IncidentState::NoAction(Inaction::Held(vec![Objection::Paused]));
+    let plans = node.reader.plans(Vec::new(), &[incident(last)]).await.unwrap();
+    assert_eq!(plans.len(), 1);
+    assert_eq!((&plans[0].state, &plans[0].ruling), (&PlanState::Held, &Some(Ruling::Held(vec![Objection::Paused]))));
+}
+
+#[tokio::test]
+async fn finished_plan_is_found_by_digest() {
+    let mut records = vec![record(0, Body::LeaderElected), decision(1, DecisionVerdict::WouldAct)];
+    records.extend(filler(1000, 1200));
+    let node = TestNode::with(&records).await;
+    let show = |digest: &str| {
+        let digest = digest.parse().unwrap();
+        async move { node.reader.plan(Vec::new(), &digest).await.unwrap() }
+    };
+    let answer = show("5e5e5e").await;
+    let OperatorResponse::Plan(view) = answer else { panic!("{answer:?}") };
+    assert_eq!((view.digest, &view.state), (PLAN, &PlanState::Finished));
+}
+
+#[tokio::test]
+async fn partition_is_found_by_name_in_old_records() {
+    let mut records = vec![record(0, Body::LeaderElected), decision(1, DecisionVerdict::WouldAct)];
+    records.extend(filler(1000, 1200));
+    let node = TestNode::with(&records).await;
+    let (status, text) = node.ask(RequestBody::Why { question: "orders-7".parse().unwrap() }).await;
+    assert_eq!(status, ExitStatus::Yes, "{text}");
+    assert!(text.starts_with("b2 would have become leader of orders-7 in inc-2 at "), "{text}");
+    assert!(text.contains(" UTC, but "), "{text}");
+}
+
+#[tokio::test]
+async fn question_about_old_time_shows_state_at_that_time() {
+    // Paused an hour before 1970-01-02 00:00, with more records since then than one query reader.
+    let day = 86_400_000;
+    let paused = Body::Paused { by: Person("olga".to_owned()), reason: "a drill".to_owned(), request: RequestId(1) };
+    let mut records = vec![record(day - 3_600_000, paused)];
+    records.extend(filler(day - 3_000_000, 2500));
+    records.extend(filler(day + 3_600_000, 1500));
+    let node = TestNode::with(&records).await;
+    let (_, text) = node.ask(RequestBody::Why { question: "1970-01-02T00:00".parse().unwrap() }).await;
+    assert!(text.contains("olga had paused Tanist since"), "{text}");
+    assert!(text.contains("UTC, no incident was open"), "{text}");
+    assert!(text.contains("Tanist recorded nothing"), "{text}");
+    assert!(text.contains("after record 2501, Tanist wrote nothing for"), "{text}");
+}
+
+#[test]
+fn node_replacement_is_reported_at_every_stage() {
+    let ids = |ids: &[u64]| -> BTreeSet<NodeId> { ids.iter().copied().map(NodeId).collect() };
+    let problems = |voters: &[u64], learners: &[u64]| {
+        let members = Members { voters: ids(voters), learners: ids(learners), ..Members::default() };
+        membership_problems(&members, &ids(&[1, 2, 4]))
+    };
+    assert_eq!(problems(&[1, 2, 4], &[]), Vec::<String>::new());
+    assert!(matches!(&problems(&[], &[])[..], [alone] if alone.contains("have not admitted this node")));
+    let before = problems(&[1, 2, 3], &[]);
+    assert!(matches!(&before[..], [new, old] if new.contains("is not a member") && old.contains("still votes")));
+    let during = problems(&[1, 2, 3], &[4]);
+    assert!(matches!(&during[..], [new, old] if new.contains("is a learner") && old.contains("still votes")));
+}

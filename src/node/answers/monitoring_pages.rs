@@ -1,0 +1,113 @@
+//! Answers the requests to the HTTP port.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::request_handler::RequestHandler;
+use crate::config::sections::TopicMetricNames;
+use crate::node::recent::Recent;
+use crate::server::http::{MonitoringPage, PageUnavailable};
+use crate::server::metrics::{Metrics, TextFormat};
+use tanist_core::monitor::AnswerSettings;
+use tanist_model::ids::{BrokerId, Person, RequestId};
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody};
+use tanist_model::snapshot::MissingData;
+
+/// The event loop mostly answers within a millisecond.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// An answer is used again for this long, so that frequent requests do not load the node.
+const REUSE_FOR: Duration = Duration::from_secs(1);
+
+/// Returns the host and the port of each broker.
+pub(super) type BrokerAddresses = Box<dyn Fn() -> BTreeMap<BrokerId, (String, u16)> + Send + Sync>;
+
+type Page = Result<Bytes, PageUnavailable>;
+
+pub(crate) struct MonitoringPages {
+    pub(crate) handler: Arc<RequestHandler>,
+    broker_addresses: BrokerAddresses,
+    topic_metric_names: TopicMetricNames,
+    status: Recent<Result<Arc<StatusView>, PageUnavailable>>,
+    prometheus: Recent<Page>,
+    open_metrics: Recent<Page>,
+}
+
+impl MonitoringPages {
+    pub(crate) fn new(
+        handler: Arc<RequestHandler>,
+        broker_addresses: BrokerAddresses,
+        topic_metric_names: TopicMetricNames,
+    ) -> Self {
+        let (status, prometheus, open_metrics) =
+            (Recent::for_duration(REUSE_FOR), Recent::for_duration(REUSE_FOR), Recent::for_duration(REUSE_FOR));
+        Self { handler, broker_addresses, topic_metric_names, status, prometheus, open_metrics }
+    }
+
+    pub(crate) async fn page(&self, page: MonitoringPage) -> Page {
+        match page {
+            MonitoringPage::Live => self.status().await.map(|_| Bytes::from_static(b"live\n")),
+            MonitoringPage::Ready => ready(&*self.status().await?).map(|()| Bytes::from_static(b"ready\n")),
+            MonitoringPage::Metrics(TextFormat::Prometheus) => {
+                self.prometheus.get(self.metrics(TextFormat::Prometheus)).await
+            }
+            MonitoringPage::Metrics(TextFormat::OpenMetrics) => {
+                self.open_metrics.get(self.metrics(TextFormat::OpenMetrics)).await
+            }
+        }
+    }
+
+    async fn status(&self) -> Result<Arc<StatusView>, PageUnavailable> {
+        self.status.get(ask_for_status(&self.handler)).await
+    }
+
+    async fn metrics(&self, format: TextFormat) -> Page {
+        let status = self.status().await?;
+        let (handler, addresses) = (Arc::clone(&self.handler), (self.broker_addresses)());
+        // Each node knows all topics. If all of them showed the topics, dashboards would add them up.
+        let shows_topics =
+            self.topic_metric_names == TopicMetricNames::KafkaExporter && status.leader == Some(status.node);
+        // In a large cluster this takes some milliseconds, which the event loop must not wait for.
+        let text = tokio::task::spawn_blocking(move || {
+            let AnswerSettings { log_end_age_max, replicas_min } = handler.answer_settings;
+            let now = handler.clock.now();
+            let (cluster, topics) = handler.monitor.with(|monitor| {
+                let cluster = monitor.metrics(now, log_end_age_max, replicas_min);
+                (cluster, if shows_topics { monitor.topic_metrics() } else { None })
+            });
+            let logins = handler.kafka.login_problems();
+            let groups = handler.groups.borrow().clone();
+            Metrics { status, cluster, logins, topics, groups, addresses }.encode(format)
+        });
+        match text.await {
+            Ok(Ok(text)) => Ok(text.into()),
+            Ok(Err(_)) | Err(_) => Err(PageUnavailable("The metrics could not be written.".to_owned())),
+        }
+    }
+}
+
+async fn ask_for_status(handler: &RequestHandler) -> Result<Arc<StatusView>, PageUnavailable> {
+    let request = OperatorRequest { id: RequestId(0), by: Person("monitoring".to_owned()), body: RequestBody::Status };
+    match tokio::time::timeout(STATUS_TIMEOUT, handler.ask_controller(request)).await {
+        Ok(OperatorResponse::Status(status)) => Ok(Arc::from(status)),
+        Ok(_) | Err(_) => Err(PageUnavailable(format!(
+            "The event loop of this node has not answered for {} s. If this lasts, restart the node.",
+            STATUS_TIMEOUT.as_secs()
+        ))),
+    }
+}
+
+fn ready(status: &StatusView) -> Result<(), PageUnavailable> {
+    let unavailable = |reason: &str| Err(PageUnavailable(reason.to_owned()));
+    if status.leader.is_none() {
+        return unavailable("Tanist has no leader: at least two of its three nodes must reach each other.");
+    }
+    if status.missing.contains(&MissingData::Topology) {
+        return unavailable("This node has no current metadata from Kafka. `tanist status` shows the reason.");
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! Answers the requests of open web pages. Each page asks again every second, so equal questions share one answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+
+use super::request_handler::RequestHandler;
+use crate::node::recent::Recent;
+use tanist_model::change::ChangeCommand;
+use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::operator::{AnsweredBy, OperatorRequest, OperatorResponse, RequestBody, RequestRule, UserRole};
+
+const REUSE_FOR: Duration = Duration::from_millis(900);
+
+/// For answers that change slowly, and that take time in a large cluster.
+const REUSE_SLOW_FOR: Duration = Duration::from_secs(10);
+
+/// To answer, a node connects to all brokers.
+const REUSE_CHECKUP_FOR: Duration = Duration::from_secs(60);
+
+/// Some answers have megabytes. An open page asks fewer questions than this.
+const KEPT_MAX: usize = 16;
+
+pub(super) struct PageAnswers {
+    handler: Arc<RequestHandler>,
+    kept: Mutex<Kept>,
+}
+
+type Situation = (BTreeSet<BrokerId>, BTreeSet<(IncidentId, bool)>);
+
+#[derive(Default)]
+struct Kept {
+    /// By the question, as JSON.
+    answers: BTreeMap<String, Arc<Recent<OperatorResponse>>>,
+    /// The brokers that did not answer when somebody last asked for the status, and the open incidents, each with whether other
+    /// brokers had taken over.
+    situation: Situation,
+}
+
+impl PageAnswers {
+    pub(super) fn new(handler: Arc<RequestHandler>) -> Self {
+        Self { handler, kept: Mutex::default() }
+    }
+
+    pub(super) async fn answer(&self, request: OperatorRequest) -> OperatorResponse {
+        let question = reuse_for(&request.body).zip(serde_json::to_string(&request.body).ok());
+        let Some((reuse_for, question)) = question else {
+            let changes_something = !request.body.only_reads();
+            let answer = self.handler.handle(request).await;
+            if changes_something {
+                // The next page must show it.
+                self.kept.lock().await.answers.clear();
+            }
+            return answer;
+        };
+        let recent = {
+            let answers = &mut self.kept.lock().await.answers;
+            answers.retain(|_, answer| !answer.has_expired());
+            if KEPT_MAX <= answers.len() && !answers.contains_key(&question) {
+                answers.pop_first();
+            }
+            Arc::clone(answers.entry(question).or_insert_with(|| Arc::new(Recent::for_duration(reuse_for))))
+        };
+        let answer = recent.get(self.handler.handle(request)).await;
+        if let OperatorResponse::Status(status) = &answer {
+            let incidents = status.incidents.iter().map(|incident| (incident.id, incident.failed_over));
+            let situation = (status.silent_brokers(), incidents.collect());
+            let mut kept = self.kept.lock().await;
+            if kept.situation != situation {
+                // The risks are different now, for example.
+                *kept = Kept { answers: BTreeMap::new(), situation };
+            }
+        }
+        answer
+    }
+}
+
+/// Returns how long other pages may get the same answer. `None` means that each request needs its own.
+fn reuse_for(body: &RequestBody) -> Option<Duration> {
+    match body {
+        RequestBody::Risks
+        | RequestBody::Forecast { .. }
+        | RequestBody::Capacity(_)
+        | RequestBody::Incidents { .. }
+        | RequestBody::ConsumerGroups { .. }
+        | RequestBody::Change(ChangeCommand::Advise) => Some(REUSE_SLOW_FOR),
+        RequestBody::Checkup => Some(REUSE_CHECKUP_FOR),
+        // Plans are made for one person, who reads them once.
+        RequestBody::Change(ChangeCommand::Preview { .. })
+        | RequestBody::Interpret { .. }
+        | RequestBody::Converse { .. } => None,
+        // A second ago, another broker may have worked.
+        RequestBody::RestartCheck(_) | RequestBody::RestartStatus => None,
+        _ => match body.rule() {
+            // Its answers can be large, and it is fast.
+            RequestRule { answered_by: AnsweredBy::AuditLog, .. } => None,
+            RequestRule { role: UserRole::Reader, .. } => Some(REUSE_FOR),
+            _ => None,
+        },
+    }
+}

@@ -1,0 +1,290 @@
+//! Asks Kafka what this user may do, for `tanist doctor` and for the page of a node. It changes nothing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::kafka_access::KafkaAccess;
+use crate::adapters::kafka::wire::{
+    Allowed, Api, ClusterView, Configured, Connection, Operation, Order, PartitionOutcome, ReplicaSide, ResponseError,
+    Rights, TopicFilter, TopicPartition, Topology, WireError,
+};
+use crate::commands::exit::{CommandError, ExitStatus};
+use tanist_core::decide::policy::Mode;
+use tanist_core::kafka::ReplicationFactorChange;
+use tanist_model::change::advice::KafkaTimeout;
+use tanist_model::checkup::{Ability, Access, Checkup, CheckupSettings, DEFAULT_SESSION_TIMEOUT};
+
+pub(crate) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// For all questions together.
+const NODE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Any valid name of a topic or group that does not exist. ACLs for a prefix hardly ever match it.
+pub(crate) const UNUSED_NAME: &str = "--no-such-name--";
+
+/// Returns what a running node can do on its cluster, or `None` if Kafka does not answer soon. People wait for it, and need
+/// the rest of the answer most if Kafka is in trouble.
+pub(super) async fn check_for_node(kafka: &KafkaAccess, known: CheckupSettings) -> Option<Checkup> {
+    let checkup = async {
+        let (connection, cluster) = connect(kafka).await.ok()?;
+        // In mode `observe`, a node sends nothing that could change Kafka.
+        let rights = if known.mode == Mode::Observe { Rights::ReadOnly } else { Rights::ReadWrite };
+        Some(check(kafka, &connection, cluster, known, rights).await)
+    };
+    tokio::time::timeout(NODE_CHECK_TIMEOUT, checkup).await.ok()?
+}
+
+pub(crate) async fn check(
+    kafka: &KafkaAccess,
+    connection: &Connection,
+    cluster: ClusterView,
+    settings: CheckupSettings,
+    rights: Rights,
+) -> Checkup {
+    let topology = connection.topology(TopicFilter::All, DOCTOR_TIMEOUT).await;
+    let allowed = connection.allowed(DOCTOR_TIMEOUT).await.map(|answer| answer.body);
+    let visible = topology.as_ref().map(|answer| answer.body.topics.len()).unwrap_or_default();
+    let metadata = match &topology {
+        Ok(answer) => check_topics(connection, &cluster, &answer.body).await,
+        Err(error) => TopicAccess::all(&access_of(error)),
+    };
+    let changes = |ability| change_access(ability, connection, allowed.as_ref());
+    let move_leadership = changes(Ability::MoveLeadership);
+    let remove_from_isr = match &move_leadership {
+        Access::Allowed if rights == Rights::ReadWrite => check_isr_removal(kafka.clone()).await,
+        Access::Allowed => Access::Unanswered("only `tanist doctor` tries this in mode observe".to_owned()),
+        not_allowed => not_allowed.clone(),
+    };
+    let access = [
+        (Ability::ReadMetadata, access(&topology)),
+        (Ability::ReadTopicSettings, metadata.settings),
+        (Ability::ReadLogEnds, metadata.log_ends),
+        (Ability::ReadQuorum, access(&connection.quorum(DOCTOR_TIMEOUT).await)),
+        (Ability::ReadReassignments, access(&connection.reassignments(DOCTOR_TIMEOUT).await)),
+        (Ability::ReadLogDirs, access(&connection.log_dirs(DOCTOR_TIMEOUT).await)),
+        (Ability::MoveLeadership, move_leadership),
+        (Ability::RemoveFromIsr, remove_from_isr),
+        (Ability::AddPartitions, metadata.add_partitions),
+        (Ability::ChangeTopicSettings, metadata.change_settings),
+        (Ability::CreateTopics, changes(Ability::CreateTopics)),
+        (Ability::ThrottleCopies, changes(Ability::ThrottleCopies)),
+    ];
+    let session_timeout = session_timeout(connection, &cluster).await.unwrap_or(DEFAULT_SESSION_TIMEOUT);
+    Checkup {
+        cluster: cluster.cluster_id,
+        broker: connection.peer().to_string(),
+        release: connection.features().release(),
+        brokers: cluster.nodes.len(),
+        topics: visible,
+        partitions_per_broker: topology.map(|answer| partitions_per_broker(&answer.body)).unwrap_or_default(),
+        access: access.into(),
+        session_timeout,
+        unneeded_rights: allowed.map(Allowed::unneeded).unwrap_or_default(),
+        unneeded_topic_rights: metadata.unneeded_rights,
+        settings,
+    }
+}
+
+/// Reads Kafka's `broker.session.timeout.ms`. Returns `None` if this user may not read it.
+async fn session_timeout(connection: &Connection, cluster: &ClusterView) -> Option<Duration> {
+    let broker = cluster.nodes.iter().find(|node| node.endpoint == *connection.peer())?.id;
+    let name = KafkaTimeout::BrokerSession.name();
+    let answer = connection.settings(&[Configured::Broker(broker)], &[name], DOCTOR_TIMEOUT).await.ok()?;
+    let value = answer.body.found.into_iter().find_map(|setting| setting.value)?;
+    value.parse().ok().map(Duration::from_millis)
+}
+
+/// Returns the partitions of the broker that has the most replicas.
+fn partitions_per_broker(topology: &Topology) -> u64 {
+    let mut counts: BTreeMap<i32, u64> = BTreeMap::new();
+    let partitions = topology.topics.iter().flat_map(|topic| &topic.partitions);
+    for broker in partitions.flat_map(|partition| &partition.replicas) {
+        let count = counts.entry(*broker).or_default();
+        *count = count.saturating_add(1);
+    }
+    counts.into_values().max().unwrap_or_default()
+}
+
+/// Connects to the first broker that answers, at the address that Kafka itself tells clients.
+pub(crate) async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView)> {
+    let mut most_telling = None;
+    for endpoint in &kafka.brokers {
+        let answer = async {
+            let first = Connection::open(endpoint, &kafka.connect).await?;
+            if first.features().uses_zookeeper() {
+                return Ok(None);
+            }
+            let cluster = first.cluster(DOCTOR_TIMEOUT).await?.body;
+            // Clients use the advertised addresses, so a wrong one must show here.
+            let advertised = cluster.nodes.iter().find(|node| !node.fenced).map(|node| node.endpoint.clone());
+            let connection = match advertised {
+                Some(address) if address != *endpoint => Connection::open(&address, &kafka.connect).await?,
+                Some(_) | None => first,
+            };
+            Ok::<_, WireError>(Some((connection, cluster)))
+        };
+        match answer.await {
+            Ok(Some(connected)) => return Ok(connected),
+            Ok(None) => {
+                let message = format!(
+                    "{endpoint} runs in ZooKeeper mode, and Tanist needs Kafka 3.9 or later in KRaft mode: migrate the \
+                     cluster first (https://kafka.apache.org/39/documentation.html#kraft_zk_migration)"
+                );
+                return Err(CommandError { status: ExitStatus::No, message }.into());
+            }
+            Err(error) => most_telling = Some(more_telling(most_telling, error)),
+        }
+    }
+    let message = match most_telling {
+        // These errors say themselves what to do.
+        Some(error @ (WireError::LoginFailed { .. } | WireError::ConnectionCapped { .. })) => error.to_string(),
+        error => {
+            let why = error.map_or_else(|| "the settings name none".to_owned(), |error| error.to_string());
+            format!("no broker of kafka.bootstrap.servers answers ({why}): check the addresses and the network")
+        }
+    };
+    Err(CommandError { status: ExitStatus::Unreachable, message }.into())
+}
+
+/// Returns the error that helps more. A broker that is down says nothing about the login, but another one may.
+fn more_telling(previous: Option<WireError>, error: WireError) -> WireError {
+    previous.filter(|_| matches!(error, WireError::Unreachable { .. })).unwrap_or(error)
+}
+
+struct TopicAccess {
+    settings: Access,
+    log_ends: Access,
+    add_partitions: Access,
+    change_settings: Access,
+    unneeded_rights: Vec<String>,
+}
+
+impl TopicAccess {
+    fn all(access: &Access) -> Self {
+        let [settings, log_ends, add_partitions, change_settings] = [(); 4].map(|()| access.clone());
+        Self { settings, log_ends, add_partitions, change_settings, unneeded_rights: Vec::new() }
+    }
+}
+
+/// Tries to read the settings of one topic, the log end of a replica of this broker, and the rights on the topic.
+async fn check_topics(connection: &Connection, cluster: &ClusterView, topology: &Topology) -> TopicAccess {
+    let Some(topic) = topology.topics.first() else {
+        // A user without rights sees an empty cluster, and so does everybody on a new one.
+        let empty = "this user sees no topic; it may lack Describe on all topics".to_owned();
+        return TopicAccess::all(&Access::Unanswered(empty));
+    };
+    let answer =
+        connection.settings(&[Configured::Topic(topic.name.clone())], &["min.insync.replicas"], DOCTOR_TIMEOUT).await;
+    let settings = match &answer {
+        Ok(answer) if answer.body.found.is_empty() => Access::MissingRight,
+        answer => access(answer),
+    };
+    let own = cluster.nodes.iter().find(|node| node.endpoint == *connection.peer()).map(|node| node.id);
+    let hosted = topology.topics.iter().find_map(|topic| {
+        let mut partitions = topic.partitions.iter();
+        let hosted = partitions.find(|partition| own.is_some_and(|own| partition.replicas.contains(&own)))?;
+        Some(TopicPartition::new(topic.name.clone(), hosted.index))
+    });
+    let log_ends = match hosted {
+        Some(partition) => access(&connection.end_offsets(&[partition], ReplicaSide::OwnLog, DOCTOR_TIMEOUT).await),
+        None => Access::Unanswered("this broker has no replicas".to_owned()),
+    };
+    let allowed = connection.allowed_on_topic(&topic.name, DOCTOR_TIMEOUT).await.map(|answer| answer.body);
+    let [add_partitions, change_settings] =
+        [Operation::Alter, Operation::AlterConfigs].map(|operation| right_access(allowed.as_ref(), operation));
+    let unneeded_rights = allowed.map(Allowed::unneeded).unwrap_or_default();
+    TopicAccess { settings, log_ends, add_partitions, change_settings, unneeded_rights }
+}
+
+/// Returns whether Kafka would carry out a request that changes it. Never tries.
+fn change_access(ability: Ability, connection: &Connection, allowed: Result<&Allowed, &WireError>) -> Access {
+    let (operation, api) = match ability {
+        Ability::CreateTopics => (Operation::Create, Api::CreateTopics),
+        Ability::ThrottleCopies => (Operation::AlterConfigs, Api::IncrementalAlterConfigs),
+        _ => (Operation::Alter, Api::AlterPartitionReassignments),
+    };
+    if connection.features().agreed(api).is_none() {
+        return Access::NotOffered;
+    }
+    right_access(allowed, operation)
+}
+
+/// Finds out whether Kafka accepts the request that takes a failed broker out of the ISR. It names each partition several
+/// times, which is not documented, so a Kafka release or a managed service may refuse it.
+///
+/// The partition in this request does not exist, so Kafka changes nothing.
+async fn check_isr_removal(kafka: KafkaAccess) -> Access {
+    let kafka = kafka.with_rights(Rights::ReadWrite);
+    let order = Order { partition: TopicPartition::new(UNUSED_NAME, 0), replicas: Some(vec![0]) };
+    let orders = [order.clone(), order];
+    let mut access = Access::Unanswered("the settings name no address".to_owned());
+    for endpoint in &kafka.brokers {
+        let answer = async {
+            let connection = Connection::open(endpoint, &kafka.connect).await?;
+            connection.reassign(&orders, ReplicationFactorChange::Allowed, DOCTOR_TIMEOUT).await
+        };
+        access = match answer.await {
+            Ok(answer) => return isr_removal_access(&answer.body),
+            // Only the active controller answers.
+            Err(WireError::Refused { code, message, .. }) if code != ResponseError::NotController => {
+                return Access::Refused(message.unwrap_or_else(|| code.to_string()));
+            }
+            Err(error) => access_of(&error),
+        };
+    }
+    access
+}
+
+pub(crate) fn isr_removal_access(outcomes: &[PartitionOutcome]) -> Access {
+    let expected = Some(ResponseError::UnknownTopicOrPartition);
+    match outcomes.iter().find(|outcome| outcome.error != expected) {
+        Some(PartitionOutcome { error: Some(code), message, .. }) => {
+            Access::Refused(message.clone().unwrap_or_else(|| code.to_string()))
+        }
+        None if outcomes.len() == 2 => Access::Allowed,
+        _ => Access::Refused("it ignores the second change of a partition".to_owned()),
+    }
+}
+
+fn right_access(allowed: Result<&Allowed, &WireError>, operation: Operation) -> Access {
+    match allowed {
+        Ok(allowed) if allowed.may(operation) => Access::Allowed,
+        Ok(_) => Access::MissingRight,
+        Err(error) => access_of(error),
+    }
+}
+
+pub(crate) fn access<T>(answer: &Result<T, WireError>) -> Access {
+    answer.as_ref().map_or_else(access_of, |_| Access::Allowed)
+}
+
+fn access_of(error: &WireError) -> Access {
+    match error {
+        WireError::Denied { .. } => Access::MissingRight,
+        WireError::Unsupported { .. } => Access::NotOffered,
+        other => Access::Unanswered(other.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn isr_removal_needs_an_answer_to_both_changes() {
+        let access = |errors: &[ResponseError]| {
+            let partition = TopicPartition::new(UNUSED_NAME, 0);
+            let outcome = |error: &ResponseError| PartitionOutcome {
+                partition: partition.clone(),
+                error: Some(*error),
+                message: None,
+            };
+            isr_removal_access(&errors.iter().map(outcome).collect::<Vec<_>>())
+        };
+        let unknown = ResponseError::UnknownTopicOrPartition;
+        assert_eq!(access(&[unknown, unknown]), Access::Allowed);
+        assert!(matches!(access(&[unknown]), Access::Refused(_)));
+        let refused = access(&[unknown, ResponseError::InvalidRequest]);
+        assert_eq!(refused, Access::Refused(ResponseError::InvalidRequest.to_string()));
+    }
+}

@@ -1,0 +1,46 @@
+//! The data directory of a node, and temporary ones.
+
+use std::path::PathBuf;
+
+use anyhow::Context;
+
+use crate::config::Settings;
+use tanist_model::ids::ClusterId;
+
+/// The file in the data directory with the ID of the Kafka cluster that this node belongs to.
+pub(crate) const CLUSTER_FILE: &str = "cluster-id";
+
+pub(crate) fn raft_dir(settings: &Settings) -> PathBuf {
+    settings.node.data_dir.join("raft")
+}
+
+/// A folder that is deleted after use.
+pub(crate) struct TemporaryFolder(pub(crate) PathBuf);
+
+impl Drop for TemporaryFolder {
+    fn drop(&mut self) {
+        // The folder may never have been created. After other errors, the system deletes temporary files later.
+        let _ = std::fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Returns the ID of the Kafka cluster that the data directory belongs to.
+pub(crate) fn read_cluster_id(settings: &Settings) -> anyhow::Result<ClusterId> {
+    let file = settings.node.data_dir.join(CLUSTER_FILE);
+    let text = std::fs::read_to_string(&file).with_context(|| {
+        format!(
+            "cannot read {}: run `tanist node init` to prepare a new node, or `tanist node rejoin` if the data of this \
+             node was lost",
+            file.display()
+        )
+    })?;
+    let stored = ClusterId(text.trim().to_owned());
+    match &settings.node.cluster {
+        Some(configured) if *configured != stored => anyhow::bail!(
+            "{} belongs to Kafka cluster {stored}, but node.cluster is {configured}: correct node.data_dir or \
+             node.cluster",
+            settings.node.data_dir.display()
+        ),
+        Some(_) | None => Ok(stored),
+    }
+}

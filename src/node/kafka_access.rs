@@ -1,0 +1,205 @@
+//! The addresses of Kafka, and how this node logs in.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
+use tokio::sync::{mpsc, watch};
+use x509_parser::objects::{oid_registry, oid2abbrev};
+
+use super::services::permissions::PermissionProblem;
+use crate::adapters::clock;
+use crate::adapters::kafka::wire::{
+    ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
+    TlsOptions, TokenOptions, TopicFilter, WireError, certificate_file_expiry,
+};
+use crate::config::sections::{ListenerSecurity, SecurityProtocol};
+use crate::config::{HostPort, Settings};
+use tanist_core::monitor::risks::expiring_certificates;
+use tanist_model::ids::ClusterId;
+use tanist_model::login::{CertificateExpiry, LoginProblems, SaslMechanism};
+use tanist_text::render::risk_text;
+
+const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Connections stay open for months, so a renewed certificate would not be noticed.
+const CERTIFICATE_RECHECK_INTERVAL: Duration = Duration::from_mins(10);
+
+/// An alert with more problems of one kind would be too long to read.
+const REPORTED_PROBLEMS_MAX: usize = 5;
+
+/// All connections to Kafka of a node. Clones share certificates and passwords.
+#[derive(Debug, Clone)]
+pub(crate) struct KafkaAccess {
+    /// Brokers to contact first.
+    pub(crate) brokers: Vec<Endpoint>,
+    pub(crate) connect: Options,
+    /// For connections to the other nodes and to people. The node reads these files only when it starts.
+    own_certificates: Vec<CertificateExpiry>,
+}
+
+impl KafkaAccess {
+    /// Returns read-only access. Call this within a tokio runtime, which reads certificates and passwords again when
+    /// they change.
+    pub(crate) fn from_settings(settings: &Settings) -> Self {
+        let security = Security::new(security_options(&settings.brokers_security));
+        Self {
+            brokers: endpoints(&settings.kafka.bootstrap_servers),
+            connect: Options { security, ..Options::new(Rights::ReadOnly) },
+            own_certificates: [&settings.node.tls_cert, &settings.node.tls_ca]
+                .into_iter()
+                .chain(&settings.api.tls_cert)
+                .chain(&settings.api.tls_ca)
+                .filter_map(|path| certificate_file_expiry(path))
+                .collect(),
+        }
+    }
+
+    pub(super) fn with_rights(mut self, rights: Rights) -> Self {
+        self.connect.rights = rights;
+        self
+    }
+
+    /// Returns why this node cannot log in, and which certificates expire soon.
+    pub(super) fn login_problems(&self) -> LoginProblems {
+        let certificates = expiring_certificates(self.certificate_expiry(), clock::wall_ms());
+        LoginProblems {
+            failures: self.connect.security.problems(),
+            expiring_certificates: certificates.map(|risk| risk_text(&risk)).collect(),
+            lacks_rights: false,
+        }
+    }
+
+    /// Reads the certificates of all brokers again. A broker may have a new one, or may have left the cluster.
+    async fn recheck_certificates(&self) {
+        let options = &self.connect;
+        for peer in options.security.certified_peers() {
+            options.security.forget_certificate(&peer);
+            // A successful connection records the certificate. Other tasks report errors.
+            drop(Connection::open(&peer, options).await);
+        }
+    }
+
+    /// Returns when each certificate expires on which this node's connections depend.
+    pub(super) fn certificate_expiry(&self) -> Vec<CertificateExpiry> {
+        let mut certificates = self.connect.security.certificate_expiry();
+        certificates.extend_from_slice(&self.own_certificates);
+        // The connections to Kafka and to other nodes often use the same files.
+        certificates.sort();
+        certificates.dedup();
+        certificates
+    }
+}
+
+/// Reports every change of the problems with logins and rights, for the alerts.
+pub(super) async fn watch_logins(
+    kafka: KafkaAccess,
+    permissions: watch::Receiver<PermissionProblem>,
+    changes: mpsc::Sender<LoginProblems>,
+) {
+    let mut ticks = tokio::time::interval(LOGIN_CHECK_INTERVAL);
+    let mut last = LoginProblems::default();
+    let mut rechecked_at = None;
+    loop {
+        ticks.tick().await;
+        let mut current = kafka.login_problems();
+        let is_recent = rechecked_at.is_some_and(|at| clock::timestamp().since(at) < CERTIFICATE_RECHECK_INTERVAL);
+        if !current.expiring_certificates.is_empty() && !is_recent {
+            kafka.recheck_certificates().await;
+            rechecked_at = Some(clock::timestamp());
+            current = kafka.login_problems();
+        }
+        current.lacks_rights = permissions.borrow().lacks_rights;
+        current.failures.truncate(REPORTED_PROBLEMS_MAX);
+        current.expiring_certificates.truncate(REPORTED_PROBLEMS_MAX);
+        if last != current {
+            last.clone_from(&current);
+            if changes.send(current).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+fn endpoints(addresses: &[HostPort]) -> Vec<Endpoint> {
+    addresses.iter().map(|address| Endpoint::new(address.host.clone(), address.port)).collect()
+}
+
+fn security_options(settings: &ListenerSecurity) -> SecurityOptions {
+    let tls = settings.protocol.uses_tls().then(|| TlsOptions {
+        ca: settings.tls_ca.clone(),
+        certificate: settings.tls_cert.clone().zip(settings.tls_key.clone()),
+        host_name_check: if settings.tls_verify_hostname { HostNameCheck::On } else { HostNameCheck::Off },
+    });
+    let sasl = settings.sasl_mechanism.filter(|_| settings.protocol.uses_sasl());
+    SecurityOptions { tls, sasl: sasl.map(|mechanism| sasl_options(mechanism, settings)) }
+}
+
+/// The rules of the settings guarantee that a user and a password file are set if the mechanism needs them.
+fn sasl_options(mechanism: SaslMechanism, settings: &ListenerSecurity) -> SaslOptions {
+    let url = settings.oauth_token_url.as_deref().unwrap_or_default();
+    let token_file = url.strip_prefix("file://").or_else(|| url.strip_prefix("file:"));
+    let asks_for_token = mechanism == SaslMechanism::OauthBearer && token_file.is_none();
+    SaslOptions {
+        mechanism,
+        user: settings.sasl_user.clone().unwrap_or_default(),
+        password_file: token_file
+            .map(PathBuf::from)
+            .or_else(|| settings.sasl_password_file.clone())
+            .unwrap_or_default(),
+        token: asks_for_token.then(|| TokenOptions {
+            url: url.to_owned(),
+            scope: settings.oauth_scope.clone(),
+            ca: settings.oauth_tls_ca.clone(),
+            client_encoding: if settings.oauth_urlencode { ClientEncoding::Url } else { ClientEncoding::Plain },
+        }),
+        extensions: settings.oauth_extensions.clone(),
+    }
+}
+
+/// Returns the name that Kafka's rights use for this node, with Kafka's default rules.
+pub(crate) fn principal(settings: &ListenerSecurity) -> String {
+    let subject = || {
+        let pem = std::fs::read(settings.tls_cert.as_ref()?).ok()?;
+        let certificate = CertificateDer::from_pem_slice(&pem).ok()?;
+        let (_, certificate) = x509_parser::parse_x509_certificate(&certificate).ok()?;
+        // Java names the last part first.
+        let parts = certificate.subject().iter_attributes().map(|part| {
+            let kind = oid2abbrev(part.attr_type(), oid_registry()).unwrap_or("OID");
+            format!("{kind}={}", part.as_str().unwrap_or_default())
+        });
+        let mut parts: Vec<String> = parts.collect();
+        parts.reverse();
+        Some(parts.join(","))
+    };
+    let user = match &settings.sasl_user {
+        Some(user) if settings.protocol.uses_sasl() => Some(user.clone()),
+        // Only the token says who it belongs to.
+        None if settings.protocol.uses_sasl() => Some("SUBJECT-OF-THE-TOKEN".to_owned()),
+        Some(_) | None if settings.protocol == SecurityProtocol::Ssl => subject(),
+        Some(_) | None => None,
+    };
+    format!("User:{}", user.unwrap_or_else(|| "ANONYMOUS".to_owned()))
+}
+
+const CLUSTER_ID_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the cluster ID of the first broker that answers.
+///
+/// Errors: the last broker's error.
+pub(crate) async fn query_cluster_id(kafka: &KafkaAccess) -> Result<ClusterId, String> {
+    let mut last_error = None;
+    for broker in &kafka.brokers {
+        let query = async {
+            let connection = Connection::open(broker, &kafka.connect).await?;
+            Ok::<_, WireError>(connection.topology(TopicFilter::Brokers, CLUSTER_ID_TIMEOUT).await?.body.cluster_id)
+        };
+        match query.await {
+            Ok(Some(id)) => return Ok(ClusterId(id)),
+            Ok(None) => {}
+            Err(error) => last_error = Some(error),
+        }
+    }
+    Err(last_error.map_or_else(|| "they report none".to_owned(), |error| error.to_string()))
+}

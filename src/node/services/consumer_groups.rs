@@ -1,0 +1,123 @@
+//! Watches the consumer groups while this node leads. If all nodes did, the brokers would have three times the work.
+//!
+//! This has its own thread with a low priority, so that thousands of groups do not delay a failover. Other tasks only read
+//! its last report.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, watch};
+
+use crate::adapters::kafka::wire::Options;
+use crate::adapters::kafka::{GroupReader, TcpNetwork};
+use crate::adapters::thread_priority::lower_priority;
+use crate::config::Settings;
+use crate::config::sections::TopicMetricNames;
+use tanist_core::kafka::Client;
+use tanist_core::monitor::SharedMonitor;
+use tanist_core::monitor::groups::{GroupContext, GroupMonitor, GroupReport};
+use tanist_model::trio::NodeRole;
+use tanist_text::render::groups::GroupAlerts;
+
+/// Consumers commit every 5 s by default, so more readings would show little news.
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+
+/// The pause after a reading is at least this many times as long as a broker has worked on it. So the groups occupy one
+/// thread of a broker for at most a twentieth of the time.
+const PAUSE_FACTOR: u32 = 20;
+
+/// Even if a broker is very slow, people need news.
+const PAUSE_MAX: Duration = Duration::from_mins(5);
+
+const METADATA_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A search for the age of a record needs about eight questions, unless the timestamps are out of order.
+const SEARCH_STEPS_MAX: usize = 12;
+
+/// The last report. `None` before the first one, and while another node leads.
+pub(crate) type GroupReports = watch::Receiver<Option<Arc<GroupReport>>>;
+
+struct GroupWatch {
+    client: Arc<Client<TcpNetwork>>,
+    connect: Options,
+    monitor: SharedMonitor,
+    ignored: BTreeSet<String>,
+    /// The metrics of kafka_exporter need the oldest offsets of partitions without consumers too.
+    reads_all_partitions: bool,
+    reports: watch::Sender<Option<Arc<GroupReport>>>,
+    alerts: mpsc::Sender<GroupAlerts>,
+}
+
+/// Starts the thread, which ends with the sender of `role`. Returns its reports, and the alerts for the controller.
+pub(crate) fn watch_groups(
+    settings: &Settings,
+    client: Arc<Client<TcpNetwork>>,
+    connect: Options,
+    monitor: SharedMonitor,
+    role: watch::Receiver<NodeRole>,
+) -> io::Result<(GroupReports, mpsc::Receiver<GroupAlerts>)> {
+    let ((reports, reported), (alerts, raised)) = (watch::channel(None), mpsc::channel(1));
+    let ignored = settings.alerts.ignored_groups.clone();
+    let reads_all_partitions = settings.metrics.topics == TopicMetricNames::KafkaExporter;
+    let watch = GroupWatch { client, connect, monitor, ignored, reads_all_partitions, reports, alerts };
+    std::thread::Builder::new().name("groups".to_owned()).spawn(move || {
+        lower_priority();
+        match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime.block_on(watch.run(role)),
+            Err(error) => tracing::error!(%error, "cannot watch the consumer groups; restart this node"),
+        }
+    })?;
+    Ok((reported, raised))
+}
+
+impl GroupWatch {
+    async fn run(self, mut role: watch::Receiver<NodeRole>) {
+        let leads = |role: &NodeRole| matches!(role, NodeRole::Leader(_));
+        while role.wait_for(leads).await.is_ok() {
+            tokio::select! {
+                () = self.read_regularly() => {}
+                _ = role.wait_for(|role| !leads(role)) => {}
+            }
+            self.reports.send_replace(None);
+            if self.alerts.send(GroupAlerts::new()).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn read_regularly(&self) {
+        let (mut reader, mut groups) =
+            (GroupReader::new(Arc::clone(&self.client), &self.connect), GroupMonitor::default());
+        loop {
+            let Some(context) = self.monitor.with(|monitor| monitor.group_context()) else {
+                tokio::time::sleep(METADATA_CHECK_INTERVAL).await;
+                continue;
+            };
+            let report = self.read(&mut reader, &mut groups, &context).await;
+            let pause = report.all.cost.busiest_broker.saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+            let alerts = report.alerts(&self.ignored);
+            self.reports.send_replace(Some(Arc::new(report)));
+            // The controller is gone only while the node stops.
+            let _ = self.alerts.send(alerts).await;
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    async fn read(&self, reader: &mut GroupReader, groups: &mut GroupMonitor, context: &GroupContext) -> GroupReport {
+        let topology = &context.topology;
+        let more = self.reads_all_partitions.then(|| topology.partitions.keys().copied());
+        let reading = reader.read(topology, more.into_iter().flatten()).await;
+        let mut questions = groups.note_logs(&reading);
+        for _ in 0..SEARCH_STEPS_MAX {
+            if questions.is_empty() {
+                break;
+            }
+            questions = groups.note_past(&reader.look_up_times(topology, questions).await);
+        }
+        // The brokers have answered more pings meanwhile.
+        let newest = self.monitor.with(|monitor| monitor.group_context());
+        groups.report(reading, newest.as_ref().unwrap_or(context), reader.cost())
+    }
+}

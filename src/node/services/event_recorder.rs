@@ -1,0 +1,162 @@
+//! Records what changes in the Kafka cluster, and answers `tanist events`.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use tokio::time::{MissedTickBehavior, interval};
+
+use crate::adapters::clock;
+use crate::adapters::store::events::EventFiles;
+use crate::node::node_clock::NodeClock;
+use tanist_core::decide::policy::Mode;
+use tanist_core::monitor::SharedMonitor;
+use tanist_core::monitor::events::{ClusterState, changes, past_state, select};
+use tanist_core::monitor::pauses::PauseHistory;
+use tanist_model::change::advice::Advice;
+use tanist_model::operator::event::{
+    ClusterChange, ClusterEvent, EventFilter, EventsView, PastPartition, PastPartitionView, PastState,
+};
+use tanist_model::operator::{OperatorResponse, RequestRefusal};
+use tanist_text::render::moment_ms;
+
+/// Changes that are undone within this time may not be recorded.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// If the node crashes, it records the changes since the last save a second time when it starts.
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// An answer has at most this many events, the newest ones.
+const EVENTS_MAX: usize = 500;
+
+/// Advice considers the pauses of the last 7 days.
+const PAUSES_WITHIN_MS: u64 = 7 * 24 * 3600 * 1000;
+
+struct EventRecorder {
+    files: EventFiles,
+    last: Option<ClusterState>,
+    unsaved: bool,
+    saved_at: Option<Instant>,
+    /// Whether the last write failed. Only the first failure is logged.
+    failing: bool,
+}
+
+/// Compares the cluster every second until the task is aborted.
+pub(crate) async fn record_events(monitor: SharedMonitor, files: EventFiles, node_clock: NodeClock) {
+    let mut recorder = EventRecorder { files, last: None, unsaved: false, saved_at: None, failing: false };
+    let mut ticks = interval(COMPARE_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let Some(state) = monitor.with(|monitor| monitor.cluster_state()) else { continue };
+        let now_wall_ms = node_clock.wall_ms();
+        let noted = tokio::task::spawn_blocking(move || {
+            recorder.note(state, now_wall_ms);
+            recorder
+        });
+        // The task fails only if it panics or the runtime stops.
+        let Ok(after) = noted.await else { return };
+        recorder = after;
+    }
+}
+
+impl EventRecorder {
+    fn note(&mut self, mut state: ClusterState, wall_ms: u64) {
+        let mut found = Vec::new();
+        if self.last.is_none() {
+            let (last_seen_wall_ms, last) = self.files.last_state().unzip();
+            found.push(ClusterChange::Started { last_seen_wall_ms });
+            self.last = last;
+        }
+        if let Some(last) = &self.last {
+            state.keep_unread_from(last);
+            found.extend(changes(last, &state));
+        }
+        let events: Vec<ClusterEvent> = found.into_iter().map(|change| ClusterEvent { wall_ms, change }).collect();
+        self.unsaved |= !events.is_empty();
+        let mut written = self.files.append(&events);
+        if written.is_ok() && self.unsaved && self.saved_at.is_none_or(|at| SAVE_INTERVAL <= at.elapsed()) {
+            written = self.files.save_state(wall_ms, &state);
+            (self.unsaved, self.saved_at) = (false, Some(clock::now()));
+        }
+        match &written {
+            Err(error) if !self.failing => {
+                let dir = self.files.dir().display();
+                tracing::warn!(%error, %dir, "cannot record changes of the cluster; they will be missing in `tanist events`");
+            }
+            Err(_) | Ok(()) => {}
+        }
+        // Without events, nothing is written, so the disk may still be full.
+        self.failing = written.is_err() || (self.failing && events.is_empty());
+        self.last = Some(state);
+    }
+}
+
+/// Answers `tanist events`.
+pub(crate) async fn list_events(files: &EventFiles, filter: EventFilter, now_wall_ms: u64) -> OperatorResponse {
+    let since_ms = u64::try_from(filter.since.as_millis()).unwrap_or(u64::MAX);
+    let from_ms = now_wall_ms.saturating_sub(since_ms);
+    let (files, mut events, mut left_out) = (files.clone(), VecDeque::new(), 0);
+    let read = tokio::task::spawn_blocking(move || {
+        let recorded_since_wall_ms = files.read(from_ms, |event| {
+            events.extend(select(event, &filter));
+            if EVENTS_MAX < events.len() {
+                events.pop_front();
+                left_out += 1;
+            }
+        })?;
+        Ok(EventsView { now_wall_ms, events: events.into(), left_out, recorded_since_wall_ms })
+    });
+    answer(read.await, |view| OperatorResponse::Events(Box::new(view)))
+}
+
+/// Advises longer timeouts of Kafka if brokers have often paused in the last days. Returns nothing if no events can be
+/// read.
+pub(crate) async fn advise_timeouts(files: &EventFiles, mode: Mode, now_wall_ms: u64) -> Vec<Advice> {
+    let files = files.clone();
+    let from_ms = now_wall_ms.saturating_sub(PAUSES_WITHIN_MS);
+    let advice = tokio::task::spawn_blocking(move || {
+        let mut history = PauseHistory::default();
+        let read = files.read(from_ms, |event| history.note(&event));
+        read.map(|_| history.advice(mode)).unwrap_or_default()
+    });
+    advice.await.unwrap_or_default()
+}
+
+/// Finds out who led a partition at a time.
+pub(crate) async fn find_past_partition(
+    files: &EventFiles,
+    monitor: &SharedMonitor,
+    PastPartition { partition, at }: PastPartition,
+    now_ms: u64,
+) -> OperatorResponse {
+    // Times are given and shown in seconds, so a time means the end of its second.
+    let at_wall_ms = moment_ms(at, now_ms).map_or(now_ms, |at| now_ms.min(at.saturating_add(999)));
+    let now = monitor.with(|monitor| monitor.partition(&partition).cloned());
+    let files = files.clone();
+    let read = tokio::task::spawn_blocking(move || {
+        let filter =
+            EventFilter { since: Duration::MAX, topic: None, partition: Some(partition.clone()), broker: None };
+        let mut events = Vec::new();
+        let recorded_since = files.read(0, |event| events.extend(select(event, &filter)))?;
+        let state = match recorded_since {
+            Some(since_wall_ms) if at_wall_ms < since_wall_ms => PastState::NotRecorded { since_wall_ms },
+            Some(_) | None => past_state(partition.number, at_wall_ms, &events, now.as_ref()),
+        };
+        Ok(PastPartitionView { partition, at_wall_ms, state })
+    });
+    answer(read.await, |view| OperatorResponse::PastPartition(Box::new(view)))
+}
+
+fn answer<T>(
+    read: Result<std::io::Result<T>, tokio::task::JoinError>,
+    response: impl FnOnce(T) -> OperatorResponse,
+) -> OperatorResponse {
+    match read {
+        Ok(Ok(view)) => response(view),
+        Ok(Err(error)) => {
+            tracing::warn!(%error, "cannot read the recorded changes of the cluster");
+            OperatorResponse::Refused(RequestRefusal::EventsUnreadable)
+        }
+        Err(_) => OperatorResponse::OutcomeUnknown,
+    }
+}

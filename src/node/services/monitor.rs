@@ -1,0 +1,48 @@
+//! Gives the monitor a copy of each observation that the controller receives, and of each committed record.
+
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use crate::adapters::clock;
+use crate::driver::HistoryUpdate;
+use tanist_core::monitor::SharedMonitor;
+use tanist_model::observation::Observation;
+
+/// If the monitor falls behind by more than this, it misses observations.
+const OBSERVATIONS_MAX: usize = 1_024;
+
+/// Starts the monitor. Its task ends when the sender of the observations is dropped.
+pub(crate) fn start_monitor() -> (mpsc::Sender<Observation>, SharedMonitor, JoinHandle<()>) {
+    let (copies, mut observations) = mpsc::channel(OBSERVATIONS_MAX);
+    let shared = SharedMonitor::default();
+    let monitor = shared.clone();
+    let task = tokio::spawn(async move {
+        while let Some(observation) = observations.recv().await {
+            monitor.with(|monitor| monitor.note(&observation));
+        }
+    });
+    (copies, shared, task)
+}
+
+/// Passes on all records, and also gives them to the monitor.
+pub(crate) fn monitor_records(
+    mut updates: mpsc::UnboundedReceiver<HistoryUpdate>,
+    monitor: SharedMonitor,
+) -> mpsc::UnboundedReceiver<HistoryUpdate> {
+    let (sender, receiver) = mpsc::unbounded_channel();
+    let started_at = clock::wall_ms();
+    tokio::spawn(async move {
+        while let Some(update) = updates.recv().await {
+            // After a start, Raft replays older records.
+            if let HistoryUpdate::Record(committed) = &update
+                && started_at <= committed.record.wall_ms
+            {
+                monitor.with(|monitor| monitor.note_record(&committed.record));
+            }
+            if sender.send(update).is_err() {
+                break;
+            }
+        }
+    });
+    receiver
+}

@@ -1,0 +1,180 @@
+//! The web page of a node. The server renders HTML, and `tanist.js` refreshes the parts that change.
+//!
+//! Without JavaScript, everything works except the refresh. The page loads nothing from other hosts. It asks the node the same
+//! requests as the command line, and renders the same answers.
+
+mod alerts;
+mod answer;
+mod audit;
+mod broker;
+mod changes;
+mod chat;
+mod cluster;
+mod controls;
+pub(crate) mod forms;
+pub(crate) mod frame;
+mod groups;
+pub(crate) mod incident;
+mod partitions;
+pub(crate) mod parts;
+mod people;
+mod settings;
+mod sign_in;
+mod single_node;
+pub mod site;
+#[cfg(test)]
+mod tests;
+mod topic;
+mod topics;
+
+use std::convert::Infallible;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::sse::{Event, Sse};
+use axum::response::{Html, IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Extension, Router};
+use futures::stream::unfold;
+use ring::hmac::{HMAC_SHA256, Key};
+use ring::rand::{SecureRandom, SystemRandom};
+use tokio::sync::Semaphore;
+use tokio::time::{Interval, MissedTickBehavior, interval};
+
+use super::access::Access;
+use super::routes::Sender;
+use site::{Problem, Screen, Site};
+
+pub(super) use frame::problem;
+pub(super) use sign_in::address as sign_in_address;
+
+/// An open page receives at most one message in this time. It counts as out of date after 5 s without one.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// If a connection breaks, browsers wait this long before they open another one.
+const RECONNECT_AFTER: Duration = Duration::from_millis(500);
+
+/// Each open page needs a connection. Streams of the API use up to 8 more. The rest is for Prometheus and health checks.
+pub(crate) const OPEN_PAGES_MAX: usize = 128;
+
+#[derive(Clone)]
+struct Server {
+    site: Site,
+    /// Places for open pages.
+    free: Arc<Semaphore>,
+    /// Proves that a conversation comes from this node.
+    seal: Arc<Key>,
+}
+
+/// Returns the routes of the page, for people who are known.
+pub(super) fn router(site: Site) -> Router {
+    // Without random numbers, the system cannot encrypt anything either.
+    let mut secret = [0; 32];
+    let _ = SystemRandom::new().fill(&mut secret);
+    let seal = Arc::new(Key::new(HMAC_SHA256, &secret));
+    let server = Server { site, free: Arc::new(Semaphore::new(OPEN_PAGES_MAX)), seal };
+    Router::new()
+        .route("/incidents/{id}/report.md", get(report))
+        .route("/audit/export", get(export))
+        .route("/do", post(forms::send))
+        .route("/people", post(people::send))
+        .route("/chat", get(show).post(chat::say))
+        .fallback(get(show))
+        .with_state(server)
+}
+
+/// Returns what everybody may read, also before signing in. It says nothing about the cluster.
+pub(super) fn public(access: Arc<Access>) -> Router {
+    let asset = |content_type: &'static str, body: &'static str| {
+        get(move || async move { ([(CONTENT_TYPE, content_type), (CACHE_CONTROL, "no-cache")], body) })
+    };
+    Router::new()
+        .route("/sign-in", get(sign_in::page).post(sign_in::sign_in))
+        .route("/sign-in/start", get(sign_in::start))
+        .route("/sign-in/callback", get(sign_in::finish))
+        .route("/sign-out", post(sign_in::sign_out))
+        .with_state(access)
+        .route("/tanist.css", asset("text/css; charset=utf-8", include_str!("page/tanist.css")))
+        .route("/tanist.js", asset("text/javascript; charset=utf-8", include_str!("page/tanist.js")))
+        .route("/icon.svg", asset("image/svg+xml", include_str!("page/icon.svg")))
+        // Browsers ask for this one if a text has no icon.
+        .route("/favicon.ico", asset("image/svg+xml", include_str!("page/icon.svg")))
+}
+
+/// Returns a page, or the stream that keeps an open page up to date.
+async fn show(
+    State(Server { site, free, .. }): State<Server>,
+    Extension(visitor): Sender,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Response {
+    let site = site.seen_by(visitor);
+    let Some(screen) = Screen::at(&uri) else { return Problem::NotFound.into_response() };
+    if wants_updates(&headers) {
+        return updates(free, REFRESH_INTERVAL, move || {
+            let (site, screen) = (site.clone(), screen.clone());
+            async move { site.show(&screen).await.ok().map(|page| page.fragments()) }
+        });
+    }
+    match site.show(&screen).await {
+        Ok(page) => Html(page.html(uri.path_and_query().map(|path| path.as_str()))).into_response(),
+        Err(problem) => problem.into_response(),
+    }
+}
+
+/// Returns whether the script of an open page asks, not a person.
+pub(crate) fn wants_updates(headers: &HeaderMap) -> bool {
+    headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/event-stream"))
+}
+
+/// Returns a report about an incident as Markdown.
+async fn report(State(server): State<Server>, Extension(visitor): Sender, Path(id): Path<String>) -> Response {
+    match incident::markdown(&server.site.seen_by(visitor), &id).await {
+        Ok(text) => ([(CONTENT_TYPE, "text/markdown; charset=utf-8")], text).into_response(),
+        Err(problem) => problem.into_response(),
+    }
+}
+
+async fn export(State(server): State<Server>, Extension(visitor): Sender) -> Response {
+    audit::export(server.site.seen_by(visitor)).await
+}
+
+/// Keeps an open page up to date: after each pause, sends the parts that have changed. `read` returns all parts, or
+/// `None` if the node does not answer.
+pub(crate) fn updates<R, A>(free: Arc<Semaphore>, pause: Duration, read: R) -> Response
+where
+    R: Fn() -> A + Send + 'static,
+    A: Future<Output = Option<Vec<String>>> + Send + 'static,
+{
+    let Ok(place) = free.try_acquire_owned() else {
+        let why = "Too many pages are open. Reload this one to see news.\n";
+        return (StatusCode::SERVICE_UNAVAILABLE, why).into_response();
+    };
+    // The first tick is due at once.
+    let mut ticks = interval(pause);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let changes = unfold(
+        (read, ticks, Vec::new(), place),
+        |(read, mut ticks, sent, place): (R, Interval, Vec<String>, _)| async move {
+            let now = loop {
+                ticks.tick().await;
+                // Until the node answers again, the script says how old the page is.
+                if let Some(parts) = read().await {
+                    break parts;
+                }
+            };
+            let mut message: String = now.iter().filter(|part| !sent.contains(part)).map(String::as_str).collect();
+            if message.is_empty() {
+                // The script would consider a silent server dead. The title is short.
+                message.extend(now.first().map(String::as_str));
+            }
+            let event = Event::default().retry(RECONNECT_AFTER).data(message);
+            Some((Ok::<_, Infallible>(event), (read, ticks, now, place)))
+        },
+    );
+    Sse::new(changes).into_response()
+}

@@ -1,0 +1,257 @@
+//! The page `Changes`: what waits for approval, what is under way, and what has ended.
+
+use maud::{Markup, html};
+
+use super::controls::with_controls;
+use super::frame::Tab;
+use super::partitions;
+use super::parts::{self, Sign, with_reason};
+use super::site::{Page, Problem, Site};
+use crate::server::access::Visitor;
+use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView};
+use tanist_model::operator::view::{PlanState, PlanView, StatusView};
+use tanist_model::operator::{OperatorResponse, Reason, RequestBody, UserRole};
+use tanist_text::render::{self, Style};
+
+/// The list of ended changes has at most this many rows.
+const ENDED_MAX: usize = 20;
+
+/// The width of a plan's text.
+const PLAN_COLUMNS: u16 = 90;
+
+pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
+    let (changes, plans) =
+        tokio::join!(site.ask(RequestBody::Change(ChangeCommand::List)), site.ask(RequestBody::PlanList));
+    let changes = if let OperatorResponse::Changes(changes) = changes { changes } else { Vec::new() };
+    let plans = if let OperatorResponse::Plans(plans) = plans { plans } else { Vec::new() };
+    let plans: Vec<&PlanView> =
+        plans.iter().filter(|plan| matches!(plan.state, PlanState::PendingApproval { .. })).collect();
+    let is_waiting = |change: &&ChangeSummary| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
+    let is_active =
+        |change: &&ChangeSummary| matches!(change.status, ChangeStatus::Running | ChangeStatus::Paused { .. });
+    let mut waiting = Vec::new();
+    for id in changes.iter().filter(is_waiting).filter_map(|change| change.id) {
+        if let OperatorResponse::Change(view) = site.ask(RequestBody::Change(ChangeCommand::Show { change: id })).await
+        {
+            waiting.push(view);
+        }
+    }
+    let active: Vec<&ChangeSummary> = changes.iter().filter(is_active).collect();
+    let ended: Vec<&ChangeSummary> =
+        changes.iter().filter(|change| !is_waiting(change) && !is_active(change)).collect();
+    let (sign, headline) = match (waiting.len() + plans.len(), active.len()) {
+        (0, 0) => (Sign::Good, "No change is waiting or running.".to_owned()),
+        (0, 1) => (Sign::Waiting, "One change is running.".to_owned()),
+        (0, running) => (Sign::Waiting, format!("{running} changes are running.")),
+        (1, _) => (Sign::Waiting, "One plan waits for approval.".to_owned()),
+        (several, _) => (Sign::Waiting, format!("{several} plans wait for approval.")),
+    };
+    let visitor = &site.visitor;
+    let more = if visitor.role < UserRole::Operator {
+        "Requesting a change needs the role operator."
+    } else {
+        "Request changes in the chat, on the page of a topic or broker, or on the page Alerts."
+    };
+    let parts = vec![
+        parts::verdict(sign, &headline, more),
+        html! { div id="waiting" {
+            @for plan in plans { (self::plan(plan, visitor)) }
+            @for view in &waiting { (change(view, site)) }
+        } },
+        html! { section.part id="active" { @if !active.is_empty() {
+            h2 { "Under way" }
+            @for one in active { (running(one, site)) }
+        } } },
+        html! { section.part id="ended" { (self::ended(&ended, status.now_wall_ms, site)) } },
+    ];
+    Page { title: headline.trim_end_matches('.').to_owned(), tab: Tab::Changes, parts }
+}
+
+/// The page of one change: its plan, and what it has done beside the forecast.
+pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<Page, Problem> {
+    let view = match site.ask(RequestBody::Change(ChangeCommand::Show { change: id })).await {
+        OperatorResponse::Change(view) => view,
+        other => return Err(Problem::Unanswered(Box::new(other))),
+    };
+    let requested = render::time_text(view.summary.requested_wall_ms, now_wall_ms);
+    let more = format!(
+        "{id}, from {} at {requested}. Now: {}.",
+        render::requester(&view.summary),
+        render::change_status(&view.summary)
+    );
+    let headline = render::request_text(&view.summary.request);
+    let sign = match view.summary.status {
+        ChangeStatus::AwaitingApproval { .. } | ChangeStatus::Running | ChangeStatus::Paused { .. } => Sign::Waiting,
+        ChangeStatus::Done => Sign::Good,
+        _ => Sign::Warning,
+    };
+    let actions = html! {
+        (buttons(&view.summary, site)) " " a.button href={ "/audit?about=" (id) } { "Records" }
+    };
+    let plan = html! {
+        section.part id="plan" { h2 { "Plan" } (facts(&view, &site.visitor)) }
+        section.part id="effect" {
+            @if let Some(effect) = &view.effect {
+                h2 { "Result" } (parts::text(&render::effect_table(&view.plan.preview, effect, Style::plain(PLAN_COLUMNS))))
+            }
+        }
+    };
+    let parts = vec![parts::verdict_with(sign, &headline, &with_controls(&more, &site.visitor), &actions), plan];
+    Ok(Page { title: id.to_string(), tab: Tab::Changes, parts })
+}
+
+/// A failover or failback that waits for a person.
+fn plan(view: &PlanView, visitor: &Visitor) -> Markup {
+    let text = render::answer(&OperatorResponse::Plan(Box::new(view.clone())), Style::plain(PLAN_COLUMNS));
+    // The buttons stand beside it.
+    let is_command = |line: &str| line.starts_with("Approve it:") || line.starts_with("Reject it:");
+    let text: String = text.split_inclusive('\n').filter(|line| !is_command(line)).collect();
+    html! {
+        article.change id={ "plan-" (view.digest.short()) } {
+            div.part {
+                header { div { h2 { "Plan for " (view.incident) } " " p { "Plan " (view.digest.short()) } } }
+                (parts::text(&text))
+            }
+            aside.part { (parts::decide(visitor, &view.digest)) }
+        }
+    }
+}
+
+/// A change that waits for a person, with its whole plan.
+fn change(view: &ChangeView, site: &Site) -> Markup {
+    let Some(id) = view.summary.id else { return html! {} };
+    html! {
+        article.change id=(id) {
+            div.part {
+                (parts::heading(&render::request_text(&view.summary.request), &format!("{id}, from {}", render::requester(&view.summary))))
+                (facts(view, &site.visitor))
+            }
+            aside.part {
+                p.soft { (render::change_status(&view.summary)) }
+                (buttons(&view.summary, site))
+            }
+        }
+    }
+}
+
+/// What a change does and costs. The heading and the buttons say the rest.
+pub(super) fn facts(view: &ChangeView, visitor: &Visitor) -> Markup {
+    let mut facts = render::change_facts(view);
+    // The list of ended changes has the button for this command.
+    for (_, line) in facts.iter_mut().filter(|(label, _)| *label == "undo") {
+        if let Some((_, rest)) = line.rsplit_once('`') {
+            *line = format!("An undo{rest}");
+        }
+    }
+    let labels = std::iter::once("").chain(facts.iter().map(|(label, _)| *label));
+    html! {
+        dl.facts.plan {
+            @for ((label, line), before) in facts.iter().zip(labels) {
+                dt { @if *label != before { (label) } } dd { (with_controls(line, visitor)) }
+            }
+        }
+    }
+}
+
+fn running(summary: &ChangeSummary, site: &Site) -> Markup {
+    let Some(id) = summary.id else { return html! {} };
+    let percent = summary.copying.map(|(left, all)| 100 - u64::from(left) * 100 / u64::from(all.max(1)));
+    html! {
+        article.change.brief id=(id) {
+            div.part {
+                header { div {
+                    h3 { (render::request_text(&summary.request)) } " "
+                    p {
+                        a href={ "/changes/" (id) } { (id) } ", from " (render::requester(summary)) ", "
+                        (with_controls(&format!("{}.", render::change_status(summary)), &site.visitor))
+                        @if percent.is_some() {
+                            " " a href=(partitions::address(&partitions::only(|filter| filter.reassigning = true))) { "Show the partitions" }
+                        }
+                    }
+                } }
+                @if let Some(percent) = percent {
+                    svg.bar role="img" aria-label={ (percent) " % copied" } {
+                        rect.all width="100%" height="100%" {}
+                        rect.did width={ (percent) "%" } height="100%" {}
+                    }
+                }
+            }
+            div.actions { (buttons(summary, site)) }
+        }
+    }
+}
+
+/// Returns whether people may not approve their own requests.
+pub(super) fn needs_second_person(site: &Site) -> bool {
+    site.options.settings.get("approval.second_person").is_some_and(|value| value == "true")
+}
+
+/// What people can do with a change now.
+pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
+    let visitor = &site.visitor;
+    let is_own = summary.by == visitor.person && !summary.by_assistant && needs_second_person(site);
+    let Some(change) = summary.id else { return html! {} };
+    let button = |command, label, is_main| parts::button(visitor, &RequestBody::Change(command), label, is_main);
+    match &summary.status {
+        ChangeStatus::AwaitingApproval { .. } => html! {
+            @if !is_own && !summary.approvals.contains(&visitor.person) { (button(ChangeCommand::Approve { change }, "Approve", true)) }
+            (reject(visitor, change, "Reject"))
+            @if visitor.role < UserRole::Approver { a href="/sign-in" { "Sign in" } " as an approver to start it." }
+        },
+        ChangeStatus::Running => {
+            let pause = RequestBody::Change(ChangeCommand::Pause { change, reason: Reason::to_fill_in() });
+            html! { (with_reason(visitor, &pause, "/change/pause/reason", "Pause")) (reject(visitor, change, "End")) }
+        }
+        ChangeStatus::Paused { .. } => html! {
+            (button(ChangeCommand::Resume { change }, "Continue", true)) (reject(visitor, change, "End"))
+        },
+        ChangeStatus::Done if can_be_undone(&summary.request) => {
+            button(ChangeCommand::Preview { request: ChangeRequest::Undo { change } }, "Undo", false)
+        }
+        ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. }
+            if summary.replaced_by.is_none() =>
+        {
+            button(ChangeCommand::Preview { request: summary.request.clone() }, "Try again", false)
+        }
+        _ => html! {},
+    }
+}
+
+fn reject(visitor: &Visitor, change: ChangeId, label: &str) -> Markup {
+    let request = RequestBody::Change(ChangeCommand::Reject { change, reason: Reason::to_fill_in() });
+    with_reason(visitor, &request, "/change/reject/reason", label)
+}
+
+/// Kafka can remove neither partitions nor, without losing records, topics. Settings of Tanist have a page of their own.
+fn can_be_undone(request: &ChangeRequest) -> bool {
+    !matches!(
+        request,
+        ChangeRequest::Partitions { .. } | ChangeRequest::Create { .. } | ChangeRequest::TanistSetting { .. }
+    )
+}
+
+fn ended(changes: &[&ChangeSummary], now_wall_ms: u64, site: &Site) -> Markup {
+    html! {
+        h2 { "Ended" }
+        @if changes.is_empty() { p.soft { "No change has ended yet." } } @else {
+            table.table {
+                thead { tr {
+                    th scope="col" { "Change" }
+                    th scope="col" { "Request" }
+                    th.wide scope="col" { "From" }
+                    th.wider scope="col" { "Requested" }
+                    th scope="col" { "Result" }
+                    th.num scope="col" { span.visually-hidden { "Actions" } }
+                } }
+                tbody { @for one in changes.iter().take(ENDED_MAX) { @if let Some(id) = one.id { tr id=(id) {
+                    th scope="row" { a href={ "/changes/" (id) } { (id) } }
+                    td { (render::request_text(&one.request)) }
+                    td.wide { (render::requester(one)) }
+                    td.wider { (render::time_text(one.requested_wall_ms, now_wall_ms)) }
+                    td { (with_controls(&render::change_status(one), &site.visitor)) }
+                    td.num { (buttons(one, site)) }
+                } } } }
+            }
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! The page `Chat`: the conversation of `tanist chat`. The form itself remembers it, so the node needs no sessions.
+
+use std::convert::Infallible;
+use std::io;
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::{Html, IntoResponse, Response};
+use futures::channel::mpsc;
+use futures::{StreamExt as _, stream};
+use maud::{Markup, PreEscaped, html};
+use ring::hmac::{self, Key};
+use serde::{Deserialize, Serialize};
+
+use super::frame::Tab;
+use super::site::{Page, Problem, Site};
+use super::{Sender, Server, forms, parts};
+use crate::commands::address::AskError;
+use crate::commands::conversation::Conversation;
+use crate::commands::output::{OutputFormat, OutputStyle};
+use crate::commands::respondent::Respondent;
+use crate::server::routes::CONVERSATION_BYTES_MAX;
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::Style;
+
+/// The width of the answers.
+const ANSWER_COLUMNS: u16 = 90;
+
+/// Longer texts are no sentences, and each page would send them again.
+const SAID_CHARS_MAX: usize = 1000;
+
+/// The form sends the whole conversation each time, with up to three bytes for each of these.
+const TALK_BYTES_MAX: usize = CONVERSATION_BYTES_MAX / 4;
+
+/// Marks the place of the newest answer in the page. No text can contain it, because `<` is escaped.
+const ANSWER_PLACE: &str = "<!-- answer -->";
+
+const EXAMPLES: [&str; 4] = [
+    "what happened in the last hour?",
+    "which topics stop if rack b fails?",
+    "can I restart broker 2?",
+    "keep orders for 30 days",
+];
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Talk {
+    turns: Vec<Turn>,
+    conversation: Conversation,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Turn {
+    said: String,
+    answer: String,
+}
+
+/// The page before the first question.
+pub(super) fn page() -> Page {
+    Page { title: "Chat".to_owned(), tab: Tab::Chat, parts: vec![intro(), composer(&Talk::default(), None)] }
+}
+
+/// Answers what somebody has typed, and returns the page with the whole conversation.
+pub(super) async fn say(
+    State(server): State<Server>,
+    Extension(visitor): Sender,
+    headers: HeaderMap,
+    body: String,
+) -> Response {
+    let site = server.site.seen_by(visitor);
+    if !forms::is_own(&headers) {
+        return forms::foreign();
+    }
+    let mut talk = Talk::open(&body, &server.seal).unwrap_or_default();
+    let said: String = forms::field(&body, "say").unwrap_or_default().chars().take(SAID_CHARS_MAX).collect();
+    let status = match site.ask(RequestBody::Status).await {
+        OperatorResponse::Status(status) => status,
+        other => return Problem::Unanswered(Box::new(other)).into_response(),
+    };
+    // Browsers show a page while it arrives. So the answer follows the part before it word by word, also without JavaScript.
+    let (sender, parts) = mpsc::unbounded();
+    let answer = async move {
+        let halves = |talk: &Talk| {
+            let parts = vec![intro(), turns(talk, &said), composer(talk, Some(&server.seal))];
+            let html = site.frame(Page { parts, ..page() }, status.clone()).html(None);
+            let (before, after) = html.split_once(ANSWER_PLACE).unwrap_or_default();
+            (before.to_owned(), after.to_owned())
+        };
+        let mut out = GrowingAnswer { page: sender, text: String::new(), sent_bytes: 0 };
+        out.send(halves(&talk).0);
+        let style =
+            OutputStyle { format: OutputFormat::Table, style: Style::plain(ANSWER_COLUMNS), terminal_lines: None };
+        if let Err(error) = talk.conversation.answer(&mut &site, &said, style, &mut out).await {
+            out.text.push_str(&format!("{error:#}"));
+        }
+        out.send_text();
+        talk.remember(Turn { said: said.clone(), answer: std::mem::take(&mut out.text) });
+        out.send(halves(&talk).1);
+    };
+    // If the reader leaves, the answer stops.
+    let answer = stream::once(answer).filter_map(|()| async { None });
+    Html(Body::from_stream(stream::select(parts, answer).map(Ok::<String, Infallible>))).into_response()
+}
+
+/// Sends an answer to the browser while it is written.
+struct GrowingAnswer {
+    page: mpsc::UnboundedSender<String>,
+    text: String,
+    sent_bytes: usize,
+}
+
+impl GrowingAnswer {
+    fn send(&self, html: String) {
+        // This fails only if the reader has left.
+        let _ = self.page.unbounded_send(html);
+    }
+
+    fn send_text(&mut self) {
+        self.send(parts::linked(self.text.get(self.sent_bytes..).unwrap_or_default()).into_string());
+        self.sent_bytes = self.text.len();
+    }
+}
+
+impl io::Write for GrowingAnswer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.text.push_str(&String::from_utf8_lossy(bytes));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.send_text();
+        Ok(())
+    }
+}
+
+impl Talk {
+    /// Reads the conversation from a form. A page can only send back what this node has written into it.
+    fn open(body: &str, seal: &Key) -> Option<Self> {
+        let (talk, tag) = (forms::field(body, "talk")?, hex::decode(forms::field(body, "seal")?).ok()?);
+        hmac::verify(seal, talk.as_bytes(), &tag).ok()?;
+        serde_json::from_str(&talk).ok()
+    }
+
+    /// Adds a turn, and forgets the oldest ones that no longer fit into the form.
+    fn remember(&mut self, turn: Turn) {
+        self.turns.push(turn);
+        while TALK_BYTES_MAX < serde_json::to_string(self).unwrap_or_default().len() {
+            if self.turns.is_empty() {
+                return *self = Self::default();
+            }
+            self.turns.remove(0);
+        }
+    }
+}
+
+impl Respondent for &Site {
+    async fn ask(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+        Ok(Site::ask(self, body.clone()).await)
+    }
+
+    async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
+        Ok(Site::ask_or_preview(self, body.clone()).await)
+    }
+}
+
+fn intro() -> Markup {
+    html! {
+        section.verdict id="verdict" {
+            h1 { "Ask, or request a change." }
+            p { "The chat makes plans. It cannot approve them." }
+        }
+    }
+}
+
+/// Shows the conversation, and `said` with the place for its answer.
+fn turns(talk: &Talk, said: &str) -> Markup {
+    html! {
+        ol.talk id="talk" aria-live="polite" {
+            @for turn in &talk.turns {
+                li { b { "You" } " " div { p { (turn.said) } } }
+                li.answer { b { "Tanist" } " " div { (parts::text(&turn.answer)) } }
+            }
+            li { b { "You" } " " div { p { (said) } } }
+            li.answer { b { "Tanist" } " " div { pre.text { (PreEscaped(ANSWER_PLACE)) } } }
+            @for (call, output) in talk.conversation.sources() {
+                li { details { summary { (call) } (parts::text(output)) } }
+            }
+        }
+    }
+}
+
+fn composer(talk: &Talk, seal: Option<&Key>) -> Markup {
+    let json = serde_json::to_string(talk).unwrap_or_default();
+    let hidden = html! {
+        @if let Some(seal) = seal {
+            input type="hidden" name="talk" value=(json);
+            input type="hidden" name="seal" value=(hex::encode(hmac::sign(seal, json.as_bytes())));
+        }
+    };
+    let choices: Vec<&str> = match talk.conversation.choices() {
+        [] if talk.turns.is_empty() => EXAMPLES.to_vec(),
+        choices => choices.iter().map(String::as_str).collect(),
+    };
+    html! {
+        // The first button of a form is the one that the Enter key presses.
+        form id="composer" method="post" action="/chat" {
+            (hidden)
+            div.composer {
+                input name="say" aria-label="Question or request" placeholder="Ask a question, or say what to change"
+                    autocomplete="off" autofocus required;
+                button.button.main { "Send" }
+            }
+        }
+        @if !choices.is_empty() {
+            form.actions id="choices" method="post" action="/chat" {
+                (hidden)
+                @for choice in choices { button.button name="say" value=(choice) { (choice) } " " }
+            }
+        }
+    }
+}

@@ -1,0 +1,356 @@
+//! The page `Cluster`: does it work, what happened, what did Tanist do, and what should the reader do?
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use maud::{Markup, html};
+
+use super::controls::with_controls;
+use super::frame::Tab;
+use super::partitions::{self, count_link, only};
+use super::parts::{self, Sign, broker_link, dot, view};
+use super::single_node;
+use super::site::{Page, Site};
+use crate::server::access::Visitor;
+use tanist_model::ids::{NodeId, Rack};
+use tanist_model::observation::Reachability;
+use tanist_model::operator::impact::Availability;
+use tanist_model::operator::replication::{
+    BrokerReplicasView, BrokersView, PartitionCounts, PartitionPage, PartitionProblem, PartitionQuery,
+};
+use tanist_model::operator::risk::{FailureTarget, RisksView};
+use tanist_model::operator::view::{BrokerView, NodeView, Quorum, StatusView};
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::formatting::join_commas;
+use tanist_text::render::{self, Overview, Urgency};
+
+/// From so many brokers on, the cards are smaller.
+const FULL_CARDS_MAX: usize = 12;
+
+/// What the page shows. A part that the node does not know is `None`.
+struct ClusterData<'a> {
+    status: &'a StatusView,
+    partitions: Option<PartitionCounts>,
+    brokers: Option<BrokersView>,
+    risks: Option<Box<RisksView>>,
+}
+
+pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
+    let (partitions, brokers, risks) =
+        tokio::join!(partition_counts(site), site.ask(RequestBody::Brokers), risks(site));
+    let brokers = if let OperatorResponse::Brokers(view) = brokers { Some(view) } else { None };
+    let data = ClusterData { status, partitions, brokers, risks };
+    let failures = data.risks.as_ref().map_or(&[][..], |risks| &risks.failures);
+    let overview = render::overview(status, partitions.map(|counts| counts.partitions), failures);
+    let mut parts = vec![
+        verdict(&overview, status),
+        answers(&overview, &data, &site.visitor),
+        html! { section.part id="brokers" aria-label="Racks and brokers" { (racks(&data)) (legend(&status.nodes)) } },
+        html! { div.halves id="more" {
+            section.part {
+                h2 { "Partitions" }
+                (partition_facts(data.partitions))
+                (partitions::search_form())
+            }
+            section.part { h2 { "Nodes" } (nodes(status)) }
+        } },
+    ];
+    if status.is_single_node() {
+        // People must know it before they trust the rest of the page.
+        parts.insert(1, single_node::hidden(site, status, partitions.map(|counts| counts.partitions)));
+        parts.push(single_node::next_steps(site));
+    }
+    Page { title: overview.headline.trim_end_matches('.').to_owned(), tab: Tab::Cluster, parts }
+}
+
+async fn partition_counts(site: &Site) -> Option<PartitionCounts> {
+    let query = PartitionQuery { page: PartitionPage::Worst { limit: 0 }, ..partitions::all() };
+    partitions::ask(site, &query).await.ok().map(|view| view.counts)
+}
+
+pub(super) async fn risks(site: &Site) -> Option<Box<RisksView>> {
+    if let OperatorResponse::Risks(view) = site.ask(RequestBody::Risks).await { Some(view) } else { None }
+}
+
+fn verdict(overview: &Overview, status: &StatusView) -> Markup {
+    let sign = match overview.urgency {
+        Urgency::Fine => Sign::Good,
+        Urgency::AtRisk => Sign::Warning,
+        Urgency::Outage => Sign::Bad,
+        Urgency::Unknown => Sign::Unknown,
+    };
+    let show = html! { @if let Some(worst) = status.impacts.first() {
+        @let refuses = worst.effect == Availability::RefusesWrites;
+        @let problem = Some(if refuses { PartitionProblem::UnderMinIsr } else { PartitionProblem::Offline });
+        a.button href=(partitions::address(&PartitionQuery { problem, ..partitions::all() })) { "Show the partitions" }
+    } };
+    parts::verdict_with(sign, &overview.headline, &parts::linked(&overview.more), &show)
+}
+
+fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup {
+    let silent = data.status.silent_brokers();
+    let (happened, did) = match overview.urgency {
+        _ if data.status.brokers.is_empty() => {
+            ("Not known: this node has no current metadata from Kafka.".to_owned(), "Nothing yet.")
+        }
+        // Without a leader, Tanist opens no incidents.
+        _ if data.status.quorum == Quorum::Lost && !silent.is_empty() => (
+            format!("{} cannot reach {}.", data.status.node, join_commas(&silent)),
+            "Nothing on this node. Kafka itself replaces leaders that it cannot reach.",
+        ),
+        _ if data.status.quorum == Quorum::Lost => {
+            ("All brokers answer.".to_owned(), "Nothing on this node, which has no leader.")
+        }
+        Urgency::Outage => (overview.headline.clone(), "It watches all brokers."),
+        Urgency::Fine | Urgency::AtRisk | Urgency::Unknown => {
+            ("Nothing. No incident is open.".to_owned(), "It watches all brokers.")
+        }
+    };
+    let of_incidents = overview.incidents.iter().map(|incident| incident.to_do.as_str());
+    let mut to_do: Vec<&str> = of_incidents.chain(overview.to_do.iter().map(String::as_str)).collect();
+    to_do.retain(|text| *text != "Nothing.");
+    to_do.dedup();
+    html! {
+        dl.answers id="answers" {
+            div { dt { "What happened" } " "
+                @for incident in &overview.incidents {
+                    dd { (incident.happened) " " a href={ "/incidents/" (incident.id) } { "Open " (incident.id) } }
+                }
+                @if overview.incidents.is_empty() { dd { (happened) " " a href="/incidents" { "Earlier incidents" } } }
+            }
+            div { dt { "What Tanist did" } " "
+                @for incident in &overview.incidents { dd {
+                    @if 1 < overview.incidents.len() { b { (incident.broker) ": " } }
+                    (with_controls(&incident.done, visitor))
+                } }
+                @if overview.incidents.is_empty() { dd { (did) } }
+            }
+            div { dt { "What you need to do" } " "
+                @if to_do.is_empty() && overview.alerts.is_empty() { dd { "Nothing." } }
+                @for text in to_do { dd { (with_controls(text, visitor)) } }
+                @for (key, title) in &overview.alerts { dd { a.wraps href={ "/alerts#alert-" (key) } { "Alert: " (title) } } }
+                @for plan in overview.incidents.iter().filter_map(|incident| incident.plan.as_ref()) {
+                    dd { a href={ "/changes#plan-" (plan.short()) } { "Show the plan" } " " (parts::decide(visitor, plan)) }
+                }
+            }
+        }
+    }
+}
+
+fn racks(data: &ClusterData) -> Markup {
+    let mut racks: BTreeMap<Option<&Rack>, Vec<&BrokerView>> = BTreeMap::new();
+    for broker in &data.status.brokers {
+        racks.entry(broker.rack.as_ref()).or_default().push(broker);
+    }
+    let class = if FULL_CARDS_MAX < data.status.brokers.len() { "racks many" } else { "racks" };
+    html! {
+        div class=(class) id="racks" {
+            @for (number, (rack, brokers)) in racks.iter().enumerate() {
+                section.rack aria-labelledby={ "rack-" (number) } {
+                    header {
+                        h2 id={ "rack-" (number) } {
+                            @match rack { Some(rack) => { "Rack " (rack.0) }, None => { "No rack" } }
+                        }
+                        p { (rack_risk(data, *rack, brokers)) }
+                    }
+                    ul.brokers { @for broker in brokers { li { (broker_card(broker, data)) } } }
+                }
+            }
+        }
+    }
+}
+
+/// Says what the loss of a rack would stop. Returns nothing if that is not known.
+fn rack_risk(data: &ClusterData, rack: Option<&Rack>, brokers: &[&BrokerView]) -> Markup {
+    if brokers.iter().all(|broker| broker.is_unreachable()) {
+        return html! { (parts::sign(Sign::Bad)) " No broker answers" };
+    }
+    // If all brokers are in one rack, nothing is left without it.
+    let is_the_only_one = brokers.len() == data.status.brokers.len();
+    let Some((rack, risks)) = rack.zip(data.risks.as_ref()).filter(|_| !is_the_only_one) else { return html! {} };
+    let is_here = |target: &FailureTarget| match target {
+        FailureTarget::Rack(other) => other == rack,
+        FailureTarget::Broker(id) => brokers.iter().any(|broker| broker.id == *id),
+    };
+    let here = risks.failures.iter().filter(|forecast| forecast.failed.iter().all(is_here));
+    let topics: BTreeSet<&String> =
+        here.flat_map(|forecast| forecast.offline.keys().chain(forecast.under_min_isr.keys())).collect();
+    match topics.len() {
+        0 if risks.more_failures == 0 => html! { "Safe to lose" },
+        0 => html! {},
+        count => html! {
+            (parts::sign(Sign::Warning))
+            " " a href=(partitions::address(&only(|filter| filter.stops_without = Some(FailureTarget::Rack(rack.clone()))))) {
+                (count) @if count == 1 { " topic depends on it" } @else { " topics depend on it" }
+            }
+        },
+    }
+}
+
+fn broker_card(broker: &BrokerView, data: &ClusterData) -> Markup {
+    let replicas = data.brokers.as_ref().and_then(|view| view.brokers.iter().find(|listed| listed.id == broker.id));
+    let state = if data.status.maintenance.contains_key(&broker.id) {
+        "in maintenance".to_owned()
+    } else if broker.is_unreachable() {
+        "does not answer".to_owned()
+    } else if data.status.demotions.contains_key(&broker.id) {
+        "demoted".to_owned()
+    } else {
+        broker.state.to_string()
+    };
+    let led = (u64::from(broker.partitions_led) * 100).checked_div(broker.replicas.into()).unwrap_or(0);
+    html! {
+        details.broker.down[broker.is_unreachable()] id=(broker.id) {
+            summary {
+                span.head {
+                    b { (broker.id) } " "
+                    span.soft { @if broker.is_unreachable() { span.bad { (state) } } @else { (state) } } " "
+                    (views(broker, &data.status.nodes))
+                }
+                span.pair {
+                    span { b { (broker.partitions_led) } @if broker.partitions_led == 1 { " leader" } @else { " leaders" } }
+                    span { b { (broker.replicas) } " replicas" }
+                }
+                (bar(led, "bar thick"))
+                @if let Some(replicas) = replicas { (load(replicas, data)) }
+            }
+            div.more { (broker_facts(broker, replicas)) }
+        }
+    }
+}
+
+fn bar(percent: u64, class: &str) -> Markup {
+    html! { svg class=(class) aria-hidden="true" {
+        rect.all width="100%" height="100%" {} rect.used width={ (percent) "%" } height="100%" {}
+    } }
+}
+
+/// Shows the traffic, compared with that of the busiest broker, and the fullest disk.
+fn load(broker: &BrokerReplicasView, data: &ClusterData) -> Markup {
+    let brokers = data.brokers.iter().flat_map(|view| &view.brokers);
+    let most = brokers.filter_map(|broker| broker.bytes_in_per_s).max().unwrap_or_default();
+    html! {
+        @if broker.bytes_in_per_s.is_some() || broker.disk_percent.is_some() { span.pair {
+            @if let Some(bytes) = broker.bytes_in_per_s.filter(|_| !broker.unreachable) {
+                span.load { (render::bytes(bytes)) "/s in " (bar(bytes.saturating_mul(100).checked_div(most).unwrap_or(0), "bar")) }
+            }
+            @if let Some(percent) = broker.disk_percent {
+                " " span.load { (percent) "\u{a0}% of disk " (bar(percent.into(), "bar")) }
+            }
+        } }
+    }
+}
+
+fn broker_facts(broker: &BrokerView, replicas: Option<&BrokerReplicasView>) -> Markup {
+    html! {
+        dl.facts {
+            dt { "Restart, load and history" } dd { (broker_link(broker.id)) }
+            dt { "Leaders" } dd { (count_link(broker.partitions_led, &only(|filter| filter.leader = Some(broker.id)))) }
+            dt { "Replicas" } dd { (count_link(broker.replicas, &only(|filter| filter.broker = Some(broker.id)))) }
+            @if let Some(replicas) = replicas {
+                dt { "Not in sync" }
+                dd { (count_link(replicas.replicas_out_of_sync, &only(|filter| filter.out_of_sync = Some(broker.id)))) }
+                @if let Some(partition) = &replicas.slowest_partition {
+                    dt { "Furthest behind" } dd { (partitions::partition_link(partition)) }
+                }
+            }
+            @if let Some(detection) = &broker.detection {
+                dt { "Longest pause today" } dd { (render::duration(detection.longest_pause)) }
+                dt { "Counts as down after" } dd { (render::duration(detection.timeout)) }
+            }
+            @if let Some(failed) = broker.failed_log_dirs.filter(|failed| 0 < *failed) {
+                dt { "Failed log dirs" } dd { a.bad.counted href="/alerts#risks" { (failed) } }
+            }
+        }
+    }
+}
+
+/// Shows how each node sees a broker, always in the order of the nodes.
+fn views(broker: &BrokerView, nodes: &[NodeView]) -> Markup {
+    // What a lost node saw last may be wrong by now.
+    let seen =
+        |node: &NodeView| broker.observations.get(&node.id).filter(|_| node.is_heard()).map(|seen| seen.reachability);
+    let label = join_commas(nodes.iter().map(|node| format!("{}: {}", node.id, view(seen(node)).1)));
+    html! {
+        span.views role="img" aria-label=(label) title=(label) {
+            @for node in nodes { (dot(seen(node))) }
+        }
+    }
+}
+
+fn legend(nodes: &[NodeView]) -> Markup {
+    html! {
+        ul.legend aria-label="Legend" {
+            li { svg.bar.thick aria-hidden="true" { rect.used width="100%" height="100%" {} } " leads" }
+            li { svg.bar.thick aria-hidden="true" { rect.all width="100%" height="100%" {} } " follows" }
+            li { "As " (join_commas(nodes.iter().map(|node| node.id))) @if nodes.len() == 1 { " sees it:" } @else { " see it:" } }
+            @for seen in [Reachability::Reachable, Reachability::Late, Reachability::Refused, Reachability::TimedOut] {
+                li { (dot(Some(seen))) " " (view(Some(seen)).1) }
+            }
+        }
+    }
+}
+
+fn partition_facts(counts: Option<PartitionCounts>) -> Markup {
+    html! {
+        dl.facts id="partitions" {
+            @match counts {
+                Some(counts) => {
+                    dt { "All" } dd { (count_link(counts.partitions, &partitions::all())) }
+                    @for (problem, _, label) in partitions::PROBLEMS {
+                        @let query = PartitionQuery { problem: Some(problem), ..partitions::all() };
+                        dt { (label) } dd { (count_link(counts.matching(query.problem), &query)) }
+                    }
+                    dt { "Being reassigned" } dd { (count_link(counts.reassigning, &only(|filter| filter.reassigning = true))) }
+                },
+                None => { dt { "Not known" } dd { "This node has no current metadata." } },
+            }
+        }
+    }
+}
+
+fn nodes(status: &StatusView) -> Markup {
+    html! {
+        table.table id="nodes" {
+            thead { tr {
+                th scope="col" { "Node" }
+                th scope="col" { "Role" }
+                th.wide scope="col" { "Last heard" }
+                th scope="col" { "Health" }
+                th scope="col" { "Controller" }
+            } }
+            tbody {
+                @for node in &status.nodes {
+                    tr {
+                        th scope="row" { (node.id) }
+                        td { (render::node_role(node, status.leader)) }
+                        td.wide { (heard(node, status.node)) }
+                        td { (health(node)) }
+                        td { @match node.reaches_controller {
+                            Some(true) => "reachable",
+                            Some(false) => span.bad { "not reachable" },
+                            None => "unknown",
+                        } }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn heard(node: &NodeView, me: NodeId) -> String {
+    match node.heard_ago {
+        Some(_) if node.id == me => "this node".to_owned(),
+        // The page refreshes once a second, so more digits would only flicker.
+        Some(ago) if ago.as_secs() < 2 => "just now".to_owned(),
+        Some(ago) => format!("{} s ago", ago.as_secs()),
+        None => "no report".to_owned(),
+    }
+}
+
+fn health(node: &NodeView) -> Markup {
+    html! { @match node.local_health {
+        Some(0) => "healthy",
+        Some(score) => span.warn { "slow (" (score) " of 8)" },
+        None => "unknown",
+    } }
+}

@@ -1,0 +1,388 @@
+//! The page `Incidents`: the one that hurts now or that a link names, and the list of all earlier ones.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+
+use super::controls::{with_code, with_controls};
+use super::frame::Tab;
+use super::partitions::{count_link, only};
+use super::parts::{self, Sign, broker_link, dot};
+use super::site::{Page, Problem, Site};
+use crate::server::access::Visitor;
+use tanist_model::checkup::{BrokerFailure, Outage};
+use tanist_model::ids::{IncidentId, RecordIndex};
+use tanist_model::operator::incident::{IncidentReport, IncidentResponse, IncidentsView};
+use tanist_model::operator::view::{IncidentView, Mode, StatusView};
+use tanist_model::operator::{AuditEntry, NotFound, OperatorResponse, RequestBody};
+use tanist_text::render::{
+    self, IncidentStory, Stage, WaitedFor, incident_markdown, incident_story, kafka_alone_text, outage_text,
+    response_text,
+};
+
+/// How far back the list of incidents goes.
+const LISTED_SINCE: Duration = Duration::from_secs(365 * 86_400);
+const LISTED_MAX: u32 = 20;
+
+/// A failover has fewer than ten records. Later ones mostly repeat why Tanist waits.
+const RECORDS_MAX: u32 = 200;
+
+/// So many groups of partitions show their candidates. A large broker has hundreds.
+const CHOICES_MAX: usize = 5;
+
+pub(super) async fn page(site: &Site, status: &StatusView, id: Option<IncidentId>) -> Result<Page, Problem> {
+    let list = list(site).await?;
+    let hurts = |open: &&IncidentView| status.impacts.iter().any(|impact| impact.down.contains(&open.broker));
+    let open = status.incidents.iter().min_by_key(|open| (!hurts(open), open.open_for)).map(|open| open.id);
+    let Some(id) = id.or(open).or_else(|| list.incidents.first().map(|newest| newest.id)) else {
+        return Ok(without_incidents(status, list.session_timeout));
+    };
+    let story = story(site, id, status.now_wall_ms, list.session_timeout).await?;
+    let mut parts = vec![verdict(&story, status, &site.visitor), race(&story), details(&story)];
+    parts.push(consumer_groups(site.ask(RequestBody::ConsumerGroups { incident: id }).await));
+    parts.push(html! { div.sections id="choices" { (choices(&story)) } });
+    parts.push(records(&story));
+    parts.push(html! { section.part id="earlier" { (incidents(&list, id)) } });
+    let title = format!("{id}: {}", story.headline.split(',').next().unwrap_or_default());
+    Ok(Page { title, tab: Tab::Incidents, parts })
+}
+
+pub(super) async fn list(site: &Site) -> Result<Box<IncidentsView>, Problem> {
+    match site.ask(RequestBody::Incidents { since: LISTED_SINCE, limit: LISTED_MAX }).await {
+        OperatorResponse::Incidents(view) => Ok(view),
+        other => Err(Problem::Unanswered(Box::new(other))),
+    }
+}
+
+async fn story(
+    site: &Site,
+    id: IncidentId,
+    now_wall_ms: u64,
+    session_timeout: Duration,
+) -> Result<IncidentStory, Problem> {
+    // With `since`, the oldest records come first. The first ones contain the failover.
+    let list = RequestBody::AuditList { limit: RECORDS_MAX, incident: Some(id), since: Some(RecordIndex(1)) };
+    let mut entries: Vec<AuditEntry> = match site.ask(list).await {
+        OperatorResponse::Records(entries) => entries,
+        other => return Err(Problem::Unanswered(Box::new(other))),
+    };
+    // The last ones contain the last failure, and say whether the incident has ended.
+    let newest = RequestBody::AuditList { limit: RECORDS_MAX, incident: Some(id), since: None };
+    if let OperatorResponse::Records(newest) = site.ask(newest).await {
+        let last = entries.last().map(|entry| entry.index);
+        entries.extend(newest.into_iter().filter(|entry| last < Some(entry.index)));
+        entries.sort_by_key(|entry| entry.index);
+    }
+    let missing = || Problem::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
+    incident_story(&entries, now_wall_ms, session_timeout).ok_or_else(missing)
+}
+
+/// Returns a report about an incident as Markdown.
+pub(super) async fn markdown(site: &Site, id: &str) -> Result<String, Problem> {
+    let id: IncidentId = id.parse().map_err(|_| Problem::NotFound)?;
+    let IncidentsView { now_wall_ms, session_timeout, .. } = *list(site).await?;
+    Ok(incident_markdown(&story(site, id, now_wall_ms, session_timeout).await?, now_wall_ms))
+}
+
+fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Markup {
+    let IncidentReport { id, end, response, .. } = &story.report;
+    let acted = matches!(response, IncidentResponse::MovedLeadership { .. });
+    let sign = match (end, acted) {
+        (Some(_), _) => Sign::Good,
+        (None, true) => Sign::Waiting,
+        (None, false) => Sign::Warning,
+    };
+    let now = render::overview(status, None, &[]).incidents.into_iter().find(|open| open.id == *id);
+    let began = render::time_text(story.report.began_wall_ms, status.now_wall_ms);
+    let more = html! {
+        (id) ", began at " (began) ". "
+        @if !story.reason.is_empty() { (with_controls(&story.reason, visitor)) " " }
+        @match (end, &now) {
+            (Some(end), _) => { "It ended at " (render::time_text(end.wall_ms, status.now_wall_ms)) "." },
+            (None, Some(open)) => { @if story.reason.is_empty() { (with_controls(&open.done, visitor)) } @if open.to_do != "Nothing." { " " b { (open.to_do) } } },
+            (None, None) => {},
+        }
+    };
+    let answers = status.brokers.iter().any(|broker| broker.id == story.report.broker && broker.answers());
+    let undo = RequestBody::Undo { incident: *id };
+    let actions = html! {
+        a.button href={ "/incidents/" (id) "/report.md" } { "Report" } " "
+        @if let Some(plan) = now.as_ref().and_then(|open| open.plan.as_ref()) { (parts::decide(visitor, plan)) }
+        @if end.is_none() && acted && answers {
+            (parts::button(visitor, &undo, &format!("Let {} lead now", story.report.broker), false))
+        }
+    };
+    parts::verdict_with(sign, &story.headline, &more, &actions)
+}
+
+/// Compares the failover with what Kafka does alone, and shows each stage on an enlarged scale.
+fn race(story: &IncidentStory) -> Markup {
+    let (name, with) = match story.report.response {
+        IncidentResponse::MovedLeadership { after, .. } => ("With Tanist", after),
+        _ => ("In mode auto (calculated)", story.report.in_mode_auto),
+    };
+    let Some(alone) = story.report.kafka_alone else { return html! { div id="race" hidden {} } };
+    let scale = Scale::of(&[Some(alone), with.map(Outage::About)]);
+    html! {
+        figure.race id="race" aria-label="From the failure until other brokers lead" {
+            (scale.axis())
+            (kafka_alone(alone, story.session_timeout, &scale))
+            @if let Some(with) = with { (with_tanist(name, &story.stages, with, alone, &scale)) }
+            @if !story.stages.is_empty() { (stages(&story.stages, &scale)) }
+        }
+    }
+}
+
+/// The row for Kafka alone. Kafka never notices some failures.
+fn kafka_alone(alone: Outage, session_timeout: Duration, scale: &Scale) -> Markup {
+    let note = match alone {
+        Outage::About(_) => format!("Calculated for a session timeout of {} s.", session_timeout.as_secs_f64()),
+        Outage::Measured(_) => "Measured: Kafka has replaced the leaders itself.".to_owned(),
+        Outage::UntilRepaired => "It cannot replace this broker. Clients wait until somebody repairs it.".to_owned(),
+    };
+    let width = alone.time().map_or_else(|| "100%".to_owned(), |time| scale.percent(time));
+    html! {
+        div.row.total {
+            b.at { (alone.time().map_or_else(|| "never".to_owned(), render::duration)) }
+            " " div { b { "Kafka alone" } " " p { (note) } }
+            " " svg.lane aria-hidden="true" {
+                rect fill="url(#hatch)" width=(width) height="100%" {}
+            }
+        }
+    }
+}
+
+fn with_tanist(name: &str, stages: &[Stage], total: Duration, alone: Outage, scale: &Scale) -> Markup {
+    // A forecast has no stages.
+    let mut tanist = if stages.is_empty() { total } else { Duration::ZERO };
+    let (mut kafka, mut last) = (Duration::ZERO, Duration::ZERO);
+    for stage in stages {
+        let waited = if stage.waited_for == WaitedFor::Kafka { &mut kafka } else { &mut tanist };
+        *waited += stage.after.saturating_sub(last);
+        last = stage.after;
+    }
+    let legend = |class: &str, name: &str, time: Duration| {
+        html! { @if !time.is_zero() { span {
+            svg.bar.thick aria-hidden="true" { rect class=(class) width="100%" height="100%" {} }
+            " " (name) " " (render::duration(time))
+        } } }
+    };
+    let sooner = |alone: Duration| format!("{} sooner", render::duration(alone.saturating_sub(total)));
+    html! {
+        div.row.total {
+            b.at { (render::duration(total)) }
+            " " div { b { (name) } " "
+                p.legend { (legend("did", "Tanist", tanist)) " " (legend("used", "Kafka", kafka)) }
+            }
+            " " svg.lane aria-hidden="true" {
+                rect.did width=(scale.percent(tanist)) height="100%" {}
+                rect.used x=(scale.percent(tanist)) width=(scale.percent(kafka)) height="100%" {}
+                text x=(scale.percent_after(total)) y="50%" { (alone.time().map(sooner).unwrap_or_default()) }
+            }
+        }
+    }
+}
+
+/// Each stage of the failover, with the time that passed before it.
+fn stages(stages: &[Stage], totals: &Scale) -> Markup {
+    let last = stages.last().map(|stage| stage.after).unwrap_or_default();
+    let scale = Scale::of(&[Some(Outage::About(last))]);
+    let begins = stages.iter().scan(Duration::ZERO, |before, stage| Some(std::mem::replace(before, stage.after)));
+    // The wedge shows which part of the upper scale is enlarged.
+    let wedge = format!("M0 0H{}L100 10H0z", totals.tenths(scale.step.saturating_mul(COLUMNS)) / 10);
+    html! {
+        svg.lens viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true" { path d=(wedge) {} }
+        (scale.axis())
+        ol {
+            @for (stage, begin) in stages.iter().zip(begins) {
+                li.row {
+                    b.at { (render::duration(stage.after)) }
+                    " " div { b { (stage.name) } " " p { (stage.text) } }
+                    " " svg.lane aria-hidden="true" {
+                        rect class=(if stage.waited_for == WaitedFor::Tanist { "did" } else { "used" })
+                            x=(scale.percent(begin)) width=(scale.percent(stage.after.saturating_sub(begin)))
+                            height="100%" {}
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The columns of a time scale.
+const COLUMNS: u32 = 5;
+
+/// A time scale with round numbers.
+pub(crate) struct Scale {
+    /// The time of one column.
+    pub(crate) step: Duration,
+}
+
+impl Scale {
+    /// Returns the smallest scale on which all times fit.
+    fn of(times: &[Option<Outage>]) -> Self {
+        // Without an end, the bar fills the scale, so Tanist's must be short.
+        let longest = times.iter().flatten().map(|outage| outage.time().unwrap_or(Duration::from_secs(10)));
+        let longest = longest.max().unwrap_or_default().max(Duration::from_millis(5));
+        let steps = (0..).map(|power| 10_u64.saturating_pow(power)).flat_map(|unit| [unit, 2 * unit, 5 * unit]);
+        let fits = |step: &Duration| longest <= step.saturating_mul(COLUMNS);
+        Self { step: steps.map(Duration::from_millis).find(fits).unwrap_or(longest) }
+    }
+
+    /// Returns the position of a time, in tenths of a percent.
+    fn tenths(&self, time: Duration) -> u128 {
+        let whole = self.step.saturating_mul(COLUMNS).as_micros().max(1);
+        (time.as_micros().saturating_mul(1000) / whole).min(1000)
+    }
+
+    pub(crate) fn percent(&self, time: Duration) -> String {
+        let tenths = self.tenths(time);
+        format!("{}.{}%", tenths / 10, tenths % 10)
+    }
+
+    /// Returns where a label after a bar begins.
+    pub(crate) fn percent_after(&self, time: Duration) -> String {
+        format!("{}%", self.tenths(time) / 10 + 2)
+    }
+
+    pub(crate) fn axis(&self) -> Markup {
+        let (unit, unit_ms) = if self.step < Duration::from_secs(1) { ("ms", 1) } else { ("s", 1000) };
+        html! {
+            div.axis aria-hidden="true" { ol {
+                li { "0\u{a0}" (unit) }
+                @for column in 1..COLUMNS { li { (self.step.saturating_mul(column).as_millis() / unit_ms) } }
+            } }
+        }
+    }
+}
+
+fn details(story: &IncidentStory) -> Markup {
+    html! {
+        div.halves id="details" {
+            section.part {
+                (parts::heading("How the nodes voted", "More than half of them must agree."))
+                table.table {
+                    thead { tr {
+                        th scope="col" { "Node" }
+                        th scope="col" { "Answer from " (story.report.broker) }
+                        th scope="col" { "Vote" }
+                    } }
+                    tbody { @for vote in &story.votes {
+                        tr { th scope="row" { (vote.node) } td { (dot(vote.reachability)) " " (vote.seen) } td { (vote.vote) } }
+                    } }
+                }
+            }
+            @if let Some(plan) = &story.plan {
+                section.part {
+                    header { h2 { "Plan " (plan.digest.short()) } }
+                    dl.facts {
+                        dt { "Steps" } dd { @for step in &plan.steps { p { (step) } } }
+                        dt { "Risk" } dd { (plan.risk) }
+                        dt { "Guard" } dd { (with_code(&plan.guard)) }
+                        @if !plan.review.is_empty() { dt { "Review" } dd { @for line in &plan.review { p { (line) } } } }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Says who is affected.
+fn consumer_groups(answer: OperatorResponse) -> Markup {
+    html! { section.part id="groups" { @if let OperatorResponse::Groups(view) = answer {
+        header { h2 { "Consumer groups that read the affected topics" } }
+        p { (render::consumer_groups(&view)) }
+    } } }
+}
+
+fn choices(story: &IncidentStory) -> Markup {
+    html! {
+        @for choice in story.choices.iter().take(CHOICES_MAX) { section.part {
+            header { div { h2 { "Who could lead " (choice.partitions) } " " p { "The lowest score wins. " (choice.why) } } }
+            table.table {
+                thead { tr {
+                    th scope="col" { "Broker" }
+                    th.num scope="col" { "Score" }
+                    th scope="col" { "Reason" }
+                } }
+                tbody { @for one in &choice.candidates { tr {
+                    th scope="row" { (broker_link(one.broker)) }
+                    td.num { @match one.score { Some(score) => (score), None => "–" } }
+                    td.soft[!one.is_chosen] { @if one.is_chosen { b { "Chosen: " } } (one.why) }
+                } } }
+            }
+        } }
+        @if CHOICES_MAX < story.choices.len() {
+            p.soft { "The " a href="#records" { "record of the decision" } " lists " (story.choices.len() - CHOICES_MAX) " more groups of partitions." }
+        }
+    }
+}
+
+fn records(story: &IncidentStory) -> Markup {
+    html! {
+        section.part id="records" {
+            header { div { h2 { "Records" } " " p { code { "tanist audit verify" } " detects changed records." } } }
+            (super::audit::records(&story.records))
+        }
+    }
+}
+
+/// The list of incidents.
+fn incidents(view: &IncidentsView, current: IncidentId) -> Markup {
+    html! {
+        header { div { h2 { (if view.has_more { "Newest incidents" } else { "All incidents" }) } " " p { (render::totals(view)) } } }
+        table.table {
+            thead { tr {
+                th scope="col" { "Incident" }
+                th scope="col" { "Began" }
+                th scope="col" { "Broker" }
+                th.wider scope="col" { "Finding" }
+                th.num scope="col" { "No leader for" }
+                th.num.wide scope="col" { "Kafka alone" }
+                th.wider scope="col" { "Tanist" }
+            } }
+            tbody { @for one in &view.incidents { tr {
+                th scope="row" {
+                    a href={ "/incidents/" (one.id) } aria-current=[(one.id == current).then_some("true")] { (one.id) }
+                }
+                td.nowrap { (render::time_text(one.began_wall_ms, view.now_wall_ms)) }
+                td { (broker_link(one.broker)) }
+                td.wider { code { (one.kind) } }
+                td.num { (outage_text(one, view.now_wall_ms)) }
+                td.num.wide { (kafka_alone_text(one.kafka_alone)) }
+                td.wider { (response_text(one)) }
+            } } }
+        }
+    }
+}
+
+/// Before the first incident, the page shows what would happen.
+fn without_incidents(status: &StatusView, session_timeout: Duration) -> Page {
+    let mode = match status.mode {
+        Mode::Observe => "Tanist only records what it would do, because its mode is observe.",
+        Mode::Approve => "If a broker fails, Tanist makes a plan and waits for your approval.",
+        Mode::Auto => "If a broker fails, Tanist gives its partitions to other brokers.",
+    };
+    let mut parts = vec![parts::verdict(Sign::Good, "No incident yet.", mode)];
+    if let Some(busiest) = status.brokers.iter().max_by_key(|broker| broker.partitions_led) {
+        let partitions = u64::from(busiest.replicas);
+        let alone = BrokerFailure::Crash.outage_without_tanist(partitions, session_timeout);
+        let with = BrokerFailure::crash_with_tanist(partitions);
+        let scale = Scale::of(&[Some(alone)]);
+        parts.push(html! {
+            section.part id="forecast" {
+                header { div {
+                    h2 { "If " (busiest.id) " crashed now" } " "
+                    p { "It leads " (count_link(busiest.partitions_led, &only(|filter| filter.leader = Some(busiest.id))))
+                        " partitions, and no other broker leads more." }
+                } }
+                figure.race aria-label={ "Forecast for a crash of " (busiest.id) } {
+                    (scale.axis())
+                    (kafka_alone(alone, session_timeout, &scale))
+                    (with_tanist("With Tanist in mode auto", &[], with, alone, &scale))
+                }
+            }
+        });
+    }
+    Page { title: "No incident yet".to_owned(), tab: Tab::Incidents, parts }
+}

@@ -1,0 +1,190 @@
+//! The page `Settings`: what Tanist may do, and the settings that people can change while it runs.
+
+use maud::{Markup, html};
+
+use super::controls::with_controls;
+use super::frame::Tab;
+use super::parts::{self, Sign};
+use super::people;
+use super::site::{Page, Site};
+use crate::server::access::Visitor;
+use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeSummary};
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::view::{Mode, StatusView};
+use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
+use tanist_model::tanist_setting::TANIST_SETTINGS;
+use tanist_text::render::{self, Style};
+
+/// The page lists so many changes of settings.
+const HISTORY_MAX: usize = 10;
+
+/// The width of the text of `tanist doctor`.
+const DOCTOR_COLUMNS: u16 = 110;
+
+const REASON_FIELD: &str = "/change/propose/request/tanist_setting/reason";
+const MODES: [(Mode, &str, &str); 3] = [
+    (Mode::Observe, "Observe", "It changes nothing, and records what it would do."),
+    (Mode::Approve, "Approve", "Each plan waits for a person."),
+    (Mode::Auto, "Auto", "It sends plans at once if they can be undone in seconds."),
+];
+
+pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
+    let (headline, more) = match status.mode {
+        Mode::Observe => ("Tanist only watches.", "It changes nothing in Kafka, and records what it would do."),
+        Mode::Approve => ("Tanist asks before it acts.", "Each plan waits until a person approves it."),
+        Mode::Auto => ("Tanist acts by itself if it can undo the plan.", "All other plans wait for a person."),
+    };
+    let parts = vec![
+        parts::verdict(Sign::Good, headline, more),
+        mode(status, &site.visitor),
+        others(status, site),
+        people::part(site).await,
+        receivers(site),
+        rights(site).await,
+        history(status, site).await,
+        files(site),
+    ];
+    Page { title: "Settings".to_owned(), tab: Tab::Settings, parts }
+}
+
+fn change(name: &str, value: &str) -> RequestBody {
+    let (name, value, reason) = (name.to_owned(), Some(value.to_owned()), Some(Reason::to_fill_in()));
+    RequestBody::Change(ChangeCommand::Propose { request: ChangeRequest::TanistSetting { name, value, reason } })
+}
+
+fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
+    let request = change("act.mode", status.mode.name());
+    let may_change = parts::may(visitor, &request);
+    html! {
+        section.part id="mode" {
+            h2 { "What may Tanist do?" }
+            form.part method="post" action="/do" {
+                (parts::request(&request))
+                fieldset.choice disabled[!may_change] {
+                    legend.visually-hidden { "Mode" }
+                    @for (mode, name, effect) in MODES { label {
+                        input type="radio" name="/change/propose/request/tanist_setting/value" value=(mode.name())
+                            checked[mode == status.mode];
+                        " " b { (name) } " " span { (effect) }
+                    } }
+                }
+                @if !may_change {
+                    p.soft { "Only an admin can change the settings on this page." }
+                } @else {
+                    p.actions { (parts::reason(REASON_FIELD, 14)) " " button.button { "Change the mode" } " "
+                        span.soft { "Limiting Tanist takes effect at once. Allowing it more needs an approval." }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn others(status: &StatusView, site: &Site) -> Markup {
+    html! {
+        section.part id="others" {
+            (parts::heading("Settings that can change without a restart",
+                "They apply on all nodes. All other settings stand in the files of the nodes."))
+            @for setting in TANIST_SETTINGS.iter().filter(|setting| setting.name != "act.mode") {
+                @let changed = status.settings.get(setting.name);
+                @let in_file = site.options.settings.get(setting.name).map_or("", |value| value.trim_matches('"'));
+                @let value = changed.map_or(in_file, |changed| changed.value.as_str());
+                @let request = change(setting.name, value);
+                article.change.brief id=(setting.name) {
+                    div {
+                        h3 { code { (setting.name) } " is " (value) }
+                        p.soft { "It decides " (setting.effect) "." }
+                        @if let Some(changed) = changed { p.soft.small {
+                            (changed.by) " changed it at " (render::time_text(changed.wall_ms, status.now_wall_ms)) "."
+                        } }
+                    }
+                    @if request.rule().role <= site.visitor.role {
+                        (parts::form(&request, &html! {
+                            input name="/change/propose/request/tanist_setting/value" aria-label="New value" value=(value) required size="5";
+                            (parts::reason(REASON_FIELD, 14))
+                        }, &html! { button.button { "Change" } }))
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn receivers(site: &Site) -> Markup {
+    let test = RequestBody::TestAlerts { level: AlertLevel::Information };
+    html! {
+        section.part id="receivers" {
+            header {
+                div { h2 { "Who is told?" } " " p { "Tanist tells people about each problem once." } }
+                @if !site.options.receivers.is_empty() { " " (parts::button(&site.visitor, &test, "Send a test", false)) }
+            }
+            @if site.options.receivers.is_empty() {
+                p { "There is no receiver yet. Name one in the settings files, such as " code { "alerts.alertmanager.urls" } "." }
+            } @else {
+                table.table {
+                    thead { tr { th scope="col" { "Receiver" } th scope="col" { "Gets" } } }
+                    tbody { @for (name, level) in &site.options.receivers { tr {
+                        th scope="row" { (name) }
+                        td { (match level {
+                            AlertLevel::Information => "everything",
+                            AlertLevel::Ticket => "pages and tickets",
+                            AlertLevel::Page => "pages",
+                        }) }
+                    } } }
+                }
+            }
+        }
+    }
+}
+
+/// What Kafka lets Tanist do, as `tanist doctor` says it.
+async fn rights(site: &Site) -> Markup {
+    let answer = site.ask(RequestBody::Checkup).await;
+    html! {
+        section.part id="rights" { @if let OperatorResponse::Checkup(view) = answer {
+            h2 { "What can Tanist do on this cluster?" }
+            p { (render::checkup_verdict(&view.checkup)) "." }
+            details {
+                summary.link { "Show all abilities, and how long clients wait after a failure" }
+                (parts::text(&render::checkup(&view.checkup, Style::plain(DOCTOR_COLUMNS))))
+            }
+        } }
+    }
+}
+
+async fn history(status: &StatusView, site: &Site) -> Markup {
+    let OperatorResponse::Changes(changes) = site.ask(RequestBody::Change(ChangeCommand::List)).await else {
+        return html! {};
+    };
+    let is_own = |change: &&ChangeSummary| matches!(change.request, ChangeRequest::TanistSetting { .. });
+    let own: Vec<&ChangeSummary> = changes.iter().filter(is_own).take(HISTORY_MAX).collect();
+    html! {
+        section.part id="history" { @if !own.is_empty() {
+            h2 { "Who changed what" }
+            table.table {
+                thead { tr {
+                    th scope="col" { "Time (UTC)" } th scope="col" { "Who" } th scope="col" { "Request" }
+                    th.wide scope="col" { "Result" }
+                } }
+                tbody { @for change in own { tr {
+                    td.nowrap { (render::time_text(change.requested_wall_ms, status.now_wall_ms)) }
+                    td { (render::requester(change)) }
+                    td { (render::request_text(&change.request)) }
+                    td.wide { (with_controls(&render::change_status(change), &site.visitor)) }
+                } } }
+            }
+        } }
+    }
+}
+
+/// All settings of this node. Passwords are in files of their own, so there are none here.
+fn files(site: &Site) -> Markup {
+    html! {
+        section.part id="files" {
+            details {
+                summary.link { "Show all settings of this node" }
+                dl.facts { @for (name, value) in site.options.settings.iter() { dt { code { (name) } } dd { (value) } } }
+            }
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Which pages there are, and how they get their data.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::http::{StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use futures::future::BoxFuture;
+use maud::Markup;
+
+use super::frame::{self, Tab};
+use super::{
+    alerts, audit, broker, changes, chat, cluster, forms, groups, incident, partitions, parts, settings, topic, topics,
+};
+use crate::server::access::Visitor;
+use tanist_model::change::{ChangeCommand, ChangeId};
+use tanist_model::ids::{BrokerId, IncidentId, NodeId, RequestId};
+use tanist_model::notification::AlertLevel;
+use tanist_model::operator::replication::PartitionQuery;
+use tanist_model::operator::view::StatusView;
+use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName};
+
+/// Answers a request with the code that also answers the command line.
+pub type Answer = Arc<dyn Fn(OperatorRequest) -> BoxFuture<'static, OperatorResponse> + Send + Sync>;
+
+/// What a node shows to one person.
+#[derive(Clone)]
+pub struct Site {
+    answer: Answer,
+    pub(crate) visitor: Visitor,
+    pub(crate) options: Arc<SiteOptions>,
+}
+
+/// What the pages show of the settings.
+#[derive(Debug, Clone, Default)]
+pub struct SiteOptions {
+    /// What people call this cluster. Without it, the pages show Kafka's ID.
+    pub name: Option<String>,
+    /// The values in the settings file of this node, by name.
+    pub settings: BTreeMap<String, String>,
+    /// The receivers of alerts, with the lowest level that each gets.
+    pub receivers: Vec<(String, AlertLevel)>,
+    /// The addresses of the other nodes' pages.
+    pub nodes: BTreeMap<NodeId, String>,
+    /// The addresses of the pages for other clusters, by their names.
+    pub clusters: BTreeMap<String, String>,
+    /// For `tanist watch`: its arguments that name the cluster.
+    pub watch_arguments: Option<String>,
+}
+
+/// A page, with what its address names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Screen {
+    Cluster,
+    Alerts,
+    /// `None` means the newest incident.
+    Incident(Option<IncidentId>),
+    Changes,
+    /// A change with its plan, and its effect beside the forecast.
+    Change(ChangeId),
+    Chat,
+    Broker(BrokerId),
+    Topic(TopicName),
+    Topics,
+    Partitions(PartitionQuery),
+    /// The consumer group with this name, or all.
+    Groups(Option<String>),
+    Audit(audit::Search),
+    Settings,
+}
+
+/// The parts of a page. Each has an element with an ID around it, which `tanist.js` replaces.
+pub(super) struct Page {
+    /// The state in a few words. A browser tab shows only its beginning.
+    pub(crate) title: String,
+    pub(super) tab: Tab,
+    pub(crate) parts: Vec<Markup>,
+}
+
+/// A page together with what all pages show.
+pub(super) struct FramedPage {
+    page: Page,
+    status: Box<StatusView>,
+    site: Site,
+}
+
+/// Why there is no page.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Problem {
+    NotFound,
+    /// The node's answer to the question.
+    Unanswered(Box<OperatorResponse>),
+}
+
+impl Site {
+    pub fn new(answer: Answer, visitor: Visitor, options: SiteOptions) -> Self {
+        Self { answer, visitor, options: Arc::new(options) }
+    }
+
+    /// Returns the site as somebody else sees it.
+    pub fn seen_by(&self, visitor: Visitor) -> Self {
+        Self { visitor, ..self.clone() }
+    }
+
+    pub(crate) async fn ask(&self, body: RequestBody) -> OperatorResponse {
+        self.ask_once(body, None).await
+    }
+
+    /// Sends a request. A node carries out requests with the same ID only once.
+    pub(crate) async fn ask_once(&self, body: RequestBody, id: Option<RequestId>) -> OperatorResponse {
+        match self.visitor.request(id.unwrap_or_else(crate::commands::respondent::request_id), body) {
+            Ok(request) => (self.answer)(request).await,
+            Err(refusal) => OperatorResponse::Refused(refusal),
+        }
+    }
+
+    /// Sends a request. If Tanist only observes, returns what the change would do.
+    pub(crate) async fn ask_or_preview(&self, body: RequestBody) -> OperatorResponse {
+        let request = match &body {
+            RequestBody::Change(ChangeCommand::Propose { request } | ChangeCommand::Suggest { request }) => {
+                Some(request.clone())
+            }
+            _ => None,
+        };
+        match (self.ask(body).await, request) {
+            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(request)) => {
+                self.ask(RequestBody::Change(ChangeCommand::Preview { request })).await
+            }
+            (answer, _) => answer,
+        }
+    }
+
+    pub(super) async fn show(&self, screen: &Screen) -> Result<FramedPage, Problem> {
+        let status = match self.ask(RequestBody::Status).await {
+            OperatorResponse::Status(status) => status,
+            other => return Err(Problem::Unanswered(Box::new(other))),
+        };
+        let page = match screen {
+            Screen::Cluster => cluster::page(self, &status).await,
+            Screen::Alerts => alerts::page(self, &status).await,
+            Screen::Incident(id) => incident::page(self, &status, *id).await?,
+            Screen::Changes => changes::page(self, &status).await,
+            Screen::Change(id) => changes::one(self, status.now_wall_ms, *id).await?,
+            Screen::Chat => chat::page(),
+            Screen::Broker(id) => broker::page(self, &status, *id).await?,
+            Screen::Topic(name) => topic::page_or_search(self, &status, name).await?,
+            Screen::Partitions(query) => partitions::page(self, &status, query).await?,
+            Screen::Topics => topics::page(self).await?,
+            Screen::Groups(name) => groups::page(self, name.as_deref()).await,
+            Screen::Audit(search) => audit::page(self, &status, search).await?,
+            Screen::Settings => settings::page(self, &status).await,
+        };
+        Ok(self.frame(page, status))
+    }
+
+    pub(super) fn frame(&self, page: Page, status: Box<StatusView>) -> FramedPage {
+        FramedPage { page, status, site: self.clone() }
+    }
+}
+
+impl Screen {
+    /// Returns the page with this address.
+    pub(crate) fn at(uri: &Uri) -> Option<Self> {
+        let folders: Vec<&str> = uri.path().trim_matches('/').split('/').collect();
+        Some(match folders.as_slice() {
+            [""] => Self::Cluster,
+            ["alerts"] => Self::Alerts,
+            ["incidents"] => Self::Incident(None),
+            ["incidents", id] => Self::Incident(Some(id.parse().ok()?)),
+            ["changes"] => Self::Changes,
+            ["changes", id] => Self::Change(id.parse().ok()?),
+            ["chat"] => Self::Chat,
+            ["brokers", id] => Self::Broker(id.parse().ok()?),
+            ["partitions"] => Self::Partitions(partitions::query_at(uri)?),
+            ["topics"] => Self::Topics,
+            ["topics", name] => Self::Topic(name.parse().ok()?),
+            ["groups"] => Self::Groups(parameter(uri, "name")),
+            ["audit"] => Self::Audit(audit::Search::at(uri)),
+            ["settings"] => Self::Settings,
+            _ => return None,
+        })
+    }
+}
+
+/// Returns a parameter from an address such as `/audit?about=inc-17`.
+pub(super) fn parameter(uri: &Uri, name: &str) -> Option<String> {
+    forms::field(uri.query()?, name)
+}
+
+impl FramedPage {
+    /// Returns the whole page. `address` is where the script gets the updates from, if there are any.
+    pub(super) fn html(&self, address: Option<&str>) -> String {
+        frame::html(&self.page, &self.status, &self.site, address).into_string()
+    }
+
+    /// Returns everything that can change, one element each.
+    pub(super) fn fragments(&self) -> Vec<String> {
+        let Self { page, status, site } = self;
+        let frame = [frame::title(&page.title, status, site), frame::header(page.tab, status, site)];
+        frame.iter().chain(&page.parts).map(|part| part.clone().into_string()).collect()
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let (status, why) = match self {
+            Self::NotFound => (StatusCode::NOT_FOUND, "There is no such page.\n".to_owned()),
+            Self::Unanswered(answer) => {
+                let status = match *answer {
+                    OperatorResponse::NotFound(_) => StatusCode::NOT_FOUND,
+                    _ => StatusCode::SERVICE_UNAVAILABLE,
+                };
+                let text = tanist_text::render::answer(&answer, tanist_text::render::Style::plain(u16::MAX));
+                let (first, more) = parts::first_sentence(&text);
+                (status, format!("{first}\n{more}"))
+            }
+        };
+        frame::problem(status, &why)
+    }
+}

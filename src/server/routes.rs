@@ -1,0 +1,117 @@
+//! Everything that a node serves over HTTP apart from monitoring: the web page, the API, the server for assistants, and
+//! commands from other machines.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS};
+use axum::http::{HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::{Extension, Router};
+use futures::StreamExt as _;
+
+use super::access::{Access, Denied, Visitor};
+use super::http::{Client, with_whole_body};
+use super::page::site::{Answer, Site};
+use super::{command_line, mcp, page, rest};
+
+/// A form to sign in has a token.
+const BODY_BYTES_MAX: usize = 4 * 1024;
+
+/// The page `Chat` sends the whole conversation each time.
+pub(super) const CONVERSATION_BYTES_MAX: usize = 128 * 1024;
+const KNOWN_BODY_BYTES_MAX: usize = 1024 * 1024;
+
+/// How often Tanist checks who may still read an answer without an end.
+const RIGHTS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the routes of a node. `answer` is for the command line, which must not get the answers that pages share.
+pub fn routes(site: Site, answer: Answer, access: Access) -> Router {
+    let pages = page::router(site.clone()).merge(rest::router(site.clone())).merge(mcp::router(site));
+    secure(pages.merge(command_line::router(answer)), access)
+}
+
+/// Refuses requests from unknown people, and adds the page where they sign in.
+pub(crate) fn secure(routes: Router, access: Access) -> Router {
+    let access = Arc::new(access);
+    let known = routes.layer(from_fn_with_state(Arc::clone(&access), identify));
+    let public = page::public(access).layer(from_fn(|request, next: Next| async {
+        match with_whole_body(request, BODY_BYTES_MAX).await {
+            Ok(request) => next.run(request).await,
+            Err(refused) => refused,
+        }
+    }));
+    known.merge(public).layer(map_response(protect))
+}
+
+fn body_bytes_max(access: &Access, visitor: &Visitor, path: &str) -> usize {
+    match path {
+        _ if access.has_signed_in(visitor) => KNOWN_BODY_BYTES_MAX,
+        "/chat" | "/mcp" | command_line::PATH => CONVERSATION_BYTES_MAX,
+        _ => BODY_BYTES_MAX,
+    }
+}
+
+/// Finds out who asks. Programs get an error, and people can sign in.
+async fn identify(
+    State(access): State<Arc<Access>>,
+    ConnectInfo(client): ConnectInfo<Client>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let path = request.uri().path().to_owned();
+    let is_program = ["/api/", "/mcp"].iter().any(|start| path.starts_with(start));
+    match access.visitor(&client, request.headers()) {
+        Ok(visitor) => match with_whole_body(request, body_bytes_max(&access, &visitor, &path)).await {
+            Ok(mut request) => {
+                request.extensions_mut().insert(visitor.clone());
+                let headers = request.headers().clone();
+                let is_unchanged = move || access.visitor(&client, &headers).as_ref() == Ok(&visitor);
+                next.run(request).await.map(|body| while_allowed(body, is_unchanged))
+            }
+            Err(refused) => refused,
+        },
+        Err(Denied::PlainText) if !is_program => page::problem(StatusCode::FORBIDDEN, Denied::PlainText.text()),
+        Err(Denied::Anonymous | Denied::WrongToken) if !is_program => {
+            let next = request.uri().path_and_query().map_or("/", |path| path.as_str());
+            Redirect::to(&page::sign_in_address(next)).into_response()
+        }
+        Err(denied) => {
+            let status = if denied == Denied::PlainText { StatusCode::FORBIDDEN } else { StatusCode::UNAUTHORIZED };
+            rest::problem(status, denied.text(), None)
+        }
+    }
+}
+
+/// Ends an answer without an end, such as new audit records, when the visitor's rights have changed.
+fn while_allowed(body: Body, is_allowed: impl Fn() -> bool + Send + 'static) -> Body {
+    if body.size_hint().exact().is_some() {
+        return body;
+    }
+    let changed = async move {
+        while is_allowed() {
+            tokio::time::sleep(RIGHTS_CHECK_INTERVAL).await;
+        }
+    };
+    Body::from_stream(body.into_data_stream().take_until(Box::pin(changed)))
+}
+
+/// Adds headers that protect readers: browsers run only the page's own script, and no other site can embed the page.
+async fn protect(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    let policy = "default-src 'self'; script-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
+    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(policy));
+    headers.insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(REFERRER_POLICY, HeaderValue::from_static("same-origin"));
+    response
+}
+
+/// The person who sent a request, as [`identify`] found out.
+pub(super) type Sender = Extension<super::access::Visitor>;
+
+#[cfg(test)]
+mod tests;
