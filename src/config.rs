@@ -31,11 +31,11 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 #[derive(Debug, thiserror::Error)]
 #[error("the settings are not valid:{}", lines(problems))]
 pub struct ConfigError {
-    pub problems: Vec<Problem>,
+    pub problems: Vec<SettingsProblem>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Problem {
+pub struct SettingsProblem {
     /// The file, with the line if there is one, or the environment variable.
     pub location: String,
     /// The full name, such as `act.mode`. `None` if the whole file has the problem.
@@ -83,7 +83,7 @@ pub fn check(file: &Path, variables: impl IntoIterator<Item = Variable>) -> Resu
         let Some(path) = entry.value.as_str() else { continue };
         let result = File::open(path).and_then(|mut file| file.read(&mut [0]));
         if let (Err(error), Some(item)) = (result, written.iter().rfind(|item| item.name == entry.name)) {
-            problems.push(Problem {
+            problems.push(SettingsProblem {
                 location: item.location.clone(),
                 setting: Some(entry.name),
                 // Do not repeat the path. It could be a secret that was written here by mistake.
@@ -128,7 +128,7 @@ fn parse_needed(
     written.extend(variables.into_iter().filter_map(|(name, value)| read_variable(&name, &value)));
     let mut problems = Vec::new();
     let mut report = |location: &str, setting: &str, reason: String| {
-        problems.push(Problem { location: location.to_owned(), setting: Some(setting.to_owned()), reason });
+        problems.push(SettingsProblem { location: location.to_owned(), setting: Some(setting.to_owned()), reason });
     };
     for Written { location, name, value } in &written {
         let result = match entries.iter_mut().find(|entry| entry.name == *name) {
@@ -149,7 +149,7 @@ fn parse_needed(
         }
     }
     if problems.is_empty() {
-        problems.extend(rules::broken_rules(&settings).into_iter().map(|(name, reason)| Problem {
+        problems.extend(rules::broken_rules(&settings).into_iter().map(|(name, reason)| SettingsProblem {
             location: location_of(&name).unwrap_or(file).to_owned(),
             setting: Some(name),
             reason: reason.to_owned(),
@@ -206,18 +206,18 @@ fn read_variable(variable: &OsStr, value: &OsStr) -> Option<Written> {
 
 impl ConfigError {
     fn of_file(location: String, reason: String) -> Self {
-        Self { problems: vec![Problem { location, setting: None, reason }] }
+        Self { problems: vec![SettingsProblem { location, setting: None, reason }] }
     }
 }
 
-impl std::fmt::Display for Problem {
+impl std::fmt::Display for SettingsProblem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let setting = self.setting.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
         write!(f, "{}: {setting}{}", self.location, self.reason)
     }
 }
 
-fn lines(problems: &[Problem]) -> String {
+fn lines(problems: &[SettingsProblem]) -> String {
     problems.iter().map(|problem| format!("\n  {problem}")).collect()
 }
 

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use self::progress::{Change, Wishes, forget_old, merge, note_active, note_end};
+use self::progress::{AlertUpdate, Wishes, forget_old, merge, note_active, note_end};
 use self::receiver::Message;
 pub use self::receiver::{Receiver, ReceiverKind};
 use self::receiver_task::ReceiverTask;
@@ -163,8 +163,8 @@ pub async fn send_sample(
     let (deliveries, ended_wall_ms) = (BTreeMap::new(), None);
     let mut alert = SentAlert { notification, version: 1, began_with: 1, ended_wall_ms, deliveries };
     let mut known = Delivery::default();
-    for change in [Change::Opened, Change::Closed] {
-        alert.ended_wall_ms = (change == Change::Closed).then_some(now_wall_ms);
+    for change in [AlertUpdate::Opened, AlertUpdate::Closed] {
+        alert.ended_wall_ms = (change == AlertUpdate::Closed).then_some(now_wall_ms);
         let message = Message { cluster, page: None, change, alert: &alert, known: &known, now_wall_ms };
         let message_id = receiver.send(message, ca).await?;
         progress::note_delivery(&mut known, &alert, change, message_id, now_wall_ms);

@@ -53,7 +53,7 @@ impl RestartCall {
         let (running, ended) = (BTreeMap::new(), BTreeMap::new());
         let mut runner = Runner { node, call, arguments: self.arguments, running, ended };
         let mut progress =
-            Progress { format: style.format, phases: BTreeMap::new(), wait: None, last_line_at: Timestamp::now() };
+            ProgressLines { format: style.format, phases: BTreeMap::new(), wait: None, last_line_at: Timestamp::now() };
         let ended = tokio::select! {
             ended = runner.run(&mut progress, out) => ended,
             _ = tokio::signal::ctrl_c() => Err(CommandError { status: ExitStatus::No, message: "interrupted".to_owned() }.into()),
@@ -94,7 +94,11 @@ struct Runner<'a> {
 
 impl Runner<'_> {
     /// Returns the restart when this call has nothing more to do. It never kills a command, which may be installing a patch.
-    async fn run(&mut self, progress: &mut Progress, out: &mut (impl Write + Send)) -> anyhow::Result<RestartView> {
+    async fn run(
+        &mut self,
+        progress: &mut ProgressLines,
+        out: &mut (impl Write + Send),
+    ) -> anyhow::Result<RestartView> {
         let mut answered_at = Timestamp::now();
         loop {
             let asked_at = Timestamp::now();
@@ -210,14 +214,14 @@ fn elapsed(since: Timestamp) -> Duration {
 }
 
 /// Writes a line for each step of a process, and for each long wait. JSON output gets only the result.
-struct Progress {
+struct ProgressLines {
     format: OutputFormat,
     phases: BTreeMap<KafkaProcess, RestartPhase>,
     wait: Option<String>,
     last_line_at: Timestamp,
 }
 
-impl Progress {
+impl ProgressLines {
     fn show(&mut self, view: &RestartView, out: &mut impl Write) -> std::io::Result<()> {
         for (process, phase) in &view.restart.processes {
             if self.phases.insert(*process, *phase).unwrap_or(RestartPhase::Waiting) != *phase {

@@ -78,7 +78,7 @@ impl Metrics {
 
 impl Collector for Metrics {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let mut page = Page(encoder);
+        let mut page = MetricsWriter(encoder);
         if let Some(replication) = &self.cluster.replication {
             write_partitions(&mut page, replication)?;
             write_brokers(&mut page, replication, self)?;
@@ -96,7 +96,7 @@ impl Collector for Metrics {
     }
 }
 
-fn write_partitions(page: &mut Page<'_>, replication: &ReplicationMetrics) -> fmt::Result {
+fn write_partitions(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics) -> fmt::Result {
     let counts = &replication.partitions;
     page.number("tanist_partitions", "All partitions", counts.partitions)?;
     page.number("tanist_partitions_offline", "Partitions without a leader", counts.offline)?;
@@ -139,7 +139,7 @@ fn write_partitions(page: &mut Page<'_>, replication: &ReplicationMetrics) -> fm
     page.number("tanist_replication_throttles", "Topics with a replication throttle", replication.throttled_topics)
 }
 
-fn write_brokers(page: &mut Page<'_>, replication: &ReplicationMetrics, metrics: &Metrics) -> fmt::Result {
+fn write_brokers(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics, metrics: &Metrics) -> fmt::Result {
     let (brokers, status) = (&replication.brokers, &metrics.status);
     let info = brokers.iter().map(|broker| {
         let rack = broker.rack.as_ref().map(|rack| rack.0.clone()).unwrap_or_default();
@@ -178,7 +178,7 @@ fn write_brokers(page: &mut Page<'_>, replication: &ReplicationMetrics, metrics:
     )
 }
 
-fn write_log_dirs(page: &mut Page<'_>, replication: &ReplicationMetrics) -> fmt::Result {
+fn write_log_dirs(page: &mut MetricsWriter<'_>, replication: &ReplicationMetrics) -> fmt::Result {
     let mut each = |name, help, value: fn(&LogDirState) -> Option<u64>| {
         let labels =
             |broker: &BrokerId, dir: &LogDirState| [("broker", broker.0.to_string()), ("dir", dir.path.clone())];
@@ -196,7 +196,7 @@ fn write_log_dirs(page: &mut Page<'_>, replication: &ReplicationMetrics) -> fmt:
     })
 }
 
-fn write_changes(page: &mut Page<'_>, cluster: &ClusterMetrics) -> fmt::Result {
+fn write_changes(page: &mut MetricsWriter<'_>, cluster: &ClusterMetrics) -> fmt::Result {
     let changes = &cluster.changes;
     page.counter(
         "tanist_leader_changes",
@@ -222,7 +222,7 @@ fn write_changes(page: &mut Page<'_>, cluster: &ClusterMetrics) -> fmt::Result {
     page.histogram("tanist_broker_response_seconds", "Response time of the broker to this node's pings", response_times)
 }
 
-fn write_logins(page: &mut Page<'_>, logins: &LoginProblems) -> fmt::Result {
+fn write_logins(page: &mut MetricsWriter<'_>, logins: &LoginProblems) -> fmt::Result {
     page.number(
         "tanist_login_failures",
         "Reasons why this node cannot log in to brokers. tanist status explains them",
@@ -235,7 +235,7 @@ fn write_logins(page: &mut Page<'_>, logins: &LoginProblems) -> fmt::Result {
     )
 }
 
-fn write_tanist(page: &mut Page<'_>, cluster: &ClusterMetrics, status: &StatusView) -> fmt::Result {
+fn write_tanist(page: &mut MetricsWriter<'_>, cluster: &ClusterMetrics, status: &StatusView) -> fmt::Result {
     let has_controller = cluster.has_controller.map(|has| (NO_LABELS, u32::from(has)));
     page.gauge("tanist_controller_active", "Whether Kafka has an active controller", has_controller)?;
     page.gauge(
@@ -284,9 +284,9 @@ fn broker_label(broker: BrokerId) -> [(&'static str, i32); 1] {
 }
 
 /// Writes metrics. A metric without values is left out.
-struct Page<'a>(DescriptorEncoder<'a>);
+struct MetricsWriter<'a>(DescriptorEncoder<'a>);
 
-impl Page<'_> {
+impl MetricsWriter<'_> {
     fn number(&mut self, name: &str, help: &str, value: impl EncodeGaugeValue) -> fmt::Result {
         self.gauge(name, help, [(NO_LABELS, value)])
     }

@@ -47,7 +47,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::access::Access;
 use super::routes::Sender;
-use site::{Problem, Screen, Site};
+use site::{PageError, Screen, Site};
 
 pub(super) use frame::problem;
 pub(super) use sign_in::address as sign_in_address;
@@ -113,7 +113,7 @@ async fn show(
     headers: HeaderMap,
 ) -> Response {
     let site = site.seen_by(visitor);
-    let Some(screen) = Screen::at(&uri) else { return Problem::NotFound.into_response() };
+    let Some(screen) = Screen::at(&uri) else { return PageError::NotFound.into_response() };
     if wants_updates(&headers) {
         return updates(free, REFRESH_INTERVAL, move || {
             let (site, screen) = (site.clone(), screen.clone());

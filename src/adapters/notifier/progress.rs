@@ -15,7 +15,7 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(86_400);
 
 /// What a message tells its receiver about an alert.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum AlertUpdate {
     Opened,
     Updated,
     Closed,
@@ -114,18 +114,18 @@ pub(super) fn forget_old(alerts: &mut SentAlerts, receivers: &[Wishes], now_wall
 /// Returns what a receiver has to learn next about an alert, if anything.
 ///
 /// If the receiver was down, it learns only the newest state, but always that the alert began and that it ended.
-pub(super) fn due_change(alert: &SentAlert, wishes: &Wishes) -> Option<Change> {
+pub(super) fn due_change(alert: &SentAlert, wishes: &Wishes) -> Option<AlertUpdate> {
     let nothing = Delivery::default();
     let known = alert.deliveries.get(&wishes.receiver).unwrap_or(&nothing);
     let level = alert.notification.level;
     let is_wanted = wishes.level_min <= level;
     let has_ended = alert.ended_wall_ms.is_some();
     match known.open_as {
-        Some(_) if has_ended || !is_wanted => Some(Change::Closed),
-        Some(told) if told < level => Some(Change::Updated),
-        Some(_) if wishes.updates == Updates::All && known.version < alert.version => Some(Change::Updated),
+        Some(_) if has_ended || !is_wanted => Some(AlertUpdate::Closed),
+        Some(told) if told < level => Some(AlertUpdate::Updated),
+        Some(_) if wishes.updates == Updates::All && known.version < alert.version => Some(AlertUpdate::Updated),
         Some(_) => None,
-        None if is_wanted && (!has_ended || known.version < alert.began_with) => Some(Change::Opened),
+        None if is_wanted && (!has_ended || known.version < alert.began_with) => Some(AlertUpdate::Opened),
         None => None,
     }
 }
@@ -134,19 +134,19 @@ pub(super) fn due_change(alert: &SentAlert, wishes: &Wishes) -> Option<Change> {
 pub(super) fn note_delivery(
     delivery: &mut Delivery,
     sent: &SentAlert,
-    change: Change,
+    change: AlertUpdate,
     message_id: Option<String>,
     now_wall_ms: u64,
 ) {
     delivery.version = sent.version;
     match change {
-        Change::Opened => {
+        AlertUpdate::Opened => {
             delivery.opened_wall_ms = now_wall_ms;
             delivery.open_as = Some(sent.notification.level);
         }
-        Change::Updated => delivery.open_as = Some(sent.notification.level),
-        Change::Closed => delivery.open_as = None,
-        Change::Unchanged => {}
+        AlertUpdate::Updated => delivery.open_as = Some(sent.notification.level),
+        AlertUpdate::Closed => delivery.open_as = None,
+        AlertUpdate::Unchanged => {}
     }
     delivery.message_id = message_id;
 }
@@ -230,7 +230,7 @@ mod tests {
         let alert = first.get_mut("inc-4").unwrap();
         let sent = alert.clone();
         let delivery = alert.deliveries.entry(RECEIVER.to_owned()).or_default();
-        note_delivery(delivery, &sent, Change::Opened, None, 7);
+        note_delivery(delivery, &sent, AlertUpdate::Opened, None, 7);
         delivery.revision = 2;
         note_active(&mut second, &[notification("inc-4", AlertLevel::Page, "b1 crashed")]);
         assert!(merge(&mut second, first.clone()));

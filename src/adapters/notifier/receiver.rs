@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::http::DeliveryError;
-use super::progress::{Change, Updates, Wishes};
+use super::progress::{AlertUpdate, Updates, Wishes};
 use crate::adapters::clock;
 use tanist_model::notification::AlertLevel;
 use tanist_model::sent_alert::{Delivery, SentAlert};
@@ -65,7 +65,7 @@ pub(super) struct Message<'a> {
     pub(super) cluster: &'a str,
     /// The address of the web page.
     pub(super) page: Option<&'a str>,
-    pub(super) change: Change,
+    pub(super) change: AlertUpdate,
     pub(super) alert: &'a SentAlert,
     /// What the receiver already knows.
     pub(super) known: &'a Delivery,
@@ -120,9 +120,9 @@ impl Message<'_> {
     fn title(&self) -> String {
         let title = &self.alert.notification.title;
         match (self.change, self.alert.ended_wall_ms) {
-            (Change::Closed, Some(_)) => format!("Resolved: {title}"),
-            (Change::Closed, None) => format!("Less urgent now: {title}"),
-            (Change::Opened | Change::Updated | Change::Unchanged, _) => title.clone(),
+            (AlertUpdate::Closed, Some(_)) => format!("Resolved: {title}"),
+            (AlertUpdate::Closed, None) => format!("Less urgent now: {title}"),
+            (AlertUpdate::Opened | AlertUpdate::Updated | AlertUpdate::Unchanged, _) => title.clone(),
         }
     }
 
@@ -133,7 +133,7 @@ impl Message<'_> {
 
     fn symbol(&self) -> &'static str {
         match (self.change, self.alert.notification.level) {
-            (Change::Closed, _) => "\u{1f7e2}",          // green
+            (AlertUpdate::Closed, _) => "\u{1f7e2}",     // green
             (_, AlertLevel::Page) => "\u{1f534}",        // red
             (_, AlertLevel::Ticket) => "\u{1f7e0}",      // orange
             (_, AlertLevel::Information) => "\u{1f535}", // blue
@@ -145,7 +145,7 @@ impl Message<'_> {
     fn context(&self, time_text: fn(u64) -> String) -> String {
         let notification = &self.alert.notification;
         let since = notification.since_wall_ms;
-        let time = match self.alert.ended_wall_ms.filter(|_| self.change == Change::Closed) {
+        let time = match self.alert.ended_wall_ms.filter(|_| self.change == AlertUpdate::Closed) {
             Some(ended) => {
                 let seconds = ended.saturating_sub(since) / 1000;
                 let rounded = if seconds < 60 { seconds } else { seconds / 60 * 60 };

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::http::DeliveryError;
-use super::progress::{Change, Wishes, due_change, note_delivery};
+use super::progress::{AlertUpdate, Wishes, due_change, note_delivery};
 use super::receiver::Message;
 use super::{NotifierOptions, Receiver, Shared};
 use crate::adapters::clock;
@@ -66,7 +66,7 @@ impl ReceiverTask {
     }
 
     /// Returns the most urgent message that is due.
-    fn next_message(&mut self) -> Option<(Change, SentAlert)> {
+    fn next_message(&mut self) -> Option<(AlertUpdate, SentAlert)> {
         let shared = self.shared.borrow();
         let now = clock::now();
         let took_over = now.saturating_duration_since(shared.sending_since?);
@@ -81,7 +81,7 @@ impl ReceiverTask {
         first.map(|(.., change, alert)| (change, alert.clone()))
     }
 
-    fn due(&self, alert: &SentAlert, now: Instant, took_over: Duration) -> Option<Change> {
+    fn due(&self, alert: &SentAlert, now: Instant, took_over: Duration) -> Option<AlertUpdate> {
         let timing = &self.options.timing;
         let known = alert.deliveries.get(&self.receiver.name);
         let is_sent_by_other = known.is_some_and(|known| known.sending.is_some_and(|node| node != self.options.me));
@@ -97,13 +97,13 @@ impl ReceiverTask {
         let failures = attempts.map_or(0, |attempts| attempts.failures);
         let since_last = attempts.map_or(Duration::MAX, |attempts| now.saturating_duration_since(attempts.last));
         let is_reminder_due = 0 < failures || timing.reminder_interval <= since_last;
-        let reminder = || (is_reminder_due && self.needs_reminder(alert, known)).then_some(Change::Unchanged);
+        let reminder = || (is_reminder_due && self.needs_reminder(alert, known)).then_some(AlertUpdate::Unchanged);
         let change = due_change(alert, &self.wishes).or_else(reminder)?;
         let has_higher_level =
             known.and_then(|known| known.open_as).is_some_and(|told| told < alert.notification.level);
         let pause = match change {
             _ if 0 < failures => self.backoff(failures),
-            Change::Updated if !has_higher_level => timing.update_interval,
+            AlertUpdate::Updated if !has_higher_level => timing.update_interval,
             _ => Duration::ZERO,
         };
         (pause <= since_last).then_some(change)
@@ -121,7 +121,7 @@ impl ReceiverTask {
     }
 
     /// Sends a message. The other nodes learn before and after it, so that none of them sends it again.
-    async fn send(&self, change: Change, alert: &SentAlert) -> Result<(), DeliveryError> {
+    async fn send(&self, change: AlertUpdate, alert: &SentAlert) -> Result<(), DeliveryError> {
         let known = alert.deliveries.get(&self.receiver.name).cloned().unwrap_or_default();
         self.update_delivery(alert, |delivery| delivery.sending = Some(self.options.me));
         let cluster = &self.options.cluster;

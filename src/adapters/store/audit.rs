@@ -28,7 +28,7 @@ use tokio::time::timeout;
 pub use error::{AuditError, OpenError};
 pub use export::Export;
 pub use layout::IndexKeys;
-pub use query::{AuditQuery, Page, PageLimit, RecordFilter, SortOrder};
+pub use query::{AuditQuery, PageLimit, RecordFilter, RecordsPage, SortOrder};
 use service::{Job, Service};
 use tanist_model::chain::{ChainCheck, ChainHead, ChainedRecord, verify};
 use tanist_model::ids::{ClusterId, NodeId, RecordIndex};
@@ -148,7 +148,7 @@ impl AuditStore {
     }
 
     /// Returns one page of the records that match a query.
-    pub async fn find(&self, query: AuditQuery) -> Result<Page, AuditError> {
+    pub async fn find(&self, query: AuditQuery) -> Result<RecordsPage, AuditError> {
         self.call(move |service| service.with(|history| history.find(&query))).await
     }
 

@@ -26,15 +26,15 @@ const REUSE_FOR: Duration = Duration::from_secs(1);
 /// Returns the host and the port of each broker.
 pub(super) type BrokerAddresses = Box<dyn Fn() -> BTreeMap<BrokerId, (String, u16)> + Send + Sync>;
 
-type Page = Result<Bytes, PageUnavailable>;
+type MonitoringBody = Result<Bytes, PageUnavailable>;
 
 pub(crate) struct MonitoringPages {
     pub(crate) handler: Arc<RequestHandler>,
     broker_addresses: BrokerAddresses,
     topic_metric_names: TopicMetricNames,
     status: Recent<Result<Arc<StatusView>, PageUnavailable>>,
-    prometheus: Recent<Page>,
-    open_metrics: Recent<Page>,
+    prometheus: Recent<MonitoringBody>,
+    open_metrics: Recent<MonitoringBody>,
 }
 
 impl MonitoringPages {
@@ -48,7 +48,7 @@ impl MonitoringPages {
         Self { handler, broker_addresses, topic_metric_names, status, prometheus, open_metrics }
     }
 
-    pub(crate) async fn page(&self, page: MonitoringPage) -> Page {
+    pub(crate) async fn page(&self, page: MonitoringPage) -> MonitoringBody {
         match page {
             MonitoringPage::Live => self.status().await.map(|_| Bytes::from_static(b"live\n")),
             MonitoringPage::Ready => ready(&*self.status().await?).map(|()| Bytes::from_static(b"ready\n")),
@@ -65,7 +65,7 @@ impl MonitoringPages {
         self.status.get(ask_for_status(&self.handler)).await
     }
 
-    async fn metrics(&self, format: TextFormat) -> Page {
+    async fn metrics(&self, format: TextFormat) -> MonitoringBody {
         let status = self.status().await?;
         let (handler, addresses) = (Arc::clone(&self.handler), (self.broker_addresses)());
         // Each node knows all topics. If all of them showed the topics, dashboards would add them up.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::{NO_LABELS, Page};
+use super::{MetricsWriter, NO_LABELS};
 use tanist_core::monitor::TopicMetrics;
 use tanist_core::monitor::groups::GroupReport;
 use tanist_model::ids::BrokerId;
@@ -18,7 +18,7 @@ struct PartitionRow<'a> {
 }
 
 pub(super) fn write(
-    page: &mut Page<'_>,
+    page: &mut MetricsWriter<'_>,
     metrics: &TopicMetrics,
     addresses: &BTreeMap<BrokerId, (String, u16)>,
 ) -> fmt::Result {
@@ -62,7 +62,7 @@ pub(super) fn write(
     })
 }
 
-pub(super) fn write_groups(page: &mut Page<'_>, topics: &TopicMetrics, report: &GroupReport) -> fmt::Result {
+pub(super) fn write_groups(page: &mut MetricsWriter<'_>, topics: &TopicMetrics, report: &GroupReport) -> fmt::Result {
     let starts = report.log_starts.iter().filter_map(|(id, start)| {
         let topic = topics.topology.topics.get(&id.topic)?.name.as_str();
         Some((([("topic", topic)], [("partition", id.number)]), start.0))

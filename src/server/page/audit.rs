@@ -13,7 +13,7 @@ use maud::{Markup, html};
 use super::frame::Tab;
 use super::incident::list as list_incidents;
 use super::parts::{self, Sign};
-use super::site::{Page, Problem, Site, parameter};
+use super::site::{Page, PageError, Site, parameter};
 use crate::commands::arguments::incident_or_change;
 use tanist_model::ids::{BrokerId, IncidentId, RecordIndex};
 use tanist_model::operator::question::Moment;
@@ -64,7 +64,7 @@ impl Search {
     }
 }
 
-pub(super) async fn page(site: &Site, status: &StatusView, search: &Search) -> Result<Page, Problem> {
+pub(super) async fn page(site: &Site, status: &StatusView, search: &Search) -> Result<Page, PageError> {
     let mistake = search.mistake();
     let subject = search.subject().filter(|_| mistake.is_none());
     let entries = match subject {
@@ -119,7 +119,7 @@ fn neighbours(oldest: RecordIndex, newest: RecordIndex, last: RecordIndex) -> Ma
 }
 
 /// Returns the first record to show, if somebody asks for a time or a number.
-async fn first_record(site: &Site, status: &StatusView, search: &Search) -> Result<Option<RecordIndex>, Problem> {
+async fn first_record(site: &Site, status: &StatusView, search: &Search) -> Result<Option<RecordIndex>, PageError> {
     let moment = search.from.parse::<Moment>().ok();
     let Some(from_ms) = moment.and_then(|moment| moment_ms(moment, status.now_wall_ms)) else {
         return Ok(search.first.parse().ok().map(RecordIndex));
@@ -130,14 +130,14 @@ async fn first_record(site: &Site, status: &StatusView, search: &Search) -> Resu
         match site.ask(RequestBody::AuditShow { index: RecordIndex(middle) }).await {
             OperatorResponse::Record(entry) if entry.record.wall_ms < from_ms => low = middle.saturating_add(1),
             OperatorResponse::Record(_) => high = middle,
-            other => return Err(Problem::Unanswered(Box::new(other))),
+            other => return Err(PageError::Unanswered(Box::new(other))),
         }
     }
     Ok(Some(RecordIndex(low)))
 }
 
 /// Returns records, newest first: the first ones from `first` on, or else the newest ones.
-async fn find(site: &Site, subject: Subject, first: Option<RecordIndex>) -> Result<Vec<AuditEntry>, Problem> {
+async fn find(site: &Site, subject: Subject, first: Option<RecordIndex>) -> Result<Vec<AuditEntry>, PageError> {
     let incidents = match subject {
         Subject::Everything => vec![None],
         Subject::IncidentOrChange(id) => vec![Some(id)],
@@ -151,7 +151,7 @@ async fn find(site: &Site, subject: Subject, first: Option<RecordIndex>) -> Resu
         let list = RequestBody::AuditList { limit: RECORDS_MAX, incident, since: first };
         match site.ask(list).await {
             OperatorResponse::Records(entries) => found.extend(entries.into_iter().map(|entry| (entry.index, entry))),
-            other => return Err(Problem::Unanswered(Box::new(other))),
+            other => return Err(PageError::Unanswered(Box::new(other))),
         }
     }
     let limit = usize::try_from(RECORDS_MAX).unwrap_or(usize::MAX);
@@ -177,13 +177,13 @@ pub(super) async fn export(site: Site) -> Response {
     (headers, Body::from_stream(once(future::ready(Ok(lines))).chain(others))).into_response()
 }
 
-async fn read_on(site: &Site, from: RecordIndex) -> Result<(Bytes, Option<RecordIndex>), Problem> {
+async fn read_on(site: &Site, from: RecordIndex) -> Result<(Bytes, Option<RecordIndex>), PageError> {
     match site.ask(RequestBody::AuditExport { from }).await {
         OperatorResponse::ExportPage { lines, next } => {
             let text: String = lines.iter().flat_map(|line| [line, "\n"]).collect();
             Ok((Bytes::from(text), next.filter(|next| from < *next)))
         }
-        other => Err(Problem::Unanswered(Box::new(other))),
+        other => Err(PageError::Unanswered(Box::new(other))),
     }
 }
 

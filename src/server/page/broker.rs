@@ -8,7 +8,7 @@ use super::controls::with_controls;
 use super::frame::Tab;
 use super::partitions::{count_link, only, partition_link};
 use super::parts::{self, Sign, dot, view};
-use super::site::{Page, Problem, Site};
+use super::site::{Page, PageError, Site};
 use super::topics;
 use crate::server::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeRequest};
@@ -29,8 +29,8 @@ const HISTORY_ROWS_MAX: usize = 15;
 /// The hours that one can choose for planned work.
 const MAINTENANCE_HOURS: [u64; 3] = [2, 8, 24];
 
-pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Result<Page, Problem> {
-    let Some(broker) = status.brokers.iter().find(|broker| broker.id == id) else { return Err(Problem::NotFound) };
+pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Result<Page, PageError> {
+    let Some(broker) = status.brokers.iter().find(|broker| broker.id == id) else { return Err(PageError::NotFound) };
     let check = RestartCheck { broker: id, interruption: Interruption::Forbidden };
     let filter = EventFilter { since: HISTORY, topic: None, partition: None, broker: Some(id) };
     let (check, brokers, capacity, events) = tokio::join!(

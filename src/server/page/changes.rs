@@ -6,7 +6,7 @@ use super::controls::with_controls;
 use super::frame::Tab;
 use super::partitions;
 use super::parts::{self, Sign, with_reason};
-use super::site::{Page, Problem, Site};
+use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView};
 use tanist_model::operator::view::{PlanState, PlanView, StatusView};
@@ -68,10 +68,10 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
 }
 
 /// The page of one change: its plan, and what it has done beside the forecast.
-pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<Page, Problem> {
+pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<Page, PageError> {
     let view = match site.ask(RequestBody::Change(ChangeCommand::Show { change: id })).await {
         OperatorResponse::Change(view) => view,
-        other => return Err(Problem::Unanswered(Box::new(other))),
+        other => return Err(PageError::Unanswered(Box::new(other))),
     };
     let requested = render::time_text(view.summary.requested_wall_ms, now_wall_ms);
     let more = format!(

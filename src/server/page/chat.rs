@@ -15,7 +15,7 @@ use ring::hmac::{self, Key};
 use serde::{Deserialize, Serialize};
 
 use super::frame::Tab;
-use super::site::{Page, Problem, Site};
+use super::site::{Page, PageError, Site};
 use super::{Sender, Server, forms, parts};
 use crate::commands::address::AskError;
 use crate::commands::conversation::Conversation;
@@ -76,7 +76,7 @@ pub(super) async fn say(
     let said: String = forms::field(&body, "say").unwrap_or_default().chars().take(SAID_CHARS_MAX).collect();
     let status = match site.ask(RequestBody::Status).await {
         OperatorResponse::Status(status) => status,
-        other => return Problem::Unanswered(Box::new(other)).into_response(),
+        other => return PageError::Unanswered(Box::new(other)).into_response(),
     };
     // Browsers show a page while it arrives. So the answer follows the part before it word by word, also without JavaScript.
     let (sender, parts) = mpsc::unbounded();

@@ -8,7 +8,7 @@ use super::controls::{with_code, with_controls};
 use super::frame::Tab;
 use super::partitions::{count_link, only};
 use super::parts::{self, Sign, broker_link, dot};
-use super::site::{Page, Problem, Site};
+use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
 use tanist_model::checkup::{BrokerFailure, Outage};
 use tanist_model::ids::{IncidentId, RecordIndex};
@@ -30,7 +30,7 @@ const RECORDS_MAX: u32 = 200;
 /// So many groups of partitions show their candidates. A large broker has hundreds.
 const CHOICES_MAX: usize = 5;
 
-pub(super) async fn page(site: &Site, status: &StatusView, id: Option<IncidentId>) -> Result<Page, Problem> {
+pub(super) async fn page(site: &Site, status: &StatusView, id: Option<IncidentId>) -> Result<Page, PageError> {
     let list = list(site).await?;
     let hurts = |open: &&IncidentView| status.impacts.iter().any(|impact| impact.down.contains(&open.broker));
     let open = status.incidents.iter().min_by_key(|open| (!hurts(open), open.open_for)).map(|open| open.id);
@@ -47,10 +47,10 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: Option<IncidentId
     Ok(Page { title, tab: Tab::Incidents, parts })
 }
 
-pub(super) async fn list(site: &Site) -> Result<Box<IncidentsView>, Problem> {
+pub(super) async fn list(site: &Site) -> Result<Box<IncidentsView>, PageError> {
     match site.ask(RequestBody::Incidents { since: LISTED_SINCE, limit: LISTED_MAX }).await {
         OperatorResponse::Incidents(view) => Ok(view),
-        other => Err(Problem::Unanswered(Box::new(other))),
+        other => Err(PageError::Unanswered(Box::new(other))),
     }
 }
 
@@ -59,12 +59,12 @@ async fn story(
     id: IncidentId,
     now_wall_ms: u64,
     session_timeout: Duration,
-) -> Result<IncidentStory, Problem> {
+) -> Result<IncidentStory, PageError> {
     // With `since`, the oldest records come first. The first ones contain the failover.
     let list = RequestBody::AuditList { limit: RECORDS_MAX, incident: Some(id), since: Some(RecordIndex(1)) };
     let mut entries: Vec<AuditEntry> = match site.ask(list).await {
         OperatorResponse::Records(entries) => entries,
-        other => return Err(Problem::Unanswered(Box::new(other))),
+        other => return Err(PageError::Unanswered(Box::new(other))),
     };
     // The last ones contain the last failure, and say whether the incident has ended.
     let newest = RequestBody::AuditList { limit: RECORDS_MAX, incident: Some(id), since: None };
@@ -73,13 +73,13 @@ async fn story(
         entries.extend(newest.into_iter().filter(|entry| last < Some(entry.index)));
         entries.sort_by_key(|entry| entry.index);
     }
-    let missing = || Problem::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
+    let missing = || PageError::Unanswered(Box::new(OperatorResponse::NotFound(NotFound::Incident(id))));
     incident_story(&entries, now_wall_ms, session_timeout).ok_or_else(missing)
 }
 
 /// Returns a report about an incident as Markdown.
-pub(super) async fn markdown(site: &Site, id: &str) -> Result<String, Problem> {
-    let id: IncidentId = id.parse().map_err(|_| Problem::NotFound)?;
+pub(super) async fn markdown(site: &Site, id: &str) -> Result<String, PageError> {
+    let id: IncidentId = id.parse().map_err(|_| PageError::NotFound)?;
     let IncidentsView { now_wall_ms, session_timeout, .. } = *list(site).await?;
     Ok(incident_markdown(&story(site, id, now_wall_ms, session_timeout).await?, now_wall_ms))
 }

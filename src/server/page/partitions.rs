@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use super::frame::Tab;
 use super::parts::{self, Sign, broker_link};
-use super::site::{Page, Problem, Site, parameter};
+use super::site::{Page, PageError, Site, parameter};
 use super::topic;
 use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::operator::replication::{
@@ -104,14 +104,14 @@ pub(super) fn partition_link(name: &str) -> Markup {
     html! { a href=(address(&only(|filter| filter.search = name.parse().ok()))) { (name) } }
 }
 
-pub(super) async fn ask(site: &Site, query: &PartitionQuery) -> Result<PartitionsView, Problem> {
+pub(super) async fn ask(site: &Site, query: &PartitionQuery) -> Result<PartitionsView, PageError> {
     match site.ask(RequestBody::Partitions(query.clone())).await {
         OperatorResponse::Partitions(view) => Ok(view),
-        other => Err(Problem::Unanswered(Box::new(other))),
+        other => Err(PageError::Unanswered(Box::new(other))),
     }
 }
 
-pub(super) async fn page(site: &Site, status: &StatusView, query: &PartitionQuery) -> Result<Page, Problem> {
+pub(super) async fn page(site: &Site, status: &StatusView, query: &PartitionQuery) -> Result<Page, PageError> {
     let view = ask(site, query).await?;
     let mut found = html! {};
     if let Some(search) = &query.filter.search {

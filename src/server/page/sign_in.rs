@@ -10,7 +10,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use maud::{Markup, html};
 
-use super::site::{Problem, parameter};
+use super::site::{PageError, parameter};
 use super::{forms, frame};
 use crate::server::access::{
     Access, Denied, SESSION_COOKIE, SESSION_LASTS, SignIn, SignInSecrets, Visitor, cookie, session_cookie,
@@ -65,7 +65,7 @@ pub(super) async fn start(
     headers: HeaderMap,
 ) -> Response {
     let Some(provider) = access.provider.as_ref().filter(|_| access.accepts_tokens_from(&client)) else {
-        return Problem::NotFound.into_response();
+        return PageError::NotFound.into_response();
     };
     let SignIn { page, secrets } = match provider.begin(callback(&client, &headers)).await {
         Ok(begun) => begun,
@@ -91,7 +91,7 @@ pub(super) async fn finish(
     let kept = cookie(&headers, SECRETS_COOKIE).unwrap_or_default();
     let kept = |name| forms::field(&kept, name).unwrap_or_default();
     let secrets = SignInSecrets { state: kept("state"), nonce: kept("nonce"), verifier: kept("verifier") };
-    let Some(provider) = &access.provider else { return Problem::NotFound.into_response() };
+    let Some(provider) = &access.provider else { return PageError::NotFound.into_response() };
     let code = match (parameter(&uri, "code"), parameter(&uri, "error")) {
         (Some(code), _) if !secrets.state.is_empty() && parameter(&uri, "state").as_ref() == Some(&secrets.state) => {
             code

@@ -86,7 +86,7 @@ pub(super) struct FramedPage {
 
 /// Why there is no page.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Problem {
+pub(super) enum PageError {
     NotFound,
     /// The node's answer to the question.
     Unanswered(Box<OperatorResponse>),
@@ -130,10 +130,10 @@ impl Site {
         }
     }
 
-    pub(super) async fn show(&self, screen: &Screen) -> Result<FramedPage, Problem> {
+    pub(super) async fn show(&self, screen: &Screen) -> Result<FramedPage, PageError> {
         let status = match self.ask(RequestBody::Status).await {
             OperatorResponse::Status(status) => status,
-            other => return Err(Problem::Unanswered(Box::new(other))),
+            other => return Err(PageError::Unanswered(Box::new(other))),
         };
         let page = match screen {
             Screen::Cluster => cluster::page(self, &status).await,
@@ -201,7 +201,7 @@ impl FramedPage {
     }
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for PageError {
     fn into_response(self) -> Response {
         let (status, why) = match self {
             Self::NotFound => (StatusCode::NOT_FOUND, "There is no such page.\n".to_owned()),

@@ -6,7 +6,7 @@ use super::broker::{HISTORY, history};
 use super::frame::Tab;
 use super::partitions;
 use super::parts::{self, Sign};
-use super::site::{Page, Problem, Site};
+use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
 use tanist_model::operator::capacity::{TopicSize, Traffic};
@@ -18,7 +18,7 @@ use tanist_text::render;
 
 const RETENTION_DAYS: [u64; 5] = [1, 3, 7, 14, 30];
 
-pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> Result<Page, Problem> {
+pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> Result<Page, PageError> {
     let query = PartitionQuery { topic: Some(name.clone()), ..partitions::all() };
     let filter = EventFilter { since: HISTORY, topic: Some(name.clone()), partition: None, broker: None };
     let (view, changes, capacity) = tokio::join!(
@@ -44,9 +44,9 @@ pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> 
 }
 
 /// Searches for the name if no topic has it. It may be a partition, or a part of a name.
-pub(super) async fn page_or_search(site: &Site, status: &StatusView, name: &TopicName) -> Result<Page, Problem> {
+pub(super) async fn page_or_search(site: &Site, status: &StatusView, name: &TopicName) -> Result<Page, PageError> {
     match page(site, status, name).await {
-        Err(Problem::Unanswered(answer)) if matches!(*answer, OperatorResponse::NotFound(_)) => {
+        Err(PageError::Unanswered(answer)) if matches!(*answer, OperatorResponse::NotFound(_)) => {
             partitions::page(site, status, &partitions::only(|filter| filter.search = Some(name.clone()))).await
         }
         page => page,

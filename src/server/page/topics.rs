@@ -5,16 +5,16 @@ use maud::{Markup, html};
 use super::frame::Tab;
 use super::partitions;
 use super::parts::{self, Sign, broker_link};
-use super::site::{Page, Problem, Site};
+use super::site::{Page, PageError, Site};
 use tanist_model::operator::capacity::{CapacityView, DiskView, TopicSize, Traffic};
 use tanist_model::operator::replication::PartitionQuery;
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render;
 
-pub(super) async fn page(site: &Site) -> Result<Page, Problem> {
+pub(super) async fn page(site: &Site) -> Result<Page, PageError> {
     let view = match site.ask(RequestBody::Capacity(Traffic::PRESENT)).await {
         OperatorResponse::Capacity(view) => view,
-        other => return Err(Problem::Unanswered(Box::new(other))),
+        other => return Err(PageError::Unanswered(Box::new(other))),
     };
     let (headline, more) = if view.disks.is_empty() {
         let count = view.topics.len().saturating_add(usize::try_from(view.more_topics).unwrap_or_default());

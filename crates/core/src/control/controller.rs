@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::alerts::notifications::NotificationSender;
 use super::context::{ControllerOptions, Now, StepContext};
-use super::event::{Change, Effect, Event, NodeRole, OperationId, PeerMessage};
+use super::event::{Changed, Effect, Event, NodeRole, OperationId, PeerMessage};
 use super::leader::{Backlog, Leader};
 use super::observations::Observations;
 use super::planning::Planned;
@@ -89,12 +89,12 @@ impl Controller {
         let change = self.observe(now, event);
 
         // Report: the other nodes learn at once what this node sees, and otherwise every 250 ms.
-        if change == Change::OwnView || is_tick && self.observations.report_is_due(now.at) {
+        if change == Changed::OwnView || is_tick && self.observations.report_is_due(now.at) {
             self.report(now);
         }
 
         // Only the Raft leader does the rest.
-        if change != Change::Nothing
+        if change != Changed::Nothing
             && let (mut context, Some(leader)) = self.parts(now)
         {
             // Execute: the running plan continues as far as the facts allow. Then waiting operators get their turn.
@@ -102,7 +102,7 @@ impl Controller {
             leader.answer_operators(&mut context);
 
             // Decide, but never while records are being committed: they could change the decision.
-            if Change::Decision <= change && leader.may_decide(now.at) {
+            if Changed::Decision <= change && leader.may_decide(now.at) {
                 let snapshot = context.assemble();
                 leader.decide(&mut context, &snapshot);
             }
@@ -194,14 +194,14 @@ impl Controller {
     }
 
     /// Passes an event to the leader. On other nodes, it changes nothing.
-    fn lead(&mut self, now: Now, observe: impl FnOnce(&mut Leader, &mut StepContext<'_>) -> Change) -> Change {
+    fn lead(&mut self, now: Now, observe: impl FnOnce(&mut Leader, &mut StepContext<'_>) -> Changed) -> Changed {
         match self.parts(now) {
             (mut context, Some(leader)) => observe(leader, &mut context),
-            (_, None) => Change::Nothing,
+            (_, None) => Changed::Nothing,
         }
     }
 
-    fn observe(&mut self, now: Now, event: Event) -> Change {
+    fn observe(&mut self, now: Now, event: Event) -> Changed {
         match event {
             Event::Tick => self.tick(now),
             Event::Observed(observation) => self.receive_observation(now, &observation),
@@ -209,7 +209,7 @@ impl Controller {
             Event::Role(role) => self.change_role(now, role),
             Event::Decoded(record) => {
                 self.decoded = Some(record);
-                Change::Nothing
+                Changed::Nothing
             }
             Event::Committed { index, entry } => self.apply_committed(now, index, &entry),
             Event::ProposalDropped => self.lead(now, Leader::proposal_dropped),
@@ -226,52 +226,52 @@ impl Controller {
             Event::Planned { ticket, request, planned } => self.receive_plan(now, ticket, *request, *planned),
             Event::HistoryRebuilt => {
                 self.observations.history_rebuilt = true;
-                Change::OwnView
+                Changed::OwnView
             }
             Event::LoginProblems(problems) => {
                 self.observations.login_problems = problems;
-                Change::Nothing
+                Changed::Nothing
             }
             Event::GroupAlerts(alerts) => {
                 self.observations.group_alerts = alerts;
-                Change::Nothing
+                Changed::Nothing
             }
             Event::PauseFile(file) => {
                 self.observations.pause_file = file;
-                Change::OwnView
+                Changed::OwnView
             }
         }
     }
 
-    fn tick(&mut self, now: Now) -> Change {
+    fn tick(&mut self, now: Now) -> Changed {
         let update = self.observations.tracker.tick(now.at);
         self.effects.extend(self.observations.metadata_log_line(now.at).map(Effect::Warn));
         let change = self.apply_tracker_update(update);
         change.max(self.lead(now, Leader::tick))
     }
 
-    fn receive_observation(&mut self, now: Now, observation: &Observation) -> Change {
+    fn receive_observation(&mut self, now: Now, observation: &Observation) -> Changed {
         let update = self.observations.tracker.note(observation);
         let change = self.apply_tracker_update(update);
         change.max(self.lead(now, |leader, _| match &observation.fact {
-            Fact::Quorum(_) => Change::RunningPlan,
+            Fact::Quorum(_) => Changed::RunningPlan,
             Fact::LateAnswer(request) => {
                 leader.open_requests.note_answer(request.clone());
-                Change::Decision
+                Changed::Decision
             }
             // The other nodes' votes may have waited for this topology.
-            Fact::Topology(_) if leader.awaits_topology() => Change::Decision,
-            _ => Change::Nothing,
+            Fact::Topology(_) if leader.awaits_topology() => Changed::Decision,
+            _ => Changed::Nothing,
         }))
     }
 
     /// Sends the probes that this node's tracker requests.
-    fn apply_tracker_update(&mut self, update: TrackerUpdate) -> Change {
+    fn apply_tracker_update(&mut self, update: TrackerUpdate) -> Changed {
         // Only the leader needs log ends. The brokers are busy with the failover, so the other nodes do not ask.
         let leads = self.leader.is_some();
         let is_needed = |probe: &ProbeRequest| leads || !matches!(probe, ProbeRequest::Offsets { .. });
         self.effects.extend(update.probes.into_iter().filter(is_needed).map(Effect::Probe));
-        if update.changed { Change::OwnView } else { Change::Nothing }
+        if update.changed { Changed::OwnView } else { Changed::Nothing }
     }
 
     /// Sends this node's view to both other nodes, so that each of them can lead or answer `status`.
@@ -282,7 +282,7 @@ impl Controller {
         }
     }
 
-    fn apply_committed(&mut self, now: Now, index: RaftIndex, entry: &[u8]) -> Change {
+    fn apply_committed(&mut self, now: Now, index: RaftIndex, entry: &[u8]) -> Changed {
         let records = self.leader.as_mut().map(|leader| &mut leader.records);
         let decoded = self.decoded.take().map(|record| *record);
         match self.state.apply_predecoded(index, entry, |bytes| decoded.or_else(|| records?.take_decoded_intent(bytes)))
@@ -300,14 +300,14 @@ impl Controller {
                 self.log_alert(&record);
                 self.lead(now, |leader, context| leader.record_committed(context, head, &record))
             }
-            Ok(None) => Change::Nothing,
+            Ok(None) => Changed::Nothing,
             Err(error @ SkippedEntry::UnsupportedVersion(..)) => {
                 self.effects.push(Effect::Stop(error.to_string()));
-                Change::Nothing
+                Changed::Nothing
             }
             Err(error @ (SkippedEntry::UnexpectedChunk(..) | SkippedEntry::Unreadable(..))) => {
                 self.effects.push(Effect::Warn(format!("a committed entry was skipped on every node: {error}")));
-                Change::Nothing
+                Changed::Nothing
             }
         }
     }
@@ -325,10 +325,10 @@ impl Controller {
         self.effects.push(Effect::Warn(line));
     }
 
-    fn change_role(&mut self, now: Now, role: NodeRole) -> Change {
+    fn change_role(&mut self, now: Now, role: NodeRole) -> Changed {
         let before = std::mem::replace(&mut self.role, role);
         if before == role {
-            return Change::Nothing;
+            return Changed::Nothing;
         }
         self.stop_leading();
         match role {
@@ -340,7 +340,7 @@ impl Controller {
             NodeRole::Follower { .. } => self.has_followed = true,
             NodeRole::Leaderless(_) => {}
         }
-        Change::RunningPlan
+        Changed::RunningPlan
     }
 
     /// Tells waiting operators that this node does not know whether their records will be committed.
@@ -351,7 +351,7 @@ impl Controller {
     }
 
     /// Answers questions on every node, and leaves commands to the leader.
-    fn receive_request(&mut self, now: Now, ticket: u64, request: OperatorRequest) -> Change {
+    fn receive_request(&mut self, now: Now, ticket: u64, request: OperatorRequest) -> Changed {
         let (role, since_record) = (self.role, now.at.since(self.last_record_seen_at));
         let (mut context, leader) = self.parts(now);
         let answer = match &request.body {
@@ -368,7 +368,7 @@ impl Controller {
             RequestBody::Maintenance => OperatorResponse::Maintenance(maintenance(&context)),
             RequestBody::Change(ChangeCommand::Preview { .. } | ChangeCommand::Advise) => {
                 order_preview(&mut context, ticket, &request);
-                return Change::Nothing;
+                return Changed::Nothing;
             }
             RequestBody::Change(command) => match (answer_question(&context, command), leader) {
                 (Some(answer), _) => answer,
@@ -384,11 +384,11 @@ impl Controller {
             },
         };
         context.answer(ticket, answer);
-        Change::Nothing
+        Changed::Nothing
     }
 
     /// Answers questions with their plan, and leaves commands to the leader.
-    fn receive_plan(&mut self, now: Now, ticket: u64, request: OperatorRequest, planned: Planned) -> Change {
+    fn receive_plan(&mut self, now: Now, ticket: u64, request: OperatorRequest, planned: Planned) -> Changed {
         let role = self.role;
         let (mut context, leader) = self.parts(now);
         let answer = match (planned, leader) {
@@ -398,7 +398,7 @@ impl Controller {
             (Planned::Change(_), None) => not_leading(&context, role),
         };
         context.answer(ticket, answer);
-        Change::Nothing
+        Changed::Nothing
     }
 }
 

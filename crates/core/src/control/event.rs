@@ -73,7 +73,7 @@ impl From<FinishedJob> for Event {
 
 /// What an event has changed. Each variant includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Change {
+pub(super) enum Changed {
     /// Nothing that a phase waits for.
     Nothing,
     /// Something that the running plan, an operator or a new leader waits for.

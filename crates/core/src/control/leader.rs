@@ -10,7 +10,7 @@ use super::changes::lost_replicas::{LostReplicas, switch_off_fast_failover};
 use super::changes::promotions::promote_due_brokers;
 use super::changes::steps::run_changes;
 use super::context::StepContext;
-use super::event::{Change, Effect, OperationId, ReadBackResult, StepResult};
+use super::event::{Changed, Effect, OperationId, ReadBackResult, StepResult};
 use super::execution::PlanExecution;
 use super::execution::verification::reconciled_outcome;
 use super::failover::decision::{DecisionContext, TransientFindings, awaits_log_ends};
@@ -152,23 +152,23 @@ impl Leader {
         }
     }
 
-    pub(super) fn tick(&mut self, context: &mut StepContext<'_>) -> Change {
+    pub(super) fn tick(&mut self, context: &mut StepContext<'_>) -> Changed {
         let now = context.now.at;
         if self.records.commit_timed_out(now) {
             self.records.forget_batch();
             let warning = "a batch of records was not committed in time: proposing from fresh facts";
             context.effects.push(Effect::Warn(warning.to_owned()));
         }
-        if self.decision_due_at <= now { Change::Decision } else { Change::RunningPlan }
+        if self.decision_due_at <= now { Changed::Decision } else { Changed::RunningPlan }
     }
 
     /// Forgets a dropped batch. The next decision writes its records again if they are still needed.
     ///
     /// It waits for the next tick, because Raft refuses all proposals while leadership is transferred.
-    pub(super) fn proposal_dropped(&mut self, context: &mut StepContext<'_>) -> Change {
+    pub(super) fn proposal_dropped(&mut self, context: &mut StepContext<'_>) -> Changed {
         self.records.forget_batch();
         self.records.answer_unknown(context, |_| true);
-        Change::Nothing
+        Changed::Nothing
     }
 
     /// Takes over a committed record, if this leader wrote it.
@@ -177,9 +177,9 @@ impl Leader {
         context: &mut StepContext<'_>,
         head: ChainHead,
         record: &Record,
-    ) -> Change {
+    ) -> Changed {
         if record.written_by != context.options.me || record.term != self.records.term {
-            return Change::Nothing;
+            return Changed::Nothing;
         }
         self.records.committed();
         match &record.body {
@@ -203,7 +203,7 @@ impl Leader {
             _ => {}
         }
         self.records.answer_committed(context, head.index, record);
-        Change::Decision
+        Changed::Decision
     }
 
     /// Starts the plan of a committed intent, and requests a review if one is missing.
@@ -241,7 +241,7 @@ impl Leader {
         context: &mut StepContext<'_>,
         operation: OperationId,
         result: StepResult,
-    ) -> Change {
+    ) -> Changed {
         let change = context.observations.note_step(context.now.at, &result.status);
         let record = self.execution.as_mut().and_then(|execution| execution.step_finished(context, operation, result));
         self.write_for_plan(context, record);
@@ -253,14 +253,14 @@ impl Leader {
         context: &mut StepContext<'_>,
         operation: OperationId,
         result: &ReadBackResult,
-    ) -> Change {
+    ) -> Changed {
         if let Some(digest) = self.reconciling.remove(&operation) {
             self.close_reconciled_intent(context, digest, result);
         } else if let Some(execution) = self.execution.as_mut() {
             let record = execution.receive_read_back(context, operation, result);
             self.write_for_plan(context, record);
         }
-        Change::RunningPlan
+        Changed::RunningPlan
     }
 
     /// Writes the record that the running plan needs before it can continue or end.
@@ -309,17 +309,17 @@ impl Leader {
     }
 
     /// Records a review, if this leader waits for it.
-    pub(super) fn receive_review(&mut self, incident: IncidentId, plan: PlanDigest, review: Review) -> Change {
+    pub(super) fn receive_review(&mut self, incident: IncidentId, plan: PlanDigest, review: Review) -> Changed {
         let request = self.incidents.get_mut(&incident).and_then(|memory| memory.reviews.get_mut(&plan));
-        let Some(request) = request.filter(|request| request.review.is_none()) else { return Change::Nothing };
+        let Some(request) = request.filter(|request| request.review.is_none()) else { return Changed::Nothing };
         request.review = Some(review.clone());
         self.records.write(IncidentRef::Open(incident), Body::Review(Box::new(review)));
-        Change::Decision
+        Changed::Decision
     }
 
-    pub(super) fn receive_request(&mut self, ticket: u64, request: OperatorRequest, plan: Option<NewPlan>) -> Change {
+    pub(super) fn receive_request(&mut self, ticket: u64, request: OperatorRequest, plan: Option<NewPlan>) -> Changed {
         self.requests.push(WaitingRequest { ticket, request, plan });
-        Change::RunningPlan
+        Changed::RunningPlan
     }
 
     /// Carries out operators' requests, except those that have to wait until all records are committed.

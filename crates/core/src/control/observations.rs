@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::event::{Change, PauseFile, PeerReport};
+use super::event::{Changed, PauseFile, PeerReport};
 use super::state::State;
 use crate::decide::tracker::BrokerTracker;
 use tanist_model::chain::ChainHead;
@@ -102,14 +102,14 @@ impl Observations {
 
     /// Learns from a step whether Kafka accepts this node's changes. The other nodes must know it at once. Otherwise,
     /// they may give the leadership back to this node.
-    pub(super) fn note_step(&mut self, now: Timestamp, status: &StepStatus) -> Change {
+    pub(super) fn note_step(&mut self, now: Timestamp, status: &StepStatus) -> Changed {
         let before = self.changes_denied(now);
         match status {
             StepStatus::Refused(StepRefusal::Denied) => self.denied_at = Some(now),
             StepStatus::Done { .. } => self.denied_at = None,
             _ => {}
         }
-        if self.changes_denied(now) == before { Change::RunningPlan } else { Change::OwnView }
+        if self.changes_denied(now) == before { Changed::RunningPlan } else { Changed::OwnView }
     }
 
     fn changes_denied(&self, now: Timestamp) -> ChangesDenied {
@@ -118,15 +118,15 @@ impl Observations {
     }
 
     /// Stores another node's report.
-    pub(super) fn receive_report(&mut self, now: Timestamp, from: NodeId, report: PeerReport) -> Change {
+    pub(super) fn receive_report(&mut self, now: Timestamp, from: NodeId, report: PeerReport) -> Changed {
         if from == self.me || !self.voters.contains(&from) {
-            return Change::Nothing;
+            return Changed::Nothing;
         }
         let changes_decision = self.reports.get(&from).is_none_or(|(_, old)| {
             old.pause_file != report.pause_file || can_change_decision(&old.report, &report.report)
         });
         self.reports.insert(from, (now, report));
-        if changes_decision { Change::Decision } else { Change::Nothing }
+        if changes_decision { Changed::Decision } else { Changed::Nothing }
     }
 
     /// Returns a node whose pause file pauses the trio, this node first.

@@ -17,7 +17,7 @@ const PARTITIONS_PER_PAGE: i32 = 2_000;
 const PAGES_MAX: usize = 1_000;
 
 #[derive(Debug)]
-pub(super) struct Page {
+pub(super) struct TopicsPage {
     pub(super) topics: Vec<TopicView>,
     pub(super) next: Option<TopicPartition>,
 }
@@ -48,7 +48,7 @@ impl Connection {
         names: &[String],
         cursor: Option<&TopicPartition>,
         within: Duration,
-    ) -> Result<Answer<Page>, WireError> {
+    ) -> Result<Answer<TopicsPage>, WireError> {
         let to_cursor = |position: &TopicPartition| {
             Cursor::default().with_topic_name(topic_name(&position.topic)).with_partition_index(position.partition)
         };
@@ -60,7 +60,7 @@ impl Connection {
     }
 }
 
-pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<Page>, Malformed> {
+pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<TopicsPage>, Malformed> {
     let throttle_ms = reader.i32()?;
     let topics = reader.array(26, topic)?;
     // A nullable structure begins with -1 for null and 1 otherwise.
@@ -72,7 +72,7 @@ pub(super) fn decode(reader: &mut Reader, _version: i16) -> Result<Decoded<Page>
         Some(next)
     };
     reader.tags()?;
-    Ok(Decoded::of(throttle_ms, Page { topics, next }))
+    Ok(Decoded::of(throttle_ms, TopicsPage { topics, next }))
 }
 
 fn topic(reader: &mut Reader) -> Result<TopicView, Malformed> {

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Message, rfc3339, severity};
 use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret};
-use crate::adapters::notifier::progress::Change;
+use crate::adapters::notifier::progress::AlertUpdate;
 use tanist_model::notification::AlertLevel;
 
 /// When Alertmanager resolves an alert by itself, because no node reminds it. Prometheus uses a similar time.
@@ -45,13 +45,13 @@ fn alerts(message: Message<'_>) -> Json {
     let after = |wall_ms: u64, time: Duration| wall_ms.saturating_add(u64::try_from(time.as_millis()).unwrap_or(0));
     let closes = || alert.ended_wall_ms.unwrap_or(now_wall_ms).max(after(known.opened_wall_ms, OPEN_MIN));
     match (change, known.open_as) {
-        (Change::Closed, told) => json!([one(message, told.unwrap_or(level), closes())]),
-        (Change::Unchanged, None) => json!([one(message, level, closes())]),
+        (AlertUpdate::Closed, told) => json!([one(message, told.unwrap_or(level), closes())]),
+        (AlertUpdate::Unchanged, None) => json!([one(message, level, closes())]),
         // The level is a label, so Alertmanager takes the alert for a new one. End the old one.
-        (Change::Updated, Some(told)) if told != level => {
+        (AlertUpdate::Updated, Some(told)) if told != level => {
             json!([one(message, level, after(now_wall_ms, ENDS_AFTER)), one(message, told, now_wall_ms)])
         }
-        (Change::Opened | Change::Updated | Change::Unchanged, _) => {
+        (AlertUpdate::Opened | AlertUpdate::Updated | AlertUpdate::Unchanged, _) => {
             json!([one(message, level, after(now_wall_ms, ENDS_AFTER))])
         }
     }

@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Message, rfc3339, severity, utc};
 use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret, shorten};
-use crate::adapters::notifier::progress::Change;
+use crate::adapters::notifier::progress::AlertUpdate;
 use tanist_model::notification::AlertLevel;
 
 /// PagerDuty's limits.
@@ -40,8 +40,8 @@ pub(super) async fn send(
         http::send(Request::json(url, &event, ADVICE), ca).await.map(drop)
     };
     match message.change {
-        Change::Closed => send("resolve", told).await,
-        Change::Opened | Change::Updated | Change::Unchanged => {
+        AlertUpdate::Closed => send("resolve", told).await,
+        AlertUpdate::Opened | AlertUpdate::Updated | AlertUpdate::Unchanged => {
             send("trigger", level).await?;
             if told == level { Ok(()) } else { send("resolve", told).await }
         }

@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Message, utc};
 use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret, shorten};
-use crate::adapters::notifier::progress::Change;
+use crate::adapters::notifier::progress::AlertUpdate;
 
 /// Slack's limit for the text of a block.
 const BLOCK_CHARS_MAX: usize = 3000;
@@ -36,12 +36,12 @@ pub(super) async fn send_by_bot(
     ca: Option<&Path>,
 ) -> Result<String, DeliveryError> {
     let bot = Bot { api, token: read_secret(token_file).await?, ca };
-    let existing = message.known.message_id.as_deref().filter(|_| message.change != Change::Opened);
+    let existing = message.known.message_id.as_deref().filter(|_| message.change != AlertUpdate::Opened);
     if let Some((channel_id, ts)) = existing.and_then(|id| id.split_once('/')) {
         match bot.call("chat.update", &content(&message, [("channel", channel_id), ("ts", ts)])).await? {
             Answer { ok: true, .. } => {
                 let is_more_urgent = message.known.open_as.is_some_and(|told| told < message.alert.notification.level);
-                if message.change == Change::Closed || is_more_urgent {
+                if message.change == AlertUpdate::Closed || is_more_urgent {
                     let text = format!("{} {}", message.symbol(), escape(&message.title()));
                     let reply = json!({
                         "channel": channel_id, "thread_ts": ts, "text": text, "reply_broadcast": is_more_urgent,
@@ -123,7 +123,7 @@ fn content<const N: usize>(message: &Message<'_>, fields: [(&str, &str); N]) -> 
         message.alert.notification.details.iter().map(|detail| format!("• {}", escape(detail))).collect();
     let section = |text: String| json!({ "type": "section", "text": { "type": "mrkdwn", "text": shorten(&text, BLOCK_CHARS_MAX) } });
     let mut blocks = vec![section(format!("{symbol} *{}*", escape(&message.title())))];
-    if !details.is_empty() && message.change != Change::Closed {
+    if !details.is_empty() && message.change != AlertUpdate::Closed {
         blocks.push(section(details.join("\n")));
     }
     blocks.push(json!({ "type": "context", "elements": [{ "type": "mrkdwn", "text": message.context(local_time) }] }));

@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Message, utc};
 use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret};
-use crate::adapters::notifier::progress::Change;
+use crate::adapters::notifier::progress::AlertUpdate;
 use tanist_model::notification::AlertLevel;
 
 const ADVICE: &str = "create a workflow in Teams that posts to a channel when a webhook request is received, and write \
@@ -20,7 +20,7 @@ pub(super) async fn send(message: Message<'_>, url_file: &Path, ca: Option<&Path
 
 fn content(message: &Message<'_>) -> Json {
     let color = match (message.change, message.alert.notification.level) {
-        (Change::Closed, _) => "Good",
+        (AlertUpdate::Closed, _) => "Good",
         (_, AlertLevel::Page) => "Attention",
         (_, AlertLevel::Ticket) => "Warning",
         (_, AlertLevel::Information) => "Accent",
@@ -29,7 +29,7 @@ fn content(message: &Message<'_>) -> Json {
     let mut body = vec![json!({
         "type": "TextBlock", "text": title, "weight": "Bolder", "size": "Medium", "color": color, "wrap": true,
     })];
-    if message.change != Change::Closed {
+    if message.change != AlertUpdate::Closed {
         let details = message.alert.notification.details.iter();
         body.extend(details.map(|detail| json!({ "type": "TextBlock", "text": detail, "wrap": true })));
     }

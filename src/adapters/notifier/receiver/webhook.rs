@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::{Message, rfc3339};
 use crate::adapters::notifier::http::{self, DeliveryError, Request, read_secret};
-use crate::adapters::notifier::progress::Change;
+use crate::adapters::notifier::progress::AlertUpdate;
 
 /// Contains the HMAC of the body, in the format that GitHub uses for its webhooks.
 const SIGNATURE_HEADER: HeaderName = HeaderName::from_static("x-tanist-signature-256");
@@ -44,9 +44,9 @@ fn event(message: &Message<'_>) -> String {
     let alert = message.alert;
     let notification = &alert.notification;
     let change = match message.change {
-        Change::Opened => "opened",
-        Change::Updated | Change::Unchanged => "updated",
-        Change::Closed => "closed",
+        AlertUpdate::Opened => "opened",
+        AlertUpdate::Updated | AlertUpdate::Unchanged => "updated",
+        AlertUpdate::Closed => "closed",
     };
     let data = json!({
         "cluster": message.cluster,

@@ -11,7 +11,7 @@ use sled::{Batch, Tree};
 
 use super::engine::{Engine, EngineError};
 use super::layout::{self, Prefix};
-use super::query::{AuditQuery, Page, RecordFilter, SortOrder};
+use super::query::{AuditQuery, RecordFilter, RecordsPage, SortOrder};
 use super::{AuditError, NewRecord};
 use tanist_model::chain::{ChainHead, ChainedRecord, HeadComparison, compare_heads};
 use tanist_model::ids::{IncidentId, RecordIndex};
@@ -115,7 +115,7 @@ impl History {
         }
     }
 
-    pub(super) fn find(&self, query: &AuditQuery) -> Result<Page, HistoryError> {
+    pub(super) fn find(&self, query: &AuditQuery) -> Result<RecordsPage, HistoryError> {
         let records_max = query.limit.records();
         let mut indexes =
             self.engine.with("find", |tree| indexes(tree, query, self.head, records_max.saturating_add(1)))?;
@@ -132,7 +132,7 @@ impl History {
             page_bytes = page_bytes.saturating_add(link.bytes.len());
             links.push(link);
         }
-        Ok(Page { links, more })
+        Ok(RecordsPage { links, more })
     }
 }
 

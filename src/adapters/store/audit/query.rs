@@ -85,7 +85,7 @@ impl AuditQuery {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Page {
+pub struct RecordsPage {
     pub links: Vec<ChainedRecord>,
     /// Whether there are more records. To get them, start the next query after the last record of this page.
     pub more: bool,

@@ -12,7 +12,7 @@ use super::partitions::{
     broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem, lost_replicas_problem,
     responsible_alert, spare_copy_problem,
 };
-use super::problem::{LOGIN, Outages, PERSISTENT_AFTER, Problem, Situation};
+use super::problem::{AlertProblem, LOGIN, Outages, PERSISTENT_AFTER, Situation};
 use super::tanist::{has_login_failures, login_problems, tanist_problems};
 use crate::control::state::Incident;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
@@ -27,7 +27,7 @@ use tanist_text::render::alerts::{no_majority, stopped_restart};
 const RESTART_STOPPED_MAX: Duration = Duration::from_mins(5);
 
 /// Returns all problems that people should know if they last.
-pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<Problem> {
+pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec<AlertProblem> {
     let JudgedTopology { failures, unhealthy, lost_replicas, .. } = judged;
     let Situation { snapshot, state, minority, .. } = situation;
     let mut problems = Vec::new();
@@ -85,13 +85,14 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     problems.extend(harmful_changes(situation));
     problems.extend(stopped_changes(situation));
     if let Some(RestartStatus::Stopped(why)) = state.restart.as_ref().map(|restart| &restart.status) {
-        problems.push(Problem::ticket("restart", stopped_restart(why), RESTART_STOPPED_MAX));
+        problems.push(AlertProblem::ticket("restart", stopped_restart(why), RESTART_STOPPED_MAX));
     }
     problems.extend(throttle_problem(situation));
-    problems
-        .extend(situation.group_alerts.iter().map(|(key, text)| Problem::ticket(*key, text.clone(), Duration::ZERO)));
+    problems.extend(
+        situation.group_alerts.iter().map(|(key, text)| AlertProblem::ticket(*key, text.clone(), Duration::ZERO)),
+    );
     if let Some(reachable) = minority {
-        problems.push(Problem::ticket("no-majority", no_majority(reachable), PERSISTENT_AFTER));
+        problems.push(AlertProblem::ticket("no-majority", no_majority(reachable), PERSISTENT_AFTER));
     }
     problems
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::partitions::affected_partitions;
 use super::problem::{
-    KAFKA_CONTROLLERS, KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX, Problem, REPORTED_AFTER,
-    Situation,
+    AlertProblem, KAFKA_CONTROLLERS, KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX,
+    REPORTED_AFTER, Situation,
 };
 use crate::control::state::{Incident, State};
 use crate::decide::detect::{
@@ -52,14 +52,14 @@ const STUCK_MAX: Duration = Duration::from_secs(40);
 const FAILBACK_PERIODS_MAX: u32 = 3;
 
 /// Describes brokers whose incidents have ended. Their alerts end soon.
-pub(super) fn recovered_problems(state: &State, topology: &Topology, outages: &Outages<'_>) -> Vec<Problem> {
+pub(super) fn recovered_problems(state: &State, topology: &Topology, outages: &Outages<'_>) -> Vec<AlertProblem> {
     let mut brokers: BTreeMap<IncidentId, Vec<BrokerId>> = BTreeMap::new();
     for (broker, closed) in &state.closed_incidents {
         if topology.brokers.contains_key(broker) && !outages.contains_key(&closed.alert) {
             brokers.entry(closed.alert).or_default().push(*broker);
         }
     }
-    let problem = |(alert, brokers): (IncidentId, Vec<BrokerId>)| Problem {
+    let problem = |(alert, brokers): (IncidentId, Vec<BrokerId>)| AlertProblem {
         key: alert.to_string(),
         incident: Some(alert),
         text: recovered(&brokers),
@@ -77,7 +77,7 @@ pub(super) fn outage_problem(
     incidents: &[(IncidentId, &Incident)],
     unhealthy: &[&UnhealthyPartition],
     without_leaders: &BTreeSet<BrokerId>,
-) -> Problem {
+) -> AlertProblem {
     let snapshot = situation.snapshot;
     let mut incidents = incidents.to_vec();
     incidents.sort_by_key(|(id, incident)| (incident.finding.broker, *id));
@@ -99,7 +99,7 @@ pub(super) fn outage_problem(
     let since_wall_ms = lasting.map(|((_, incident), _)| incident.began_wall_ms).min();
     let errors = incidents.iter().flat_map(|(_, incident)| probe_errors(incident)).collect();
     let report = Outage { incident: alert, brokers, partitions, response, errors, topology: &snapshot.topology };
-    Problem { key: alert.to_string(), incident: Some(alert), text: outage(&report), since_wall_ms, levels }
+    AlertProblem { key: alert.to_string(), incident: Some(alert), text: outage(&report), since_wall_ms, levels }
 }
 
 /// Returns how the broker of an incident has failed, and how far it has recovered.
@@ -264,26 +264,26 @@ fn outage_levels(
 }
 
 /// Describes brokers that keep pausing, but never for long enough to open an incident.
-pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
+pub(super) fn pause_problems(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     let Situation { snapshot, state, policy, .. } = situation;
     brokers_without_incident(snapshot).filter_map(move |broker| {
         let key = format!("pauses-{broker}");
         // The alert lasts until the broker has not paused for a while.
         let lasts = state.alerts.contains_key(&key) && has_paused(broker, snapshot, policy);
         let is_shown = lasts || keeps_pausing(broker, snapshot, policy);
-        is_shown.then(|| Problem::ticket(key, pauses([broker]), Duration::ZERO))
+        is_shown.then(|| AlertProblem::ticket(key, pauses([broker]), Duration::ZERO))
     })
 }
 
 /// Describes brokers that answer so slowly that clients notice it.
-pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<Problem> {
+pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation { snapshot, policy, .. } = situation;
     let slow = brokers_without_incident(snapshot)
         .filter_map(|broker| Some((broker, slow_answers(broker, snapshot, policy)?)))
         .collect::<BTreeMap<BrokerId, Duration>>();
     let slowest = slow.values().max()?;
     let text = slow_brokers(slow.keys(), *slowest);
-    Some(Problem::ticket("slow-answers", text, SLOW_MAX))
+    Some(AlertProblem::ticket("slow-answers", text, SLOW_MAX))
 }
 
 /// Returns the brokers that have no alert of their own and are not in maintenance.
@@ -294,7 +294,7 @@ fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerI
 }
 
 /// Describes brokers to which new connections fail, although the ones that are open work.
-pub(super) fn connection_problem(situation: Situation<'_>) -> Option<Problem> {
+pub(super) fn connection_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation { snapshot, policy, reports, .. } = situation;
     let is_in_maintenance = |broker: &BrokerId| snapshot.constraints.maintenance.contains(broker);
     let brokers = || snapshot.topology.brokers.keys().copied().filter(|broker| !is_in_maintenance(broker));
@@ -308,11 +308,11 @@ pub(super) fn connection_problem(situation: Situation<'_>) -> Option<Problem> {
     let login_failures = reports.values().flat_map(|(_, report)| report.login_problems.failures.iter().cloned());
     let text = new_connections_fail(&failing, concerns_all, login_failures.collect());
     let level = if concerns_all { AlertLevel::Page } else { AlertLevel::Ticket };
-    Some(Problem::new("connections", text, level, PERSISTENT_AFTER))
+    Some(AlertProblem::new("connections", text, level, PERSISTENT_AFTER))
 }
 
 /// Describes controllers that are down while the others still have a majority.
-pub(super) fn controller_problem(situation: Situation<'_>) -> Option<Problem> {
+pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation { snapshot, state, readings, .. } = situation;
     // A broker that is also a controller has an alert of its own, or is in maintenance.
     let is_covered = |controller: &ControllerId| {
@@ -326,5 +326,5 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<Problem> {
     // After a loss of the majority, the alert stays until all controllers are back.
     let after = if state.alerts.contains_key(KAFKA_CONTROLLERS) { Duration::ZERO } else { DOWN_MAX };
     let text = controllers_down(&down, has_spare);
-    (!down.is_empty()).then(|| Problem::ticket(KAFKA_CONTROLLERS, text, after))
+    (!down.is_empty()).then(|| AlertProblem::ticket(KAFKA_CONTROLLERS, text, after))
 }

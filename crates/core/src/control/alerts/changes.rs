@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::problem::{END_AFTER, Problem, Situation};
+use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::decide::throttled_copies::throttled_copies;
 use tanist_model::change::effect::Worsening;
 use tanist_model::change::{Change, ChangeRequest, ChangeStatus};
@@ -21,7 +21,7 @@ const HARMFUL_CHANGE_ALERT_TIME: Duration = Duration::from_hours(24);
 const UNDONE_CHANGE_ALERT_TIME: Duration = Duration::from_hours(2);
 
 /// Returns the changes after which something is worse, unless somebody has undone them.
-pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
+pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     let Situation { snapshot, state, .. } = situation;
     state.changes.iter().filter_map(move |(id, change)| {
         let effect = change.effect.as_ref().filter(|effect| !effect.worse.is_empty())?;
@@ -44,12 +44,12 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         let measured_ago = snapshot.taken_at.since(change.measured_at?);
         // Once the trouble has passed, later trouble has another reason.
         let is_known = state.alerts.contains_key(&id.to_string()) || measured_ago < END_AFTER;
-        (is_known && measured_ago < lasts).then(|| Problem::new(id.to_string(), text, level, Duration::ZERO))
+        (is_known && measured_ago < lasts).then(|| AlertProblem::new(id.to_string(), text, level, Duration::ZERO))
     })
 }
 
 /// Returns the approved changes that have ended too early, unless somebody has requested them again.
-pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
+pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     let Situation { snapshot, state, .. } = situation;
     state.changes.iter().filter_map(move |(id, change)| {
         let has_stopped = matches!(change.status, ChangeStatus::Failed { .. } | ChangeStatus::OutOfDate { .. });
@@ -59,17 +59,17 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
             state.changes.iter().any(|(other, again)| id < other && again.plan.request == change.plan.request);
         let text = || stopped_change(*id, &change.status, &change.plan.request);
         (has_stopped && was_approved && is_recent && !is_repeated)
-            .then(|| Problem::ticket(id.to_string(), text(), Duration::ZERO))
+            .then(|| AlertProblem::ticket(id.to_string(), text(), Duration::ZERO))
     })
 }
 
 /// Describes replicas that will not catch up for a long time because of a throttle that somebody has set.
-pub(super) fn throttle_problem(situation: Situation<'_>) -> Option<Problem> {
+pub(super) fn throttle_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let Situation { snapshot, state, readings, .. } = situation;
     // People have approved the limits of changes.
     let limited = state.changes.values().filter(|change| change.needs_cleanup);
     let planned: BTreeSet<PartitionId> =
         limited.flat_map(|change| change.plan.replica_changes()).map(|change| change.partition).collect();
     let copies = throttled_copies(readings, |id| planned.contains(id))?;
-    Some(Problem::ticket("throttle", slow_copies(&copies, &snapshot.topology), THROTTLED_MAX))
+    Some(AlertProblem::ticket("throttle", slow_copies(&copies, &snapshot.topology), THROTTLED_MAX))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::problem::{
-    KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX, Problem, REPORTED_AFTER, Situation,
+    AlertProblem, KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
 };
 use super::tanist::has_login_failures;
 use crate::control::changes::lost_replicas::replica_requests;
@@ -94,7 +94,7 @@ pub(super) fn cluster_problem(
     unexplained: &[&UnhealthyPartition],
     failures: &FreshFailures,
     outages: &Outages<'_>,
-) -> Option<Problem> {
+) -> Option<AlertProblem> {
     let snapshot = situation.snapshot;
     let error = snapshot.missing.iter().find_map(|missing| match missing {
         MissingData::Probe(ProbeKind::Metadata, error) => Some(*error),
@@ -134,7 +134,7 @@ pub(super) fn cluster_problem(
         return None;
     }
     let text = cluster(&partitions, &stuck, error, &snapshot.topology);
-    Some(Problem { key: CLUSTER.to_owned(), incident: None, text, since_wall_ms: None, levels })
+    Some(AlertProblem { key: CLUSTER.to_owned(), incident: None, text, since_wall_ms: None, levels })
 }
 
 /// Returns the followers that run but do not copy, so that partitions refuse writes, and their leaders. If either are the
@@ -175,25 +175,25 @@ fn stuck_followers_of<'a>(
 }
 
 /// Describes partitions without a copy to spare for which no broker's failure is the reason.
-pub(super) fn spare_copy_problem(unexplained: &[&UnhealthyPartition], topology: &Topology) -> Option<Problem> {
+pub(super) fn spare_copy_problem(unexplained: &[&UnhealthyPartition], topology: &Topology) -> Option<AlertProblem> {
     let at_min_isr = || unexplained.iter().filter(|partition| partition.availability == Availability::AtMinIsr);
     // If all replicas are in sync, the settings are the reason, and waiting does not help.
     let by_setting = at_min_isr().any(|partition| partition.missing.is_empty());
     let after = if by_setting { PERSISTENT_AFTER } else { AT_MIN_ISR_MAX };
     let partitions: PartitionSet = at_min_isr().map(|partition| partition.id).collect();
     (!partitions.is_empty())
-        .then(|| Problem::ticket("no-copy-to-spare", no_copy_to_spare(&partitions, topology), after))
+        .then(|| AlertProblem::ticket("no-copy-to-spare", no_copy_to_spare(&partitions, topology), after))
 }
 
 /// Describes partitions that have lost replicas. Tanist adds them again after a while, so there is only an alert if that
 /// fails, or if a single replica is left.
-pub(super) fn lost_replicas_problem(lost: &BTreeMap<PartitionId, usize>, topology: &Topology) -> Option<Problem> {
+pub(super) fn lost_replicas_problem(lost: &BTreeMap<PartitionId, usize>, topology: &Topology) -> Option<AlertProblem> {
     let replicas = |id: &PartitionId| topology.partitions.get(id).map_or(0, |partition| partition.replicas.len());
     let last: PartitionSet = lost.keys().filter(|id| replicas(id) == 1).copied().collect();
     let all: PartitionSet = lost.keys().copied().collect();
     let requests = replica_requests(lost, topology);
     let text = lost_replicas(&all, &last, requests.only_lost.values(), requests.more_than_lost.values(), topology);
-    let mut problem = Problem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
+    let mut problem = AlertProblem::ticket("lost-replicas", text, LOST_REPLICAS_MAX);
     if !last.is_empty() {
         problem.levels.push((AlertLevel::Page, ONE_REPLICA_LEFT_MAX));
     }
@@ -201,7 +201,11 @@ pub(super) fn lost_replicas_problem(lost: &BTreeMap<PartitionId, usize>, topolog
 }
 
 /// Describes partitions that have lost their replica on a broker during an incident.
-pub(super) fn broker_lost_replicas_problem(situation: Situation<'_>, broker: BrokerId, lost: &PartitionSet) -> Problem {
+pub(super) fn broker_lost_replicas_problem(
+    situation: Situation<'_>,
+    broker: BrokerId,
+    lost: &PartitionSet,
+) -> AlertProblem {
     let Situation { snapshot, state, policy, .. } = situation;
     let has_one_left =
         |id: &PartitionId| snapshot.topology.partitions.get(id).is_some_and(|now| now.replicas.len() == 1);
@@ -219,7 +223,7 @@ pub(super) fn broker_lost_replicas_problem(situation: Situation<'_>, broker: Bro
         None => (LOST_REPLICAS_MAX, ONE_REPLICA_LEFT_MAX),
     };
     let text = replica_loss(&loss, &snapshot.topology);
-    let mut problem = Problem::ticket(format!("lost-replicas-{broker}"), text, ticket_after);
+    let mut problem = AlertProblem::ticket(format!("lost-replicas-{broker}"), text, ticket_after);
     if loss.switched_off || 0 < loss.with_one_replica {
         problem.levels.push((AlertLevel::Page, page_after));
     }
@@ -227,8 +231,8 @@ pub(super) fn broker_lost_replicas_problem(situation: Situation<'_>, broker: Bro
 }
 
 /// Describes partitions whose leader lacks acknowledged records.
-pub(super) fn lost_records_problem(situation: Situation<'_>) -> Option<Problem> {
+pub(super) fn lost_records_problem(situation: Situation<'_>) -> Option<AlertProblem> {
     let lost = &situation.readings.lost_records;
     let text = lost_records(lost, &situation.snapshot.topology);
-    (!lost.is_empty()).then(|| Problem::new(LOST_RECORDS, text, AlertLevel::Page, LOST_RECORDS_CONFIRMED_AFTER))
+    (!lost.is_empty()).then(|| AlertProblem::new(LOST_RECORDS, text, AlertLevel::Page, LOST_RECORDS_CONFIRMED_AFTER))
 }

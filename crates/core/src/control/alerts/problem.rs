@@ -38,7 +38,7 @@ pub(super) const END_AFTER: Duration = Duration::from_mins(1);
 
 /// A problem, and when people have to know it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Problem {
+pub(super) struct AlertProblem {
     pub(crate) key: String,
     pub(crate) incident: Option<IncidentId>,
     pub(super) text: AlertText,
@@ -49,7 +49,7 @@ pub(super) struct Problem {
     pub(super) levels: Vec<(AlertLevel, Duration)>,
 }
 
-impl Problem {
+impl AlertProblem {
     pub(crate) fn new(key: impl Into<String>, text: AlertText, level: AlertLevel, after: Duration) -> Self {
         Self { key: key.into(), incident: None, text, since_wall_ms: None, levels: vec![(level, after)] }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::brokers::controller_problem;
-use super::problem::{KAFKA_CONTROLLERS, LOGIN, PERSISTENT_AFTER, Problem, Situation};
+use super::problem::{AlertProblem, KAFKA_CONTROLLERS, LOGIN, PERSISTENT_AFTER, Situation};
 use crate::decide::policy::Mode;
 use tanist_model::ids::NodeId;
 use tanist_model::login::LoginProblems;
@@ -28,7 +28,7 @@ const PAUSED_MAX: Duration = Duration::from_hours(4);
 const AUDIT_LOG_ALERT_TIME: Duration = Duration::from_hours(24);
 
 /// Returns the problems that would keep Tanist or Kafka from handling the next failure.
-pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<Problem> {
+pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
     let Situation { snapshot, state, policy, minority, reports, .. } = situation;
     let mut problems = Vec::new();
     let is_controller_lost = snapshot.controller.is_none()
@@ -37,14 +37,14 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<Problem> {
         && snapshot.reports.values().all(|received| !received.report.reaches_controller);
     if is_controller_lost {
         let text = no_active_controller();
-        problems.push(Problem::new(KAFKA_CONTROLLERS, text, AlertLevel::Page, CONTROLLER_ELECTION_TIME));
+        problems.push(AlertProblem::new(KAFKA_CONTROLLERS, text, AlertLevel::Page, CONTROLLER_ELECTION_TIME));
     } else if snapshot.controller.is_some() {
         problems.extend(controller_problem(situation));
     }
     if minority.is_none() {
         problems.extend(snapshot.missing.iter().filter_map(|missing| match missing {
             MissingData::Report(node) => {
-                Some(Problem::ticket(format!("node-{node}"), silent_node(*node), SILENT_NODE_MAX))
+                Some(AlertProblem::ticket(format!("node-{node}"), silent_node(*node), SILENT_NODE_MAX))
             }
             _ => None,
         }));
@@ -52,14 +52,14 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<Problem> {
     let denied = reports.iter().filter(|(_, (_, report))| report.changes_denied == ChangesDenied::Yes);
     let denied: BTreeSet<NodeId> = denied.map(|(node, _)| *node).collect();
     if !denied.is_empty() && policy.mode != Mode::Observe {
-        problems.push(Problem::ticket("rights", changes_denied(&denied), Duration::ZERO));
+        problems.push(AlertProblem::ticket("rights", changes_denied(&denied), Duration::ZERO));
     }
     if snapshot.constraints.paused {
-        problems.push(Problem::ticket("paused", paused_for_long(), PAUSED_MAX));
+        problems.push(AlertProblem::ticket("paused", paused_for_long(), PAUSED_MAX));
     }
     for (node, at) in &state.rebuilt_audit_logs {
         if snapshot.taken_at.since(*at) < AUDIT_LOG_ALERT_TIME {
-            problems.push(Problem::ticket(format!("audit-log-{node}"), audit_log_rebuilt(*node), Duration::ZERO));
+            problems.push(AlertProblem::ticket(format!("audit-log-{node}"), audit_log_rebuilt(*node), Duration::ZERO));
         }
     }
     problems
@@ -70,7 +70,7 @@ pub(super) fn has_login_failures(situation: Situation<'_>) -> bool {
 }
 
 /// Returns the problems with logins to Kafka, one of each kind, because several nodes often have the same.
-pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = Problem> {
+pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     type Texts = fn(&LoginProblems) -> &Vec<String>;
     type Describe = fn(&BTreeSet<NodeId>, BTreeSet<String>) -> AlertText;
     let kinds: [(&str, Texts, Describe); 2] = [
@@ -82,6 +82,6 @@ pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = P
         let affected: BTreeMap<NodeId, &Vec<String>> = reports.filter(|(_, texts)| !texts.is_empty()).collect();
         let texts = affected.values().copied().flatten().cloned().collect();
         let nodes = affected.into_keys().collect::<BTreeSet<NodeId>>();
-        (!nodes.is_empty()).then(|| Problem::ticket(key, describe(&nodes, texts), PERSISTENT_AFTER))
+        (!nodes.is_empty()).then(|| AlertProblem::ticket(key, describe(&nodes, texts), PERSISTENT_AFTER))
     })
 }

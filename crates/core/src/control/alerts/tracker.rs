@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::all_problems::{JudgedTopology, problems};
-use super::problem::{END_AFTER, Problem, Situation};
+use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::control::broker_views::observed_brokers;
 use crate::control::changes::lost_replicas::unexplained_losses;
 use crate::control::context::Now;
@@ -95,7 +95,7 @@ impl AlertTracker {
     fn update(
         &mut self,
         now: Now,
-        problems: Vec<Problem>,
+        problems: Vec<AlertProblem>,
         known: &BTreeMap<String, Notification>,
     ) -> BTreeMap<String, Notification> {
         self.lasting.retain(|_, (_, last)| now.at.since(*last) < GAP_MAX);
@@ -103,7 +103,7 @@ impl AlertTracker {
         let mut active = BTreeMap::new();
         let problems: Vec<_> = problems.into_iter().map(|problem| (self.level(now.at, &problem), problem)).collect();
         // If the reason for an outage changes, its page stays until the alert about the new reason has become one.
-        let is_no_page_yet = |(level, problem): &(Option<AlertLevel>, Problem)| {
+        let is_no_page_yet = |(level, problem): &(Option<AlertLevel>, AlertProblem)| {
             let is_page = |alert: &Notification| alert.level == AlertLevel::Page;
             problem.levels.iter().any(|(level, _)| *level == AlertLevel::Page)
                 && *level != Some(AlertLevel::Page)
@@ -122,7 +122,7 @@ impl AlertTracker {
                 (None, Some(level)) => {
                     self.alerts.insert(problem.key.clone(), AlertTimes { justified_at: now.at, changed_at: now.at });
                     let since_wall_ms = self.began_wall_ms(now, &problem, level);
-                    let Problem { key, incident, text: AlertText { title, details }, .. } = problem;
+                    let AlertProblem { key, incident, text: AlertText { title, details }, .. } = problem;
                     Some(Notification { key, level, title, details, incident, since_wall_ms })
                 }
                 (Some(alert), level) => self.changed(now, alert, problem, level),
@@ -139,14 +139,14 @@ impl AlertTracker {
                 continue;
             }
             let (key, incident) = (alert.key.clone(), alert.incident);
-            let over = Problem { key, incident, text: over(alert), since_wall_ms: None, levels: Vec::new() };
+            let over = AlertProblem { key, incident, text: over(alert), since_wall_ms: None, levels: Vec::new() };
             active.extend(self.changed(now, alert, over, None).map(|alert| (alert.key.clone(), alert)));
         }
         active
     }
 
     /// Returns the highest level that is justified for long enough.
-    fn level(&mut self, now: Timestamp, problem: &Problem) -> Option<AlertLevel> {
+    fn level(&mut self, now: Timestamp, problem: &AlertProblem) -> Option<AlertLevel> {
         let mut highest = None;
         for (level, after) in &problem.levels {
             let times = self.lasting.entry((problem.key.clone(), *level, *after)).or_insert((now, now));
@@ -160,7 +160,7 @@ impl AlertTracker {
 
     /// Returns when a problem began. People hear of it only after it has lasted for a while. A page begins when clients notice
     /// something, also if its broker has had an incident for much longer.
-    fn began_wall_ms(&self, now: Now, problem: &Problem, level: AlertLevel) -> u64 {
+    fn began_wall_ms(&self, now: Now, problem: &AlertProblem, level: AlertLevel) -> u64 {
         let is_page = level == AlertLevel::Page;
         let levels = problem.levels.iter().filter(|(other, _)| !is_page || *other == AlertLevel::Page);
         let times = levels.filter_map(|(level, after)| self.lasting.get(&(problem.key.clone(), *level, *after)));
@@ -181,7 +181,7 @@ impl AlertTracker {
         &mut self,
         time @ Now { at: now, .. }: Now,
         alert: &Notification,
-        problem: Problem,
+        problem: AlertProblem,
         level: Option<AlertLevel>,
     ) -> Option<Notification> {
         let mut since_wall_ms = problem.since_wall_ms.unwrap_or(alert.since_wall_ms);
@@ -211,7 +211,7 @@ impl AlertTracker {
     }
 
     /// Returns whether a level of the problem is about to be justified. The alert would begin again soon after its end.
-    fn returns_soon(&self, now: Timestamp, problem: &Problem) -> bool {
+    fn returns_soon(&self, now: Timestamp, problem: &AlertProblem) -> bool {
         problem.levels.iter().any(|(level, after)| {
             let times = self.lasting.get(&(problem.key.clone(), *level, *after));
             times.is_some_and(|(first, _)| after.saturating_sub(now.since(*first)) <= END_AFTER)

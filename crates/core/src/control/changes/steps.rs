@@ -49,13 +49,13 @@ pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
     if !may_act || !state.intents.is_empty() || round.predates_last_plan() {
         return;
     }
-    if remove_left_rates(round) == Progress::Sent {
+    if remove_left_rates(round) == NextRequest::Sent {
         return;
     }
     let moves_nothing = |(_, change): &(&ChangeId, &Change)| change.is_active() && change.plan.partition_count() == 0;
     let others = state.changes.iter().filter(moves_nothing).map(|(id, change)| (*id, change));
     for (id, change) in others.chain(state.queue().into_iter().take(1)) {
-        if !is_backing_off(round, id) && continue_change(round, id, change) == Progress::Sent {
+        if !is_backing_off(round, id) && continue_change(round, id, change) == NextRequest::Sent {
             return;
         }
     }
@@ -66,19 +66,19 @@ fn is_backing_off(round: &DecisionContext<'_, '_>, id: ChangeId) -> bool {
 }
 
 /// Removes the throttle rates that a change had to leave on brokers, once these are back.
-fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> Progress {
+fn remove_left_rates(round: &mut DecisionContext<'_, '_>) -> NextRequest {
     let state = round.step.state;
     // The rates may belong to this change by now.
     if state.changes.values().any(|change| change.needs_cleanup) {
-        return Progress::Waits;
+        return NextRequest::Waits;
     }
     for (id, change) in state.changes.iter().filter(|(_, change)| !change.rates_left_on.is_empty()) {
         let step = cleanup(change, round).filter(|step| step.is_not_empty() && !is_backing_off(round, *id));
-        if step.is_some_and(|step| send(round, *id, change, ChangeStage::Cleanup, step) == Progress::Sent) {
-            return Progress::Sent;
+        if step.is_some_and(|step| send(round, *id, change, ChangeStage::Cleanup, step) == NextRequest::Sent) {
+            return NextRequest::Sent;
         }
     }
-    Progress::Waits
+    NextRequest::Waits
 }
 
 /// Returns the step that removes what is left of a change's throttle, without the settings of brokers that have failed.
@@ -96,13 +96,13 @@ fn cleanup(change: &Change, round: &DecisionContext<'_, '_>) -> Option<ChangeSte
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Progress {
+enum NextRequest {
     /// A request to Kafka was recorded. No other one may run at the same time.
     Sent,
     Waits,
 }
 
-fn continue_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> Progress {
+fn continue_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> NextRequest {
     let copies = watch_copies(round, id, change);
     let is_recent = |incident: &&Incident| round.snapshot.taken_at.since(incident.failed_at) < WAIT_AFTER_FAILURE;
     let has_failed =
@@ -132,7 +132,7 @@ fn continue_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &C
         NextPart::Wait => {}
         NextPart::End => round.records.write_status(id, ChangeStatus::Done),
     }
-    Progress::Waits
+    NextRequest::Waits
 }
 
 /// Sends a batch without the partitions whose new brokers are down.
@@ -142,7 +142,7 @@ fn reassign(
     change: &Change,
     stage: ChangeStage,
     partitions: Vec<ReplicaChange>,
-) -> Progress {
+) -> NextRequest {
     let broker_down =
         |change: &ReplicaChange| change.added().find(|broker| !round.snapshot.topology.is_active(*broker));
     let (waiting, possible): (Vec<ReplicaChange>, _) =
@@ -156,7 +156,7 @@ fn reassign(
     } else {
         record_waiting(round, id.0, Inaction::BrokerDown(broker));
     }
-    Progress::Waits
+    NextRequest::Waits
 }
 
 fn failures(state: &State) -> impl Iterator<Item = &Incident> {
@@ -286,20 +286,20 @@ fn send(
     change: &Change,
     stage: ChangeStage,
     step: ChangeStep,
-) -> Progress {
+) -> NextRequest {
     let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
     if !change.has_begun() && 0 < change.plan.partition_count() {
         let readings = round.step.observations.tracker.readings();
         if let Some(why) = out_of_date(&change.plan, readings, &round.step.state.past_changes()) {
             round.records.write_status(id, ChangeStatus::OutOfDate { why });
-            return Progress::Waits;
+            return NextRequest::Waits;
         }
     }
     let plan = match plan_of(step, Origin::Change { change: id, stage, by: change.by.clone() }, round) {
         Ok(plan) => plan,
         Err(why) => {
             record_waiting(round, id.0, Inaction::NoPlan(why));
-            return Progress::Waits;
+            return NextRequest::Waits;
         }
     };
     let proposal = Proposal::restore(plan, snapshot, policy);
@@ -314,7 +314,7 @@ fn send(
             }
             _ => record_waiting(round, id.0, Inaction::Held(objections.clone())),
         }
-        return Progress::Waits;
+        return NextRequest::Waits;
     }
     // Nobody has approved the plan of a change that began by itself.
     if !change.has_begun()
@@ -324,11 +324,11 @@ fn send(
         let subject =
             PlanContext { incident: Some(id.0), finding: None, plan, digest, snapshot, change: Some(&change.plan) };
         match awaited_outcome(round.step, round.incidents, subject) {
-            None => return Progress::Waits,
+            None => return NextRequest::Waits,
             Some(ReviewOutcome::Hold(_)) => {
                 let expires_at = snapshot.taken_at.plus(policy.act.approval_expires);
                 round.records.write_status(id, ChangeStatus::AwaitingApproval { expires_at });
-                return Progress::Waits;
+                return NextRequest::Waits;
             }
             Some(ReviewOutcome::Proceed(_)) => {}
         }
@@ -340,7 +340,7 @@ fn send(
     let review = Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson));
     let decision = proposal.decision(snapshot, verdict, review, None);
     round.records.write(IncidentRef::Open(id.0), Body::Decided(Box::new(decision)));
-    Progress::Sent
+    NextRequest::Sent
 }
 
 fn plan_of(step: ChangeStep, origin: Origin, round: &DecisionContext<'_, '_>) -> Result<Plan, NoPlan> {

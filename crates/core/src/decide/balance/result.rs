@@ -8,7 +8,7 @@ use super::search::{Load, Search};
 use super::{Balance, Goal, GoalProgress, OversizedPartition, ReplicaMove};
 
 /// A new list of replicas, with what it adds to each broker.
-struct Change {
+struct NewReplicas {
     result: ReplicaMove,
     effect: Vec<(usize, Load)>,
 }
@@ -47,7 +47,7 @@ impl Search<'_> {
     /// Gives partitions their old replicas back if no broker gets above the limit by that.
     pub(super) fn undo_needless(&mut self) {
         let changes = (0..self.partitions.len()).filter(|partition| !self.repaired.contains_key(partition));
-        let mut changes: Vec<(u64, usize, Change)> = changes
+        let mut changes: Vec<(u64, usize, NewReplicas)> = changes
             .filter_map(|partition| {
                 self.change(partition).map(|change| (change.result.copied_bytes, partition, change))
             })
@@ -67,11 +67,12 @@ impl Search<'_> {
 
     /// Returns the repairs, and then the moves with the highest gain per copied byte.
     fn ordered_moves(&mut self) -> Vec<ReplicaMove> {
-        let changes: Vec<Change> = (0..self.partitions.len()).filter_map(|partition| self.change(partition)).collect();
+        let changes: Vec<NewReplicas> =
+            (0..self.partitions.len()).filter_map(|partition| self.change(partition)).collect();
         for (broker, load) in self.brokers.iter_mut().zip(&self.start) {
             broker.load = *load;
         }
-        let rate = |search: &Self, change: &Change| {
+        let rate = |search: &Self, change: &NewReplicas| {
             let gain: i64 = change.effect.iter().map(|(broker, load)| search.drop_in_penalty(*broker, *load)).sum();
             (change.result.repairs.is_some(), rough(gain / cost(change.result.copied_bytes)))
         };
@@ -101,7 +102,7 @@ impl Search<'_> {
         self.penalty(load) - self.penalty(load + added)
     }
 
-    fn change(&self, position: usize) -> Option<Change> {
+    fn change(&self, position: usize) -> Option<NewReplicas> {
         let partition = self.partitions.get(position)?;
         if partition.replicas == partition.original {
             return None;
@@ -128,7 +129,7 @@ impl Search<'_> {
             copied_bytes: partition.source.bytes.saturating_mul(copies),
             repairs: self.repaired.get(&position).copied(),
         };
-        Some(Change { result, effect })
+        Some(NewReplicas { result, effect })
     }
 }
 

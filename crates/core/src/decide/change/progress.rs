@@ -22,7 +22,7 @@ pub enum NextStep {
 
 /// How far Kafka is with a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Progress {
+enum CopyState {
     Open,
     Copying,
     Done,
@@ -42,13 +42,13 @@ pub fn next_step(
         let is_accepted = index < steps_done;
         let open = match step {
             ChangeStep::Reassign { partitions } => {
-                let with = |wanted: Progress| {
+                let with = |wanted: CopyState| {
                     let has_progress = move |change: &&ReplicaChange| progress(change, topology, reassigning) == wanted;
                     partitions.iter().filter(has_progress)
                 };
                 let open: Vec<ReplicaChange> =
-                    with(Progress::Open).map(|change| from_current_replicas(change, topology)).collect();
-                let copying = u32::try_from(with(Progress::Copying).count()).unwrap_or(u32::MAX);
+                    with(CopyState::Open).map(|change| from_current_replicas(change, topology)).collect();
+                let copying = u32::try_from(with(CopyState::Copying).count()).unwrap_or(u32::MAX);
                 if open.is_empty() && 0 < copying {
                     return NextStep::Copying { partitions_left: copying };
                 }
@@ -78,21 +78,21 @@ pub fn next_step(
     NextStep::Done
 }
 
-fn progress(change: &ReplicaChange, topology: &Topology, reassigning: &BTreeSet<PartitionId>) -> Progress {
+fn progress(change: &ReplicaChange, topology: &Topology, reassigning: &BTreeSet<PartitionId>) -> CopyState {
     // The topic may have been deleted.
-    let Some(partition) = topology.partitions.get(&change.partition) else { return Progress::Done };
+    let Some(partition) = topology.partitions.get(&change.partition) else { return CopyState::Done };
     let brokers = |replicas: &[BrokerId]| replicas.iter().copied().collect::<BTreeSet<_>>();
     let (current, wanted) = (brokers(&partition.replicas), brokers(&change.to));
     // Kafka lists old and new replicas until all new ones are in sync.
     let is_copying = change.copies_data() && wanted.is_subset(&current);
     if current == wanted && change.added().all(|broker| partition.isr.contains(&broker)) && !partition.reassigning {
-        Progress::Done
+        CopyState::Done
     } else if is_copying || partition.reassigning || reassigning.contains(&change.partition) {
-        Progress::Copying
+        CopyState::Copying
     } else if current == brokers(&change.from) {
-        Progress::Open
+        CopyState::Open
     } else {
-        Progress::Done
+        CopyState::Done
     }
 }
 
