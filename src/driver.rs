@@ -176,6 +176,10 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
         self.local_timings = LocalTimings::starting_at((self.now)().at);
         tokio::pin!(stop);
         loop {
+            // The order matters after this loop was delayed. Events of the Raft log come before observations, so that
+            // the controller learns of a new term before it decides again. Ticks come last, because they turn silence
+            // into timeouts: an answer that still waits in the queue must count first. A late tick also worsens this
+            // node's health score, and a node in poor health does not vote.
             tokio::select! {
                 biased;
                 () = &mut stop => return StopReason::Requested,
@@ -217,7 +221,10 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
     }
 
     fn handle_ledger_event(&mut self, event: LedgerEvent) -> Result<(), StopReason> {
-        // The log must stay in order, but the reports of the other nodes are urgent.
+        // The log must stay in order, so its events wait while a large record is decoded. The reports of the other
+        // nodes do not wait, because they soon become too old to count as votes. A change of the role waits too, so the
+        // actuator may not know yet that this node no longer leads. A running step still ends at its time limit, which
+        // is shorter than an election (decision 2).
         if !self.decoding.is_empty() && !matches!(event, LedgerEvent::MessageReceived { .. }) {
             self.delayed.push(event);
             return Ok(());
@@ -354,6 +361,9 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
             }
             Effect::Probe(request) => self.ports.probe.request(request),
             Effect::Send { to, message } => self.ports.ledger.send(to, message),
+            // Another node can become the leader while this task runs, and Kafka would carry out the requests of both.
+            // So the actuator checks `term` and `within` before each request (invariant 2). The driver never repeats a
+            // step: if Kafka does not answer, the controller reads the result back (decision 5).
             Effect::Apply { operation, step, term, within } => {
                 let actuator = Arc::clone(&self.ports.actuator);
                 self.operations.spawn(async move {

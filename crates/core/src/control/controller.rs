@@ -101,7 +101,9 @@ impl Controller {
             leader.execute(&mut context);
             leader.answer_operators(&mut context);
 
-            // Decide, but never while records are being committed: they could change the decision.
+            // Decide, but never while records are being committed. The state does not show them yet, so the leader
+            // could open an incident twice, or make a second plan for the same failure (invariant 9). Little time is
+            // lost, because the commit of the last record starts the next decision.
             if Changed::Decision <= change && leader.may_decide(now.at) {
                 let snapshot = context.assemble();
                 leader.decide(&mut context, &snapshot);
@@ -302,6 +304,9 @@ impl Controller {
             }
             Ok(None) => Changed::Nothing,
             Err(error @ SkippedEntry::UnsupportedVersion(..)) => {
+                // A newer version of Tanist has written this record, and nodes of that version apply it. If this node
+                // skipped the record, its state would differ from theirs, and as the leader it could decide differently
+                // (invariant 1). So it stops.
                 self.effects.push(Effect::Stop(error.to_string()));
                 Changed::Nothing
             }
@@ -343,7 +348,11 @@ impl Controller {
         Changed::RunningPlan
     }
 
-    /// Tells waiting operators that this node does not know whether their records will be committed.
+    /// Drops the leader's part, and tells waiting operators that their records may or may not be committed.
+    ///
+    /// A running plan is dropped too, even between two steps, because its intent allows requests only in its own Raft
+    /// term (invariant 2). Kafka may then have carried out only a part of the plan. The intent stays in the replicated
+    /// state, so the next leader reads back what was done and decides again (invariant 10).
     fn stop_leading(&mut self) {
         for ticket in self.leader.take().into_iter().flat_map(Leader::into_tickets) {
             self.effects.push(Effect::Answer { ticket, answer: Box::new(OperatorResponse::OutcomeUnknown) });

@@ -1,7 +1,7 @@
 //! The running plan: sends its steps one after the other, then verifies in Kafka what they did.
 //!
 //! It decides nothing. The plan and the results of the steps determine which step is next. If a step fails, the plan
-//! stops, and the leader makes a new plan from a new snapshot.
+//! stops, and the leader makes a new plan from a new snapshot (invariant 9).
 
 pub(super) mod verification;
 
@@ -186,7 +186,9 @@ impl PlanExecution {
                 self.phase = ExecutionPhase::Next;
                 None
             }
-            // Kafka may have applied the step. Send nothing else before the read-back shows it.
+            // Kafka may have applied the step, or a broker may still hold the request. Sending it again could undo a
+            // change that somebody has made meanwhile (decision 5), and the next step may depend on it. So send nothing
+            // else before the read-back shows the step. If it never does, the outcome is unknown.
             StepStatus::Unanswered => {
                 self.finish_step(number, result.status);
                 self.verify(context)
@@ -210,6 +212,10 @@ impl PlanExecution {
         if awaited != operation {
             return None;
         }
+        // Each broker answers from its own copy of the metadata, which may be behind. A missing effect therefore does
+        // not prove that a step has failed, and the leader reads again until a timeout (decision 5). It waits longer if
+        // Kafka has confirmed the steps, because a new plan would be based on the same old metadata. But no other plan
+        // can run meanwhile (invariant 9), so the shorter timeout applies if another failover is waiting.
         let missing = self.missing_effects(&result.topologies);
         let is_verified = result.is_complete() && missing.as_ref().is_some_and(MissingEffects::is_complete);
         let is_confirmed = self.unverified().all(|outcome| matches!(outcome.status, StepStatus::Done { .. }));
@@ -259,6 +265,10 @@ impl PlanExecution {
         if self.valid_until <= now {
             return self.intent_expired(context, step.number);
         }
+        // The plan was made before its commit. Since then, an operator may have paused Tanist, or the failed broker may
+        // have answered again. So the guard checks the step against a new snapshot (invariant 3). The metadata in that
+        // snapshot can be as old as `topology_age_max`, and may show a replica that has left the ISR. That is
+        // acceptable because the actuator reads the partitions again before it moves their leaders (invariant 7).
         let objections = recheck(step, &self.plan, &context.assemble(), &context.options.policy);
         let not_sent = if objections.contains(&Objection::Paused) {
             Some(NotSentReason::Paused)
@@ -384,6 +394,10 @@ impl PlanExecution {
     }
 
     /// Asks for the record that lets the next steps be sent. Its commit proves that this node still leads.
+    ///
+    /// A leader that is cut off from the other nodes does not notice at once that they have elected another one, and
+    /// Kafka would carry out the requests of both. Such a leader cannot commit this record. So it sends nothing after
+    /// its present time limit, which is shorter than the shortest election timeout (decision 2).
     fn extend(&mut self) -> Body {
         self.phase = ExecutionPhase::AwaitingExtension;
         let (plan, steps, valid_for) = (self.digest, self.step_outcomes.clone(), self.valid_for);

@@ -178,6 +178,8 @@ impl Leader {
         head: ChainHead,
         record: &Record,
     ) -> Changed {
+        // Only an intent of this term may start a plan (invariant 2). The leader of an earlier term, even if it was
+        // this node, may have sent the steps of its intent already. `reconcile` closes such intents instead.
         if record.written_by != context.options.me || record.term != self.records.term {
             return Changed::Nothing;
         }
@@ -278,7 +280,11 @@ impl Leader {
         self.records.write(incident, body);
     }
 
-    /// Reads back from Kafka what became of an earlier leader's plan. None of its steps is sent again.
+    /// Reads back from Kafka what became of an earlier leader's plan. None of its steps is sent again (invariant 10).
+    ///
+    /// The log does not show whether the last steps were sent, and a repeated step could undo a change that somebody
+    /// has made since (decision 5). Until the outcome is recorded, the guard holds back every other plan, even a
+    /// failover (invariant 9). If the broker still needs a failover then, a new snapshot gives a new plan.
     fn reconcile(&mut self, context: &mut StepContext<'_>, digest: PlanDigest) {
         let operation = context.next_operation();
         self.reconciling.insert(operation, digest);
@@ -287,6 +293,9 @@ impl Leader {
 
     fn close_reconciled_intent(&mut self, context: &mut StepContext<'_>, digest: PlanDigest, result: &ReadBackResult) {
         let Some(intent) = context.state.intents.get(&digest) else { return };
+        // A broker that is cut off from the controllers shows old metadata, so the leader repeats the read-back until
+        // two brokers answer (decision 5), if there are two. But no metadata shows a request that a broker still holds.
+        // So the outcome lists a fast failover as an open request, and `open_requests.rs` watches its partitions.
         if result.is_complete()
             && let Some(topology) = Topology::merge_answers(result.topologies.iter().cloned().map(Arc::new))
         {

@@ -118,6 +118,11 @@ impl Observations {
     }
 
     /// Stores another node's report.
+    ///
+    /// Reports do not go through Raft (decision 1), and their age counts from their arrival, because the nodes do not
+    /// compare clocks (invariant 12). A report that was delayed therefore looks newer than it is, and may accuse a
+    /// broker that answers again. One such report cannot start a failover, which needs the votes of two nodes. If a
+    /// node falls silent, its last report stops counting as a vote after `report_age_max`.
     pub(super) fn receive_report(&mut self, now: Timestamp, from: NodeId, report: PeerReport) -> Changed {
         if from == self.me || !self.voters.contains(&from) {
             return Changed::Nothing;
@@ -131,7 +136,10 @@ impl Observations {
 
     /// Returns a node whose pause file pauses the trio, this node first.
     ///
-    /// If a node is silent, its last recorded pause file counts, so a pause does not end because a node fails.
+    /// If a node is silent, its last recorded pause file counts, so a pause does not end because a node fails. An
+    /// operator may have removed that file since, and Tanist then stays paused for too long. That is the smaller harm:
+    /// Kafka still fails over by itself, while a pause that ends by mistake lets Tanist change a cluster on which
+    /// people are working. For the same reason, an unreadable file counts as a pause (invariant 6).
     pub(super) fn paused_by_file(&self, state: &State) -> Option<(NodeId, PauseFile)> {
         let others = self.voters.iter().filter(|node| **node != self.me);
         std::iter::once(&self.me)

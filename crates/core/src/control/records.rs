@@ -1,7 +1,7 @@
 //! Writes the leader's records in batches, and answers the operators who wait for one.
 //!
 //! Only one batch is committed at a time. The leader therefore knows the index of each record when it proposes it, and
-//! can use the index of an incident's first record as the incident ID.
+//! can use the index of an incident's first record as the incident ID (decision 1).
 
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -102,7 +102,11 @@ impl RecordWriter {
         }
     }
 
-    /// Returns the log time: the time of the newest record before this leader, plus the time since then.
+    /// Returns the log time: the time of the newest record before this leader, plus the time since it began to lead.
+    ///
+    /// The time between that record and the election is left out, so a cool-down or a request for approval can last
+    /// longer than its setting says. In return, no expiry depends on a wall clock, which can jump (invariant 12). A
+    /// plan that is approved late still has to pass the guard (invariant 3).
     pub(super) fn log_time(&self, now: Timestamp) -> LogTime {
         self.started_at.0.plus(now.since(self.started_at.1))
     }
@@ -180,7 +184,9 @@ impl RecordWriter {
         for queued in std::mem::take(&mut self.queue) {
             let is_intent = is_intent(&queued.body);
             if is_intent && std::mem::replace(&mut plan_in_flight, true) {
-                // Only one plan runs at a time. After its outcome, the leader decides again.
+                // Only one plan runs at a time (invariant 9). The guard knows only committed intents, so it can allow
+                // two plans in one round, although each was checked without the effects of the other. The second intent
+                // is dropped. After the outcome of the first, the leader decides again from a new snapshot.
                 self.answer_unknown(context, |ticket| Some(ticket) == queued.ticket);
                 continue;
             }

@@ -66,6 +66,11 @@ struct FindingRule {
     matches: fn(&BrokerEvidence) -> bool,
 }
 
+/// The rules, in the order in which they are tried.
+///
+/// A broker that is starting or has shut down refuses connections too, so it can also match the rule of a failure. Its
+/// rules come first, or a rolling restart would look like a series of failures. The two rules that only report doubt
+/// come last.
 const FINDING_RULES: &[FindingRule] = &[
     FindingRule { kind: FindingKind::BrokerRecovering, matches: is_recovering },
     FindingRule { kind: FindingKind::BrokerShutDown, matches: is_shut_down },
@@ -101,6 +106,10 @@ fn is_shut_down(evidence: &BrokerEvidence) -> bool {
 }
 
 /// A leader is unreachable, and it is not yet known whether it still follows the metadata log.
+///
+/// The broker may be alive, and only cut off from its clients. The metadata log can take a second to show that, and
+/// clients would wait meanwhile. So this finding already leads to a failover (decision 3). If the broker is alive, it
+/// keeps its replicas and is back in the ISRs within 2 s (decision 4).
 fn is_leader_unreachable(evidence: &BrokerEvidence) -> bool {
     evidence.confirmed_unreachable()
         && 0 < evidence.load.partitions_led
@@ -149,6 +158,11 @@ fn is_unknown(evidence: &BrokerEvidence) -> bool {
 
 impl BrokerEvidence {
     /// If connections are refused, the metadata must be new enough to show a controlled shutdown.
+    ///
+    /// Metadata from before the refusals can show a broker as a leader although it has handed over its partitions.
+    /// Tanist would then plan a failover for an ordinary restart. It waits for newer metadata, but only until
+    /// [`INCONCLUSIVE_AFTER`], so that a crash is still handled. A needless plan skips the partitions that have moved,
+    /// because the actuator reads them again.
     fn confirmed_unreachable(&self) -> bool {
         self.votes.confirmed_unreachable() && (!self.votes.mostly_refused() || self.is_topology_recent)
     }
@@ -231,7 +245,10 @@ pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
 
 /// Returns `true` if the broker of an open incident is unreachable for a new reason.
 ///
-/// Either it has answered in between, or its process has started or ended while the nodes could not reach it.
+/// Either it has answered in between, or its process has started or ended while the nodes could not reach it. A new
+/// failure gets new attempts (decision 6), and Tanist may take the broker out of the ISRs again (decision 3). If the
+/// old failure counted as new, these limits would never stop Tanist. So an answer counts only if its request was sent
+/// more than `WORKED_AGAIN_MIN` after the failure.
 pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let Some(incident) = snapshot.constraints.incidents.get(&broker) else { return false };
     let Some(failed_at) = incident.failed_at.filter(|_| incident.kind.has_stopped()) else { return false };

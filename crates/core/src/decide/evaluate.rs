@@ -46,6 +46,9 @@ pub fn evaluate_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -
 fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> Evaluation {
     let nothing = |finding, inaction| Evaluation { finding, plan: None, ruling: None, inaction: Some(inaction) };
     let kind = finding.kind;
+    // A broker that starts or has shut down needs no failover. If the nodes disagree or cannot observe a broker, it may
+    // be healthy, and a failover would interrupt its clients. So Tanist does not act (invariant 5 and decision 4). If
+    // the broker is dead after all, a later snapshot shows that, or Kafka fences it.
     match kind {
         FindingKind::BrokerRecovering
         | FindingKind::BrokerShutDown
@@ -61,7 +64,9 @@ fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> E
         | FindingKind::BrokerUnresponsive
         | FindingKind::ClientListenerUnreachable => {}
     }
-    // An incident keeps its finding until the broker is healthy, but Tanist acts only while the broker is unreachable.
+    // An incident keeps its finding until the broker is healthy, so the finding may describe a broker that answers
+    // again. A plan would then take a recovering broker out of the ISRs. So Tanist counts the votes of this snapshot,
+    // and acts only while a majority cannot reach the broker and no node contradicts (decision 4).
     if !is_unreachable(finding.broker, snapshot, policy) {
         let inaction = abstention_objection(&finding, snapshot, policy)
             .map_or(Inaction::NothingToDo(kind), |held| Inaction::Held(vec![held]));
@@ -78,6 +83,11 @@ fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> E
 /// The fields `plan`, `ruling` and `inaction` of an [`Evaluation`].
 type GuardedPlan = (Option<(Plan, PlanDigest)>, Option<Ruling>, Option<Inaction>);
 
+/// Lets the guard check a plan. A plan that the guard holds back is returned too, so that the record can show it.
+///
+/// The guard sees the same snapshot as the planner. It finds mistakes of the planner, but not what has changed in the
+/// cluster since. So a ruling alone does not let a step be sent: the guard checks each step again on a new snapshot
+/// (invariant 3).
 fn apply_guard(plan: Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
     let ruling = guard(&plan, finding, snapshot, policy);
     let inaction = match &ruling {
@@ -103,6 +113,11 @@ fn abstention_objection(finding: &Finding, snapshot: &Snapshot, policy: &Policy)
 }
 
 /// Removes the partitions that the decision does not depend on. The load of each broker still counts the whole cluster.
+///
+/// The record of a decision contains this smaller snapshot, because observations are not replicated (decision 1). The
+/// decision itself was made on the whole snapshot, so a missing partition cannot harm the cluster. But [`replay`] could
+/// then differ from the record (invariant 1). If the planner or the guard begins to read other partitions, add them to
+/// `partitions_of`.
 pub fn prune(snapshot: &Snapshot, evaluation: &Evaluation) -> Snapshot {
     let broker = evaluation.finding.broker;
     // If there is no plan, and no partition is the reason for that, the decision depends on no partition.

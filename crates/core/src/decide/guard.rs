@@ -51,6 +51,11 @@ pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy
 }
 
 /// Checks one step just before it is sent. The running plan does not count as an objection to its own steps.
+///
+/// Since the plan was checked, the broker may have returned, another one may have failed, or an operator may have
+/// paused Tanist. So each step is checked against a new snapshot (invariant 3), and an objection stops the plan
+/// (invariant 9). The metadata in that snapshot can still be some seconds old, so the actuator reads the step's
+/// partitions once more.
 pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -> Vec<Objection> {
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
@@ -109,7 +114,11 @@ fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
     }
 }
 
-/// A single broker may return old metadata. Accept it only if no other broker could be asked.
+/// Objects to metadata from a single broker, unless no other broker could be asked.
+///
+/// A broker that is cut off from the controllers still answers, but with old leaders and ISRs. The age of the reading
+/// does not show this, so Tanist reads from two brokers (decision 12). If only one broker is reachable, waiting for a
+/// second would hold every plan.
 fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections) {
     let sources = &context.snapshot.topology_sources;
     let (Some(source), 1) = (sources.first().copied(), sources.len()) else { return };
@@ -125,7 +134,8 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
 /// A failover that arrives late sets the replicas that its partitions had. It would undo a failback, and turn a reassignment
 /// into the loss of replicas. If its failed broker is unregistered by then, that broker loses all of them.
 ///
-/// Elections and cancels that answer a failure do not wait.
+/// So such plans wait until no broker can hold the request, for 30 minutes at most (decision 5). Elections and cancels
+/// that answer a failure do not wait.
 fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let can_wait = match &plan.origin {
         Origin::Finding { .. } => false,
@@ -158,7 +168,10 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
             check_precondition(&Precondition::StillUnreachable(*broker), context, objections);
             check_blast_radius(context, objections);
             check_maintenance(*broker, context, objections);
-            // If connections are refused, do not wait for signs of client traffic.
+            // If the broker's partitions still gain records, some clients reach it, and a failover would interrupt
+            // them. Seeing that takes two readings of the log ends. Tanist skips the check if the broker is probably
+            // dead: it lags in the metadata log, or it refuses connections and the cause is not known yet. If it is
+            // alive after all, it is back in the ISRs within 2 s (decision 4).
             let refused_and_unclassified = *kind == FindingKind::LeaderUnreachable && context.mostly_refused(*broker);
             if !refused_and_unclassified && !context.is_unreachable_and_lagging(*broker) {
                 check_client_traffic(*broker, context, objections);
@@ -174,6 +187,11 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
     }
 }
 
+/// Objects if too many brokers, or brokers in several racks, are unreachable at once.
+///
+/// The nodes cannot tell such an outage from a fault in their own network. In that case, Tanist would take healthy
+/// brokers out of the ISRs, so it does not act (invariant 5). If the brokers are really dead, Kafka fences them itself,
+/// and clients wait as long as they would without Tanist.
 fn check_blast_radius(context: &GuardContext<'_>, objections: &mut Objections) {
     let unreachable = unreachable_brokers(context);
     objections.extend(blast_radius_objection(&unreachable, context));

@@ -34,14 +34,16 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
         return Err(NoPlan::TopologyUnknown);
     }
     match finding.kind {
-        // A live broker that is taken out of the ISR by mistake is back within 2 s, so there is no need to wait until it
-        // is certain that the broker is dead.
+        // The broker may still be alive. Tanist does not wait to find out, because writes with `acks=all` wait as long
+        // as a dead broker is in the ISR. A live broker that is taken out by mistake is back within 2 s (decision 4).
         FindingKind::LeaderUnreachable | FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive
             if 0 < load.partitions_led || 0 < load.shared_isrs =>
         {
             let incident = snapshot.constraints.incidents.get(&finding.broker);
             let removal = draft.remove_from_isr();
-            // The broker has never left the ISR of a partition that earlier plans had to leave out.
+            // A broker that returns to an ISR still replicates. Each further removal would pause writes again, so
+            // Tanist takes it out only once for each failure (decision 3). Only partitions of earlier plans show a
+            // return: the broker has never left the ISR of a partition that these plans had to leave out.
             let was_planned = |id: PartitionId| incident.is_some_and(|incident| incident.planned.contains(&id));
             let repeats = |plan: &Plan| plan.partitions_in_undo().any(was_planned);
             let is_back_in_isr = load.partitions_led == 0 && removal.as_ref().is_ok_and(repeats);
@@ -71,6 +73,10 @@ impl<'a> PlanBuilder<'a> {
 
     /// Removes the broker from the ISRs, and elects new leaders for the partitions that it leads. Where the removal could cost
     /// more than one replica, this only elects a leader.
+    ///
+    /// Partitions that only get an election serve reads and `acks=1` writes again. Their `acks=all` writes wait until
+    /// Kafka shrinks the ISR, as they would without Tanist (decision 4). The plan lists them in `left_in_isr`, with the
+    /// reasons.
     fn remove_from_isr(&self) -> Result<Plan, NoPlan> {
         let (broker, snapshot) = (self.broker(), self.snapshot);
         let chosen = choose_leaders(broker, snapshot, self.policy);
@@ -110,7 +116,12 @@ impl<'a> PlanBuilder<'a> {
         Ok(self.build(steps, &chosen, &changes))
     }
 
-    /// Unregisters a live broker that is alone in the ISR of its partitions. Kafka then elects leaders from the ELR.
+    /// Unregisters a live broker that is alone in the ISR of its partitions, or that returns to the ISRs although its
+    /// disk hangs. Where it was alone, Kafka then elects leaders from the ELR.
+    ///
+    /// Kafka does not check whether the broker has recovered, and an unregistered broker must be restarted. Its
+    /// partitions can also fall below `min.insync.replicas` (invariant 8). So this plan needs an approval in every
+    /// mode, and the actuator first checks that the broker still does not answer.
     fn unregister(&self) -> Plan {
         let broker = self.broker();
         let preconditions = vec![Precondition::StillUnreachable(broker)];

@@ -106,6 +106,10 @@ impl<'a> LeaderScorer<'a> {
 
     /// Returns all replicas of a partition, each with its score or the first hard rule that it breaks. `ends` contains
     /// the log end offsets of the replicas.
+    ///
+    /// The offsets are some seconds old, and after a failure they can be 3 s older than usual (decision 4). So the best
+    /// score may go to a replica that no longer has the longest log, which can lose more `acks=1` records. Records that
+    /// were acknowledged with `acks=all` are safe, because only in-sync replicas get a score (invariant 7).
     pub fn candidates<'c>(
         &'c self,
         id: &PartitionId,
@@ -223,6 +227,10 @@ impl<'a> LeaderScorer<'a> {
 }
 
 /// Returns `true` if the replica can lead without data loss.
+///
+/// The replica may have left the ISR since the metadata was read, and may then lack acknowledged records. So the
+/// actuator reads the ISR again just before it sends the request (invariant 7). If the replica leaves even later, Kafka
+/// does not elect it, because Tanist requests no unclean election.
 fn in_sync(broker: BrokerId, partition: &Partition) -> bool {
     partition.isr.contains(&broker) || (partition.isr.is_empty() && partition.elr.contains(&broker))
 }
@@ -317,6 +325,10 @@ fn broker_candidate(
 }
 
 /// Returns the first hard rule that the broker breaks, whatever the partition.
+///
+/// Kafka keeps a failed broker in the ISRs for some seconds, so the ISR does not show that a broker can lead now. A
+/// leader that is unreachable, or learns late of its election, would prolong the outage. These rules can also exclude a
+/// broker that is well. If they exclude all replicas, Tanist elects no leader and leaves the partition to Kafka.
 fn ineligible_broker(
     broker: BrokerId,
     failed_broker: BrokerId,

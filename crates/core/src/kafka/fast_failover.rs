@@ -1,13 +1,20 @@
 //! Sends the request that takes a failed broker out of the ISRs. This is the most dangerous code in Tanist.
 //!
-//! The request names each partition three times, first without the failed broker, and has no condition. If another replica
-//! has left the ISR by the time at which Kafka runs it, Kafka does not fail over. It begins to remove the replica on the
-//! failed broker instead, and deletes it as soon as all others are in sync again. That can be two seconds later.
+//! The request names each partition three times, first without the failed broker, and has no condition (decision 4). If
+//! another replica has left the ISR by the time at which Kafka runs it, Kafka does not fail over. It begins to remove
+//! the replica on the failed broker instead, and deletes it as soon as all others are in sync again. That can be two
+//! seconds later.
 //!
-//! So the request goes only through a broker that has just answered from the controller, and a cancel is written right behind
-//! it. A broker reads the next request of a connection only after it has answered the one before. However long it holds the
-//! first request, the cancel follows one round trip later, and changes nothing where the failover has worked. But a broker
-//! drops unread requests when the connection closes, so the connection must stay open until the cancel is answered.
+//! So the request goes only through a broker that has just answered from the controller, and a cancel is written right
+//! behind it. A broker reads the next request of a connection only after it has answered the one before. However long
+//! it holds the first request, the cancel follows one round trip later, and changes nothing where the failover has
+//! worked. But a broker drops unread requests when the connection closes, so the connection must stay open until the
+//! cancel is answered.
+//!
+//! A replica can still be lost, for example if the forwarding broker dies between the two requests. Tanist accepts this
+//! because no documented request shrinks an ISR, and `acks=all` writes would wait for Kafka (decision 4). No
+//! acknowledged record is lost, and the guard allows the request only where all replicas are in sync and
+//! `min.insync.replicas` of them remain (invariant 8).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,6 +67,10 @@ impl<N: Network> StepSender<N> {
         }
         let is_waiting = answer_behind.is_none();
         let Some(removals) = answer_behind.and_then(|answer| read_removals(answer, &partitions)) else {
+            // Kafka has not confirmed the end of the failover, so the broker may still hold it and pass it on later.
+            // Tanist does not repeat it through another broker, and the leader watches these partitions (decision 5).
+            // Later steps use a new connection, because they would wait behind the held request. If the cancel is still
+            // waiting, a task keeps the old connection open for it, also after this step has ended.
             let open = OpenRequest { partitions, held_by: BTreeSet::from([forwarder.broker]) };
             *open_request = Some(open.clone());
             self.selector().timed_out(&forwarder.broker);
@@ -87,8 +98,13 @@ impl<N: Network> StepSender<N> {
 
     /// Returns the request that is written right behind the failover.
     ///
-    /// A release that the project has not tested might treat the failover as a reassignment that adds the failed broker. A
-    /// cancel would then remove that broker. So there, Tanist first reads what Kafka does, and cancels only removals.
+    /// On a tested release, this is a cancel for all partitions of the failover. It also ends a reassignment that
+    /// somebody has begun on them since Tanist read the list, and that person has to start it again. Reading the list
+    /// once more before the cancel would give Kafka time to delete a replica.
+    ///
+    /// A release that the project has not tested might treat the failover as a reassignment that adds the failed
+    /// broker. A cancel would then remove that broker. So there, Tanist first reads what Kafka does, and cancels only
+    /// removals.
     fn request_behind(&self, partitions: &PartitionSet) -> Request {
         if self.client.known.are_releases_tested() {
             reassign(partitions.iter().map(|partition| Reassignment { partition, replicas: None }).collect())

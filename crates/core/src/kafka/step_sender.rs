@@ -1,9 +1,9 @@
 //! Sends changes to Kafka. No other code does. It reads the affected partitions again before each change and never
-//! sends a change twice.
+//! sends a change twice (decision 5).
 //!
 //! The actuator does not decide: the intent was committed before. Kafka's reassignments and elections do not check an
 //! expected state, so a delayed request still takes effect. The actuator therefore sends nothing after the step has
-//! expired or the Raft term has changed.
+//! expired or the Raft term has changed (invariant 2).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -169,12 +169,18 @@ impl<N: Network> StepSender<N> {
     ) -> Result<StepStatus, ApplyError> {
         let topics = step.action.moves().iter().flat_map(|moved| moved.partitions.iter()).map(|id| id.topic).collect();
         let mut preference = PeerPreference { excluded: brokers_to_avoid(&step.action), responsive: Vec::new() };
+        // The plan's metadata can be seconds old. So the partitions are read again, and those that have changed are
+        // left to the next plan, for example if the new leader has left the ISR (invariant 7). They can still change
+        // before Kafka runs the request. Kafka then refuses to elect a replica that is not eligible, but a fast
+        // failover can cost a replica (decision 4). `fast_failover.rs` limits that risk.
         let answers = self.read_again(&topics, &mut preference, lease).await?;
         let topology = merge(&answers)?;
         let PreflightResult { mut ready, already_done: mut done, mut skipped } =
             classify_moves(&step.action, &topology);
         if matches!(step.action, Action::RemoveFromIsr { .. }) {
-            // An outdated list could leave replicas in their places.
+            // The request sets whole lists of replicas, whatever lists Kafka has by then. A request that is built from
+            // an outdated list can undo a finished reassignment. It can also leave replicas in their places, which can
+            // halt Kafka's controller (`docs/kafka-behaviour.md`). So a partition is left out if the brokers disagree.
             let has_other_list = |partition: &&ReadyPartition| {
                 let lists = answers.iter().filter_map(|answer| Some(&answer.partitions.get(&partition.id)?.replicas));
                 lists.collect::<BTreeSet<_>>().len() != 1
@@ -272,8 +278,10 @@ impl<N: Network> StepSender<N> {
 
     /// Returns a broker that reaches the active controller, and the reassignments in progress.
     ///
-    /// A broker that is cut off from the controllers still answers `Metadata`. It would keep a change for up to a minute, and
-    /// pass it on when the cluster is in another state. The list of reassignments takes the same way as a change.
+    /// A broker that is cut off from the controllers still answers `Metadata`. It would keep a change for up to a
+    /// minute, and pass it on when the cluster is in another state (decision 12). The list of reassignments takes the
+    /// same way as a change, so an answer proves that this way has just worked. It can still break before the change is
+    /// sent. The step then has no answer, and the leader reads the result back (decision 5).
     async fn find_forwarder(
         &self,
         preference: &mut PeerPreference,
@@ -450,7 +458,12 @@ impl<N: Network> StepSender<N> {
         found.ok_or_else(|| ApplyError::Unreachable(format!("no broker answered {request:?} in time")))
     }
 
-    /// Returns the time limit for the next request, or an error if nothing may be sent any more.
+    /// Returns the time limit for the next request, or an error if nothing may be sent any more (invariant 2).
+    ///
+    /// Kafka does not know which node leads, and a node that is cut off from the others learns late that its term has
+    /// ended. The check of the term alone would then let two leaders send changes. The time limit covers this case,
+    /// because it is shorter than the shortest election timeout (decision 2). Neither check can stop a request that a
+    /// broker already holds.
     pub(super) fn remaining(&self, lease: SendLease) -> Result<Duration, ApplyError> {
         if !self.client.network.leads(lease.term) {
             return Err(ApplyError::Deposed(lease.term));

@@ -40,6 +40,9 @@ const METADATA_LAG_GRACE: Duration = Duration::from_millis(500);
 const ABSTENTION_GRACE: Duration = Duration::from_secs(10);
 
 /// How many plans may run for one failure: the failover, its completion and one more.
+///
+/// Without a limit, Tanist could harm a cluster by repeating a plan that does not help. A plan that has certainly
+/// changed nothing does not count, so a short election of a controller cannot use up the attempts (decision 6).
 const ATTEMPTS_MAX: u16 = 3;
 
 /// How often `observe` mode records what it would do. The scores change a little in each round.
@@ -179,7 +182,9 @@ impl DecisionContext<'_, '_> {
 
     /// Returns whether the topology was read before the last plan ended. A new plan would repeat the last one.
     ///
-    /// If the topology is too old for any plan, the guard says so.
+    /// Such a topology may still show the failed broker as the leader, and the needless plan could use up an attempt
+    /// (decision 6). The wait is short, because the leader requests a new topology when the outcome is committed. It
+    /// ends after `topology_age_max` at the latest: the guard then says that the topology is too old for any plan.
     pub(crate) fn predates_last_plan(&self) -> bool {
         let age = self.snapshot.topology_age;
         let topology_age_max = self.step.options.policy.limits.topology_age_max;
@@ -259,7 +264,9 @@ impl DecisionContext<'_, '_> {
                 if incident.is_some_and(|incident| attempts_max <= incident.attempts) {
                     return Some((DecisionVerdict::DoNothing(Inaction::RetriesExhausted), None));
                 }
-                // Nothing waits that brings partitions back.
+                // Only a failback waits for its review. During a failover, clients cannot use the partitions, so the
+                // plan runs even if the language model would have doubted it. The guard has allowed the plan, and
+                // safety does not depend on the model (invariant 4).
                 let can_wait = matches!(subject.plan.origin, Origin::Failback { .. });
                 let outcome = match can_wait {
                     true => awaited_outcome(self.step, self.incidents, subject)?,
@@ -327,6 +334,11 @@ impl DecisionContext<'_, '_> {
     }
 
     /// Closes an incident, unless a late request can still cost replicas. Only the incident remembers where they were.
+    ///
+    /// The failed broker can be healthy again while another broker still holds the request of its failover
+    /// (decision 5). Without the incident, the leader would stop watching that request, and the guard would no longer
+    /// hold back changes of its partitions. The incident can close once `open_requests.rs` has recorded the end of the
+    /// request.
     pub(super) fn close_incident(&mut self, id: IncidentId, resolution: Resolution) {
         if self.step.state.awaits_open_request(id) {
             return;

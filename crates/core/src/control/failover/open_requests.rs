@@ -1,9 +1,9 @@
 //! Watches the requests of fast failovers that can still cost replicas.
 //!
 //! The cancel behind such a request is usually enough. But a broker can die between the two, a new leader has lost the
-//! connection, and Kafka refuses to cancel while the ISR is empty. So until no broker can hold the request any more, the leader
-//! reads Kafka's reassignments and cancels each removal of the failed broker. Meanwhile, the guard holds back other changes of
-//! these partitions.
+//! connection, and Kafka refuses to cancel while the ISR is empty. So until no broker can hold the request any more,
+//! the leader reads Kafka's reassignments and cancels each removal of the failed broker (decision 5). Meanwhile, the
+//! guard holds back other changes of these partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -115,12 +115,18 @@ impl Watch {
         } else if self.held_by.is_empty() {
             Some(RequestEnd::NoLongerHeld)
         } else {
+            // A frozen broker can pass the request on at any later time, so no limit is safe. But without a limit, a
+            // broker that never returns would block failbacks and reassignments of these partitions for good. So the
+            // watch ends (decision 5). After that, only the cancel behind the request protects the replicas.
             (OPEN_REQUEST_MAX <= now.since(self.since)).then_some(RequestEnd::GivenUp)
         };
         self.ended = self.ended.or(end.map(|why| (now, why)));
     }
 
     /// Returns why the request has ended, once the reassignments and the metadata are newer than that.
+    ///
+    /// Kafka may have run the request at the last moment, and older readings do not show a removal that it started. If
+    /// the leader recorded the end on such readings, it would stop watching, and Kafka would delete the replica.
     fn visible_end(&self, round: &DecisionContext<'_, '_>) -> Option<RequestEnd> {
         let ((ended_at, why), readings) = (self.ended?, round.step.observations.tracker.readings());
         let (listed_at, read_at) = (readings.reassigning.as_ref()?.0, readings.topology.as_ref()?.confirmed_at);
@@ -135,6 +141,11 @@ fn removals(failed: BrokerId, request: &OpenRequest, round: &DecisionContext<'_,
     removals.map(|(id, _)| *id).filter(|id| request.partitions.contains(id)).collect()
 }
 
+/// Proposes a plan that cancels these removals, except where the ISR is empty and Kafka would refuse.
+///
+/// Like every plan, it needs the guard and a commit (invariants 2 and 3), and waits for a running plan (invariant 9).
+/// Kafka may finish the removal first. The partition then has one copy less, but loses no acknowledged record, and
+/// `lost_replicas.rs` requests the replica again once its broker is healthy.
 fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionContext<'_, '_>) {
     let snapshot = round.snapshot;
     let has_isr = |id: &PartitionId| snapshot.topology.partitions.get(id).is_some_and(|known| !known.isr.is_empty());

@@ -97,19 +97,47 @@ fn shared_isrs(broker: BrokerId, snapshot: &Snapshot) -> impl Iterator<Item = Pa
 /// possible, with another healthy replica.
 fn turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<BrokerId> {
     let mut order = replicas.to_vec();
-    let count = order.len();
-    let to_leader = order.iter().position(|replica| *replica == leader).unwrap_or(0);
-    // If some replicas only traded places with each other, Kafka's controllers could halt.
-    let moves_all_in_one_circle =
-        |by: &usize| (2..=count).all(|part| !by.is_multiple_of(part) || !count.is_multiple_of(part));
-    let turns = || [to_leader, 1, count.saturating_sub(1)].into_iter().filter(moves_all_in_one_circle);
-    let begins_with_failed = |by: &usize| order.get(*by) == Some(&failed);
-    let by = turns().find(|by| !begins_with_failed(by)).or_else(|| turns().next());
-    order.rotate_left(by.unwrap_or(0));
+    order.rotate_left(places_to_turn(replicas, leader, failed));
     order
 }
 
+/// Returns by how many places [`turn`] moves the replicas to the left.
+fn places_to_turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> usize {
+    let count = replicas.len();
+    let to_leader = replicas.iter().position(|replica| *replica == leader).unwrap_or(0);
+    let (to_second, to_last) = (1, count.saturating_sub(1));
+    // With two replicas, the only possible turn may put the failed broker first.
+    let mut fallback = None;
+    for places in [to_leader, to_second, to_last] {
+        if !is_single_cycle(places, count) {
+            continue;
+        }
+        let begins_with_failed = replicas.get(places) == Some(&failed);
+        if !begins_with_failed {
+            return places;
+        }
+        fallback = fallback.or(Some(places));
+    }
+    fallback.unwrap_or(0)
+}
+
+/// Returns whether turning a list of `count` replicas by `places` moves all of them in one cycle.
+///
+/// Kafka stores the log directory of each replica beside the list, and leaves the directories out of a record if they
+/// did not change. Directories that brokers have not reported yet all look the same. If such replicas only trade places
+/// with each other, the partition ends up with fewer directories than replicas, and the controller halts
+/// (`docs/kafka-behaviour.md`). In one cycle, a single known directory is enough to change the list of directories.
+/// Turning is one cycle if the two numbers are coprime.
+fn is_single_cycle(places: usize, count: usize) -> bool {
+    let has_common_divisor = (2..=count).any(|divisor| places.is_multiple_of(divisor) && count.is_multiple_of(divisor));
+    !has_common_divisor
+}
+
 /// Returns why no partition of this broker gets a fast failover.
+///
+/// Kafka does not document the request, and another release might delete the failed broker's replicas instead. So by
+/// default, Tanist sends it only to tested releases. Without it, Tanist still elects new leaders, and only writes with
+/// `acks=all` wait for Kafka (decision 4).
 fn objection_to_all(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<NoFastFailover> {
     // The request may have halted the active controller, and would halt the next one too.
     let is_unanswered = snapshot.constraints.incidents.get(&broker).is_some_and(|incident| incident.unanswered);
@@ -122,8 +150,11 @@ fn objection_to_all(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> O
 
 /// Returns why one partition gets no fast failover.
 ///
-/// A request that arrives late removes every replica that its first list lacks. So that list must lack only the failed broker,
-/// and the partition must still be safe without that replica.
+/// The request has no condition, and a broker can deliver it after the plan has expired (decision 12). If a broker of
+/// the first list has left the ISR by then, Kafka begins to remove every replica that this list lacks. So the list must
+/// lack only the failed broker, and `min.insync.replicas` replicas must remain without it (invariant 8). If the cancel
+/// behind the request fails too, the partition then loses one copy, but no acknowledged record. Decision 4 accepts this
+/// risk.
 fn objection_to(
     broker: BrokerId,
     (id, partition, topic): PartitionWithTopic<'_>,
@@ -138,6 +169,11 @@ fn objection_to(
         let known = snapshot.topology.brokers.get(broker);
         known.is_some_and(|registration| registration.state != BrokerState::Unknown)
     };
+    // The snapshot may be older than a reassignment, an ISR change or a cordon. A request that is based on it could
+    // overwrite the reassignment or cost replicas. So the actuator reads the partitions and the reassignments again
+    // just before it sends the request, and asks whether Kafka accepts the failed broker (from Kafka 4.1 on). It does
+    // not read `min.insync.replicas` again. If that was just raised, Kafka may refuse `acks=all` writes, which would
+    // otherwise wait for the failed broker.
     if open_requests.any(|request| request.partitions.contains(id)) {
         Some(NoFastFailover::Unanswered)
     } else if partition.reassigning || snapshot.reassigning.contains(id) {

@@ -160,6 +160,10 @@ impl BrokerConnection {
 
     /// Returns the silence after which the broker counts as unreachable. A broker that has paused for long may do so
     /// again, so it gets more time.
+    ///
+    /// Silence does not show whether a broker is frozen or only pauses. If the timeout is too short, a failover makes
+    /// clients wait longer than the pause would. If it is too long, clients wait for a frozen broker. Decision 11
+    /// compares these costs. Even the longest default timeout ends before Kafka would fence the broker.
     fn timeout(&self, now: Timestamp, policy: &DetectPolicy) -> Duration {
         if self.was_closed {
             return TIMEOUT_AFTER_CLOSE.min(policy.timeout);
@@ -203,6 +207,9 @@ impl BrokerConnection {
         if !self.must_recover {
             return self.set_reachability(Reachability::Reachable, at);
         }
+        // A broker that answers again may fail again at once. If one answer made it healthy, it could be chosen as a
+        // new leader between two failures. So it stays `Recovering` until it has answered for `detect.healthy_after`
+        // without a gap. This node stops reporting it as unreachable with the first answer.
         let answering_since = *self.answering_since.get_or_insert(at);
         if policy.healthy_after <= at.since(answering_since) {
             self.must_recover = false;
@@ -222,6 +229,11 @@ impl BrokerConnection {
         }
     }
 
+    /// Records a refused connection. After [`REFUSALS_MAX`] in a row, the broker is unreachable without a timeout.
+    ///
+    /// A refusal does not prove that the process has ended: a firewall can refuse this node alone. That is acceptable,
+    /// because the result is only this node's vote. A failover needs a second node, and the third must not reach the
+    /// broker either (decision 4).
     pub(super) fn refused(&mut self, at: Timestamp) {
         self.was_closed = true;
         self.answering_since = None;
@@ -242,6 +254,10 @@ impl BrokerConnection {
     }
 
     /// The probe failed for a reason that says nothing about the broker. This does not count as silence.
+    ///
+    /// A failed login, for example, can hit all nodes at once while the broker serves its clients. If it counted as
+    /// silence, the nodes would agree on a failure of a healthy broker. So the broker is unknown, not failed
+    /// (invariant 5). If it does fail meanwhile, a later probe or Kafka itself has to notice that.
     pub(super) fn probe_failed(&mut self, at: Timestamp, error: ProbeError) {
         self.silent_since = at;
         self.refusals = 0;

@@ -76,6 +76,10 @@ impl<N: Network> Client<N> {
 
 impl<N: Network> Pinger<'_, N> {
     /// Tries to connect until the broker has accepted a connection and answered on it.
+    ///
+    /// The first attempts follow each other quickly, because a killed broker counts as unreachable only after two
+    /// refusals. After these, or after [`QUICK_CONNECTS_MAX`] attempts, the ping interval applies. So a broker that is
+    /// down for long gets no flood of connections.
     async fn connect(&self) -> Greeted<N> {
         let intervals = self.client.intervals;
         let (mut attempts, mut refused, mut capped) = (0_u32, 0_u32, 0_u32);
@@ -92,6 +96,9 @@ impl<N: Network> Pinger<'_, N> {
             let is_capped = error == Cause::Other(ProbeError::ConnectionLimit);
             capped = if is_capped { capped.saturating_add(1) } else { 0 };
             refused = refused.saturating_add(u32::from(error == Cause::ConnectionRefused));
+            // A broker at its connection limit accepts a connection and closes it. A process that is being killed does
+            // the same once or twice. Reporting that at once would make a dying broker unknown, so only several such
+            // closes in a row are reported.
             if capped == 0 || CONNECTION_LIMIT_CLOSES_MIN <= capped {
                 self.report_failed(error, began).await;
             }
@@ -144,6 +151,10 @@ impl<N: Network> Pinger<'_, N> {
     }
 
     /// Sends one ping. While the answer is late, also tries second connections.
+    ///
+    /// One connection can hang while the broker is healthy, for example if a firewall has forgotten it. Waiting only
+    /// for this ping would then make the node vote against a healthy broker. An answer on a second connection ends the
+    /// silence. A frozen broker answers on neither, so its timeout still runs out.
     async fn ping(&self, connection: &N::Connection) -> AfterPing<Greeted<N>> {
         let intervals = self.client.intervals;
         let sent_at = self.client.network.now();
@@ -217,6 +228,10 @@ impl<N: Network> Pinger<'_, N> {
     }
 
     /// Reports what a failed connection attempt or ping says about the broker.
+    ///
+    /// Only refusals and timeouts count against the broker. Any other error, such as a failed login, may be a problem
+    /// of Tanist that all three nodes share. Counting it could start a failover of a healthy broker, so it makes the
+    /// broker unknown instead (invariant 5).
     async fn report_failed(&self, error: Cause, began: Timestamp) {
         self.client.known.note_silence(self.broker, self.client.network.now(), &self.client.intervals);
         match error {
