@@ -216,6 +216,14 @@ impl Leader {
         let (finding, snapshot) = (decision.finding.as_ref(), &decision.snapshot);
         let subject = PlanContext { incident: Some(incident), finding, plan, digest, snapshot, change: None };
         match decision.verdict {
+            // A batch that was given up can still be committed, and so can the one that has replaced it. Only the first intent may
+            // run (invariant 9). Another plan is closed like that of an earlier leader, and the same plan ends with the first.
+            DecisionVerdict::Act { .. } if self.execution.is_some() => {
+                if self.execution.as_ref().is_some_and(|running| running.digest != digest) {
+                    self.reconcile(context, digest);
+                }
+                return;
+            }
             DecisionVerdict::Act { valid_for, .. } => {
                 let unreachable_for = finding.map_or(Duration::ZERO, |finding| finding.unreachable_for);
                 let commit_time = context.log_time.since(record.at);

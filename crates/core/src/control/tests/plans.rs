@@ -10,7 +10,7 @@ use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{BrokerId, Term};
 use tanist_model::operator::RequestBody;
 use tanist_model::plan::{Action, Candidate, CandidateResult, Ineligible};
-use tanist_model::record::{DecisionVerdict, FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
+use tanist_model::record::{Body, DecisionVerdict, FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
 use tanist_model::snapshot::CoolDown;
 use tanist_model::topology::Topology;
 
@@ -270,4 +270,17 @@ fn no_plan_is_sent_while_a_pause_file_exists() {
     world.event(Event::PauseFile(PauseFile::Absent));
     world.pass_and_commit(Duration::from_millis(500));
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
+}
+
+#[test]
+fn intent_that_was_proposed_twice_runs_once() {
+    let mut world = auto();
+    world.kill();
+    world.pass(Duration::from_secs(11));
+    world.commit();
+    let intents = world.find(|body| match body {
+        Body::Decided(decision) => matches!(decision.verdict, DecisionVerdict::Act { .. }).then_some(()),
+        _ => None,
+    });
+    assert_eq!((intents.len(), world.sent.len()), (2, 1));
 }
