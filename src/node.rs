@@ -207,7 +207,8 @@ pub(super) async fn run_node(
     let people = People::new(settings.api.roles.clone(), outputs.settings.subscribe());
     let driver = Driver::new(controller, ports, inputs, outputs, now);
 
-    let feeds = (monitor_records(updates, monitor.clone()), started.history);
+    let history_updates = monitor_records(updates, monitor.clone());
+    let history_frames = started.history;
     let handler = Arc::new(RequestHandler {
         history_reader: HistoryReader {
             ledger: Some(started.handle.clone()),
@@ -239,7 +240,7 @@ pub(super) async fn run_node(
     let history = tokio::spawn(vital(async move {
         // This takes minutes for millions of records. No decision needs them, so the node runs meanwhile.
         let opened = open_audit_log(&audit, checkpoint, AUDIT_OPEN_RETRY_INTERVAL).await;
-        History::new(audit, ledger, feeds, (peers, on_rebuilt), (opened, checkpoint)).run().await;
+        History::new(audit, ledger, history_updates, history_frames, peers, on_rebuilt, opened, checkpoint).run().await;
     }));
     let addresses = Box::new(move || {
         let (watched, all) = (client.brokers(), client.network.addresses());
@@ -254,7 +255,7 @@ pub(super) async fn run_node(
         (access.start_token, site.watch_arguments) = (Some(token), Some(arguments));
         http = http.with_private_metrics(access.clone());
     }
-    let (socket, http) = start_servers((socket, http), access, site, pages, api_stopped.map(drop));
+    let (socket, http) = start_servers(socket, http, access, site, pages, api_stopped.map(drop));
 
     let stopped = driver.run(async {
         stop.await;

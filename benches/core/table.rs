@@ -36,7 +36,7 @@ pub(super) fn write() -> anyhow::Result<()> {
     let policy = Policy { mode: Mode::Auto, ..Policy::default() };
     let (mut lines, mut rows) = (String::new(), header());
     for (layout_name, layout) in LAYOUTS {
-        let measured = PARTITION_COUNTS.iter().map(|count| measure((layout_name, layout), *count, &policy));
+        let measured = PARTITION_COUNTS.iter().map(|count| measure(layout_name, layout, *count, &policy));
         let cells: Vec<TableCell> = measured.collect::<anyhow::Result<_>>()?;
         for cell in &cells {
             writeln!(lines, "{}", serde_json::to_string(cell)?)?;
@@ -55,7 +55,8 @@ pub(super) fn write() -> anyhow::Result<()> {
 }
 
 fn measure(
-    (layout_name, layout): (&'static str, ReplicaLayout),
+    layout_name: &'static str,
+    layout: ReplicaLayout,
     partitions: i32,
     policy: &Policy,
 ) -> anyhow::Result<TableCell> {

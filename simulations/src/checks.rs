@@ -201,7 +201,7 @@ struct SendPermit {
 }
 
 impl SendPermit {
-    fn new(record: RecordIndex, term: Term, until: Timestamp, (digest, plan): (PlanDigest, &Plan)) -> Self {
+    fn new(record: RecordIndex, term: Term, until: Timestamp, digest: PlanDigest, plan: &Plan) -> Self {
         Self {
             record,
             digest,
@@ -296,7 +296,7 @@ impl Checks {
                 self.on_step_started(scene, node, *operation, step, *term, *within)
             }
             CheckEvent::ChangeRequestSent { operation: operation_id, call, request } => {
-                self.on_change_request(scene, node, *operation_id, (*call, request))
+                self.on_change_request(scene, node, *operation_id, *call, request)
             }
             CheckEvent::StepFinished(operation, status) => {
                 self.on_step_finished(node, *operation, status);

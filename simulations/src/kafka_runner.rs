@@ -108,7 +108,8 @@ impl KafkaRunner {
         context: &mut ProcessContext<'_>,
         operation: OperationId,
         step: Step,
-        (term, within): (Term, Duration),
+        term: Term,
+        within: Duration,
     ) {
         if self.bug == InjectedBug::SkipsPreflight {
             self.planned = Arc::new(planned_topology(&step));

@@ -140,7 +140,7 @@ pub fn start(
     let (commands, command_receiver) = mpsc::unbounded_channel();
     let (event_sender, events) = mpsc::unbounded_channel();
     let (history_sender, history) = mpsc::channel(HISTORY_QUEUE_MAX);
-    let task = task::LedgerTask::new(peer, disk, links, (event_sender, history_sender), options.configured_members);
+    let task = task::LedgerTask::new(peer, disk, links, event_sender, history_sender, options.configured_members);
     tokio::spawn(vital(task.run(first_outputs, tick, command_receiver, inbound)));
     let handle = LedgerHandle { commands };
     let ledger = RaftLedger { handle: handle.clone(), events };

@@ -308,7 +308,7 @@ impl Import<'_> {
             .map_err(|error| format!("cannot read {value} ({error}): correct {key} or the file's permissions"))?;
         let password_key = format!("{store}.password");
         let password = self.value(&password_key).unwrap_or_default();
-        let blocks = key_files::read_store((key, &value), &content, (&password_key, &password), open)?;
+        let blocks = key_files::read_store(key, &value, &content, &password_key, &password, open)?;
         Ok(Some((value, blocks)))
     }
 

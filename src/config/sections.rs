@@ -161,8 +161,14 @@ impl Settings {
 
     /// Returns all settings.
     pub(super) fn entries(&mut self) -> Vec<Setting<'_>> {
-        let required = (Presence::Required, self.peers.to_file());
-        let peers = Setting::new("peers".to_owned(), PEERS_HELP, required, None, &mut self.peers);
+        let peers = Setting::new(
+            "peers".to_owned(),
+            PEERS_HELP,
+            Presence::Required,
+            self.peers.to_file(),
+            None,
+            &mut self.peers,
+        );
         let mut entries = self.node.entries("node");
         entries.push(peers);
         entries.extend(self.kafka.entries("kafka"));

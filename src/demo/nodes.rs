@@ -92,8 +92,10 @@ impl SimulatedNodes {
         }
         let addresses: BTreeMap<NodeId, SocketAddr> = pages.iter().map(|(id, (address, _))| (*id, *address)).collect();
         for (id, (_, http)) in pages {
-            let history = (audit.clone(), heads.subscribe());
-            nodes.insert(id, SimulatedNode::start(id, demo, &folder.0, history, (http, &addresses)).await?);
+            nodes.insert(
+                id,
+                SimulatedNode::start(id, demo, &folder.0, audit.clone(), heads.subscribe(), http, &addresses).await?,
+            );
         }
         Ok(Self { nodes, audit, head: ChainHead::GENESIS, heads, unanswered: Vec::new(), _folder: folder })
     }
@@ -169,8 +171,10 @@ impl SimulatedNode {
         id: NodeId,
         demo: &Demo,
         folder: &Path,
-        (audit, heads): (AuditStore, watch::Receiver<BTreeMap<NodeId, ChainHead>>),
-        (http, addresses): (HttpServer, &BTreeMap<NodeId, SocketAddr>),
+        audit: AuditStore,
+        heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
+        http: HttpServer,
+        addresses: &BTreeMap<NodeId, SocketAddr>,
     ) -> anyhow::Result<Self> {
         let mut settings = Settings::example();
         demo.adapt(&mut settings.policy);
@@ -208,7 +212,7 @@ impl SimulatedNode {
         let monitoring = MonitoringPages::new(handler, Box::new(BTreeMap::new), settings.metrics.topics);
         // The servers run until the process ends.
         let site = SiteOptions { settings: config::values(&settings), nodes: others, ..SiteOptions::default() };
-        start_servers((commands, http), access(people), site, monitoring, std::future::pending());
+        start_servers(commands, http, access(people), site, monitoring, std::future::pending());
         Ok(Self { clock, changed_settings, questions, socket, pages, recording })
     }
 }

@@ -323,7 +323,7 @@ fn doctor_shows_the_mode_in_force(trio: &Trio) {
 }
 
 /// Creates an ACL for another user than Tanist's.
-async fn create_foreign_acl(cluster: &Cluster, (kind, name): (i8, &'static str), (pattern, operation): (i8, i8)) {
+async fn create_foreign_acl(cluster: &Cluster, kind: i8, name: &'static str, pattern: i8, operation: i8) {
     let acl = acls::allow("User:somebody-else", kind, name, operation).with_resource_pattern_type(pattern);
     acls::create_acls(cluster.bootstrap(Listener::Clients)[0], vec![acl]).await;
 }
@@ -362,14 +362,14 @@ async fn printed_acls_lock_out_nobody(cluster: &Cluster) {
         }
     };
     println!("{}", await_resources(&[]).await);
-    create_foreign_acl(cluster, (topic, "audit-"), (prefixed, describe)).await;
+    create_foreign_acl(cluster, topic, "audit-", prefixed, describe).await;
     println!("{}", await_resources(&["--topic audit- --resource-pattern-type prefixed"]).await);
     // Now Tanist has no rights on the cluster.
-    create_foreign_acl(cluster, (cluster_kind, "kafka-cluster"), (literal, alter)).await;
+    create_foreign_acl(cluster, cluster_kind, "kafka-cluster", literal, alter).await;
     println!("{}", await_resources(&["--cluster"]).await);
-    create_foreign_acl(cluster, (topic, "*"), (literal, describe)).await;
+    create_foreign_acl(cluster, topic, "*", literal, describe).await;
     await_resources(&["--cluster", "--topic '*'"]).await;
-    create_foreign_acl(cluster, (group, "*"), (literal, describe)).await;
+    create_foreign_acl(cluster, group, "*", literal, describe).await;
     await_resources(&["--cluster", "--topic '*'", "--group '*'"]).await;
 }
 

@@ -45,7 +45,8 @@ impl<'a> Setting<'a> {
     pub fn new<T: SettingValue + 'a>(
         name: String,
         help: &'static str,
-        (presence, example): (Presence, Json),
+        presence: Presence,
+        example: Json,
         range: Option<RangeInclusive<T>>,
         field: &'a mut T,
     ) -> Self {
@@ -244,6 +245,7 @@ macro_rules! settings {
                 vec![$( $crate::setting::Setting::new(
                     format!("{section}.{}", settings!(@name $field $($name)?)),
                     concat!($($help, "\n"),+),
+                    settings!(@presence $presence),
                     settings!(@example $kind, $presence $value),
                     settings!(@range $($range)?),
                     &mut self.$field,
@@ -255,15 +257,11 @@ macro_rules! settings {
     (@default $presence:ident $value:expr) => { $value };
     (@name $field:ident) => { stringify!($field) };
     (@name $field:ident $name:literal) => { $name };
-    (@example $kind:ty, optional $example:expr) => {
-        ($crate::setting::Presence::Optional, serde_json::Value::from($example))
-    };
-    (@example $kind:ty, required $value:expr) => {
-        ($crate::setting::Presence::Required, <$kind as $crate::setting::SettingValue>::to_file(&$value))
-    };
-    (@example $kind:ty, default $value:expr) => {
-        ($crate::setting::Presence::HasDefault, <$kind as $crate::setting::SettingValue>::to_file(&$value))
-    };
+    (@presence optional) => { $crate::setting::Presence::Optional };
+    (@presence required) => { $crate::setting::Presence::Required };
+    (@presence default) => { $crate::setting::Presence::HasDefault };
+    (@example $kind:ty, optional $example:expr) => { serde_json::Value::from($example) };
+    (@example $kind:ty, $presence:ident $value:expr) => { <$kind as $crate::setting::SettingValue>::to_file(&$value) };
     (@range) => { None };
     (@range $range:expr) => { Some($range) };
 }

@@ -51,7 +51,7 @@ impl Checks {
                 };
                 if kept.record.written_by == node {
                     let (record, term) = (kept.head.index, kept.record.term);
-                    let permit = SendPermit::new(record, term, until(*valid_for), (digest, plan));
+                    let permit = SendPermit::new(record, term, until(*valid_for), digest, plan);
                     self.permits.entry(node).or_default().push(permit);
                 }
             }
@@ -161,7 +161,8 @@ impl Checks {
         scene: Scene<'_>,
         node: NodeId,
         operation_id: OperationId,
-        (call, request): (CallId, &Request),
+        call: CallId,
+        request: &Request,
     ) -> Result<(), Violation> {
         self.count_check("11");
         if self.mode(scene) == Mode::Observe {

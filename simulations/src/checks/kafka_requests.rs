@@ -45,7 +45,7 @@ impl Checks {
                 if let (Some(Action::RemoveFromIsr { broker, moves }), Request::Reassign { reassignments, .. }) =
                     (step.map(|step| &step.action), sent.request)
                 {
-                    self.check_removal(scene, node, (*broker, moves, reassignments), sent.step_started_at)?;
+                    self.check_removal(scene, node, *broker, moves, reassignments, sent.step_started_at)?;
                 }
                 self.check_leaders_in_sync(scene, node, sent)?;
                 self.check_leaders_follow_metadata(scene, node, sent)
@@ -139,7 +139,9 @@ impl Checks {
         &mut self,
         scene: Scene<'_>,
         node: NodeId,
-        (broker, moves, reassignments): (BrokerId, &[Move], &[Reassignment]),
+        broker: BrokerId,
+        moves: &[Move],
+        reassignments: &[Reassignment],
         step_started_at: Timestamp,
     ) -> Result<(), Violation> {
         self.count_check("8");
@@ -330,7 +332,7 @@ mod tests {
                 left_in_isr: Vec::new(),
                 choices: Vec::new(),
             };
-            let permit = SendPermit::new(RecordIndex(1), Term(1), self.now, (Digest::default(), &plan));
+            let permit = SendPermit::new(RecordIndex(1), Term(1), self.now, Digest::default(), &plan);
             let scene = Scene {
                 now: self.now,
                 machines: &BTreeMap::new(),

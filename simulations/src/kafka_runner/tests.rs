@@ -109,7 +109,7 @@ impl ActuatorTest {
         let step = Step { number: 1, when: StepCondition::Immediately, action, preconditions };
         self.operations += 1;
         let operation = OperationId(self.operations);
-        self.give(|actuator, context| actuator.apply(context, operation, step, (TERM, VALID_FOR)));
+        self.give(|actuator, context| actuator.apply(context, operation, step, TERM, VALID_FOR));
     }
 
     fn status(&mut self) -> StepStatus {

@@ -307,7 +307,7 @@ impl Process {
                 }
                 Effect::Apply { operation, step, term, within } => {
                     context.notify_checks(CheckEvent::StepStarted { operation, step: step.clone(), term, within });
-                    self.kafka.apply(context, operation, *step, (term, within));
+                    self.kafka.apply(context, operation, *step, term, within);
                 }
                 // A plan is ready at once, because a simulated process needs no time.
                 Effect::Plan(job) => self.queue.push_back(QueuedInput::Controller(job.run().into())),
@@ -363,8 +363,8 @@ impl Process {
         }
         let answer = match (self.status(context), &self.monitor) {
             (Some(status), Some(monitor)) => {
-                let times = (Timestamp(0), context.now());
-                monitor.with(|monitor| monitor.answer(&request.body, &status, times, ANSWER_SETTINGS))
+                let now = context.now();
+                monitor.with(|monitor| monitor.answer(&request.body, &status, Timestamp(0), now, ANSWER_SETTINGS))
             }
             _ => OperatorResponse::OutcomeUnknown,
         };

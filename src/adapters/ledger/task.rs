@@ -36,7 +36,8 @@ impl LedgerTask {
         peer: Peer,
         disk: Disk,
         links: Option<PeerLinks>,
-        (events, history): (mpsc::UnboundedSender<LedgerEvent>, mpsc::Sender<(NodeId, PeerFrame)>),
+        events: mpsc::UnboundedSender<LedgerEvent>,
+        history: mpsc::Sender<(NodeId, PeerFrame)>,
         configured_members: BTreeSet<NodeId>,
     ) -> Self {
         Self {

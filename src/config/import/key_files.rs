@@ -26,9 +26,11 @@ pub(super) type OpenPkcs12 = fn(&[u8], &str) -> Result<Vec<Block>, p12_keystore:
 
 /// Reads a file in any of the formats. `key` is the property with its path, `password_key` the one with its password.
 pub(super) fn read_store(
-    (key, path): (&str, &str),
+    key: &str,
+    path: &str,
     content: &[u8],
-    (password_key, password): (&str, &str),
+    password_key: &str,
+    password: &str,
     open: OpenPkcs12,
 ) -> Result<Vec<Block>, String> {
     if content.windows(11).any(|text| text == b"-----BEGIN ") {

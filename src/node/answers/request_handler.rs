@@ -293,9 +293,9 @@ impl RequestHandler {
             Ok(status) => status,
             Err(answer) => return *answer,
         };
-        let times = (asked_at, self.clock.now());
+        let now = self.clock.now();
         let mut answer =
-            self.monitor.with(|monitor| monitor.answer(&request.body, &status, times, self.answer_settings));
+            self.monitor.with(|monitor| monitor.answer(&request.body, &status, asked_at, now, self.answer_settings));
         if let OperatorResponse::Risks(view) = &mut answer {
             view.risks.extend(expiring_certificates(self.kafka.certificate_expiry(), self.clock.wall_ms()));
             view.risks.sort();

@@ -14,7 +14,8 @@ use crate::server::socket::SocketServer;
 
 /// Starts both servers and returns their tasks. The socket's task ends after `stop`, when its last answers are sent.
 pub(crate) fn start_servers(
-    (socket, http): (SocketServer, HttpServer),
+    socket: SocketServer,
+    http: HttpServer,
     access: Access,
     site: SiteOptions,
     pages: MonitoringPages,

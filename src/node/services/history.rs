@@ -52,12 +52,16 @@ pub(crate) struct History {
 }
 
 impl History {
+    #[expect(clippy::too_many_arguments, reason = "it takes each channel that connects the history to the node")]
     pub(crate) fn new(
         store: AuditStore,
         ledger: LedgerHandle,
-        (updates, frames): (mpsc::UnboundedReceiver<HistoryUpdate>, mpsc::Receiver<(NodeId, PeerFrame)>),
-        (peers, rebuilt): (Vec<NodeId>, mpsc::Sender<()>),
-        (opened, committed): (OpenedStore, ChainHead),
+        updates: mpsc::UnboundedReceiver<HistoryUpdate>,
+        frames: mpsc::Receiver<(NodeId, PeerFrame)>,
+        peers: Vec<NodeId>,
+        rebuilt: mpsc::Sender<()>,
+        opened: OpenedStore,
+        committed: ChainHead,
     ) -> Self {
         notify_if_quarantined(&rebuilt, &opened);
         Self {

@@ -74,7 +74,7 @@ fn site(topology: Topology) -> Site {
     let answer = Arc::new(move |request: OperatorRequest| -> futures::future::BoxFuture<'static, OperatorResponse> {
         let answer = match &request.body {
             RequestBody::Status => OperatorResponse::Status(Box::new(status.clone())),
-            body => monitor.with(|monitor| monitor.answer(body, &status, (NOW, NOW), settings)),
+            body => monitor.with(|monitor| monitor.answer(body, &status, NOW, NOW, settings)),
         };
         Box::pin(async move { answer })
     });

@@ -43,7 +43,8 @@ pub(crate) async fn read_since(trio: &Trio, node: u8, index: u64) -> Result<Vec<
 /// than `within`.
 pub(crate) async fn await_record<T>(
     trio: &Trio,
-    (node, index): (u8, u64),
+    node: u8,
+    index: u64,
     within: Duration,
     find: impl Fn(&[AuditEntry]) -> Option<T>,
 ) -> Result<Option<T>, LabError> {

@@ -241,7 +241,7 @@ impl Cluster {
             let write = |name: &str, text: String| {
                 fs::write(node_folder.join(name), text).map_err(LabError::file("write", node_folder.join(name)))
             };
-            write("node.properties", settings::properties(&options, &links, (id, role), &node_folder, &secrets))?;
+            write("node.properties", settings::properties(&options, &links, id, role, &node_folder, &secrets))?;
             write("hosts", settings::hosts(&options, id))?;
             nodes.insert(id, Node { roles: role, folder: node_folder, incarnation: Mutex::new(None), volume });
         }

@@ -42,13 +42,13 @@ pub(crate) fn format_log_folders(
     let formatted = options.log_directories(&first.folder);
     for (id, node) in nodes.iter().filter(|(id, _)| *id != first_id) {
         for (from, to) in formatted.iter().zip(options.log_directories(&node.folder)) {
-            copy_formatted(from, *first_id, &to, (*id, node.roles))?;
+            copy_formatted(from, *first_id, &to, *id, node.roles)?;
         }
     }
     Ok(cluster_id)
 }
 
-fn copy_formatted(from: &Path, from_id: i32, to: &Path, (to_id, role): (i32, ProcessRoles)) -> Result<(), LabError> {
+fn copy_formatted(from: &Path, from_id: i32, to: &Path, to_id: i32, role: ProcessRoles) -> Result<(), LabError> {
     for entry in fs::read_dir(from).map_err(LabError::file("read", from))? {
         let path = entry.map_err(LabError::file("read", from))?.path();
         let Some(name) = path.file_name() else { continue };
@@ -57,7 +57,7 @@ fn copy_formatted(from: &Path, from_id: i32, to: &Path, (to_id, role): (i32, Pro
             if role.is_controller() {
                 let to = to.join(name);
                 fs::create_dir_all(&to).map_err(LabError::file("make", &to))?;
-                copy_formatted(&path, from_id, &to, (to_id, role))?;
+                copy_formatted(&path, from_id, &to, to_id, role)?;
             }
             continue;
         }

@@ -41,15 +41,16 @@ const CHUNKS_MAX: usize = 64;
 /// Forwards data until both sides have sent FIN, one side is gone, or the link is cut. In the last two cases, both sides
 /// get RST. Counts the client's requests.
 pub(crate) async fn forward_connection(
-    (mut client, mut server): (TcpStream, TcpStream),
+    mut client: TcpStream,
+    mut server: TcpStream,
     mode: watch::Receiver<LinkMode>,
     requests: &RequestCounts,
 ) {
     let closed_by_both = {
         let (client_read, client_write) = client.split();
         let (server_read, server_write) = server.split();
-        let inbound = forward_one_way(client_read, server_write, (Direction::Inbound, Some(requests)), mode.clone());
-        let outbound = forward_one_way(server_read, client_write, (Direction::Outbound, None), mode.clone());
+        let inbound = forward_one_way(client_read, server_write, Direction::Inbound, Some(requests), mode.clone());
+        let outbound = forward_one_way(server_read, client_write, Direction::Outbound, None, mode.clone());
         tokio::select! {
             both = async { tokio::try_join!(inbound, outbound) } => both.is_ok(),
             () = await_cut(mode) => false,
@@ -79,12 +80,13 @@ struct PeerGone;
 async fn forward_one_way(
     from: ReadHalf<'_>,
     to: WriteHalf<'_>,
-    (direction, counter): (Direction, Option<&RequestCounts>),
+    direction: Direction,
+    counter: Option<&RequestCounts>,
     mode: watch::Receiver<LinkMode>,
 ) -> Result<(), PeerGone> {
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
     let reading = read(from, sender, mode.clone(), counter);
-    let writing = write(to, receiver, (direction, counter), mode);
+    let writing = write(to, receiver, direction, counter, mode);
     // The reader never fails. It reports FIN and RST through the channel, so that a frozen connection holds them back.
     let ((), written) = tokio::join!(reading, writing);
     written
@@ -120,7 +122,8 @@ async fn read(
 async fn write(
     mut to: WriteHalf<'_>,
     mut receiver: mpsc::Receiver<StreamEvent>,
-    (direction, counter): (Direction, Option<&RequestCounts>),
+    direction: Direction,
+    counter: Option<&RequestCounts>,
     mut mode: watch::Receiver<LinkMode>,
 ) -> Result<(), PeerGone> {
     while let Some(event) = receiver.recv().await {

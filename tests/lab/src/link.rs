@@ -197,7 +197,7 @@ async fn carry_connection(shared: Arc<LinkState>, client: TcpStream, mode: watch
         Ok(server) => {
             // Kafka sets this option on its sockets. Without it, the proxy would add delays.
             if client.set_nodelay(true).is_ok() && server.set_nodelay(true).is_ok() {
-                forward::forward_connection((client, server), mode, &shared.requests).await;
+                forward::forward_connection(client, server, mode, &shared.requests).await;
                 shared.recheck.notify_one();
             }
         }

@@ -59,7 +59,8 @@ pub(crate) fn rack(broker: BrokerId) -> char {
 pub(crate) fn properties(
     options: &ClusterOptions,
     links: &Links,
-    (id, role): (i32, ProcessRoles),
+    id: i32,
+    role: ProcessRoles,
     node: &Path,
     secrets: &Secrets,
 ) -> String {

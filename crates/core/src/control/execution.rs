@@ -103,12 +103,16 @@ enum ExecutionPhase {
 
 impl PlanExecution {
     /// Starts a plan whose intent is committed. The commit took `commit_time`.
+    #[expect(clippy::too_many_arguments, reason = "the plan, its identity and its times come from different sources")]
     pub(super) fn new(
         context: &StepContext<'_>,
         term: Term,
-        (incident, digest, plan): (IncidentId, PlanDigest, Plan),
+        incident: IncidentId,
+        digest: PlanDigest,
+        plan: Plan,
         valid_for: Duration,
-        (unreachable_for, commit_time): (Duration, Duration),
+        unreachable_for: Duration,
+        commit_time: Duration,
     ) -> Self {
         let now = context.now.at;
         let broker = match &plan.origin {

@@ -227,9 +227,16 @@ impl Leader {
             DecisionVerdict::Act { valid_for, .. } => {
                 let unreachable_for = finding.map_or(Duration::ZERO, |finding| finding.unreachable_for);
                 let commit_time = context.log_time.since(record.at);
-                let plan = (incident, digest, plan.clone());
-                let times = (unreachable_for, commit_time);
-                self.execution = Some(PlanExecution::new(context, self.records.term, plan, valid_for, times));
+                self.execution = Some(PlanExecution::new(
+                    context,
+                    self.records.term,
+                    incident,
+                    digest,
+                    plan.clone(),
+                    valid_for,
+                    unreachable_for,
+                    commit_time,
+                ));
             }
             DecisionVerdict::AwaitApproval { .. } | DecisionVerdict::WouldAct => {}
             DecisionVerdict::DoNothing(_) => return,

@@ -245,7 +245,7 @@ impl SnapshotBuilder {
                 Some(())
             }
             [range, "led", leader, "of", list, "isr", isr, ref rest @ ..] => {
-                self.partitions(range, leader, (list, isr), rest)
+                self.partitions(range, leader, list, isr, rest)
             }
             ref constraint => self.constraints(constraint),
         }
@@ -305,7 +305,7 @@ impl SnapshotBuilder {
         Some(())
     }
 
-    fn partitions(&mut self, range: &str, leader: &str, (list, isr): (&str, &str), rest: &[&str]) -> Option<()> {
+    fn partitions(&mut self, range: &str, leader: &str, list: &str, isr: &str, rest: &[&str]) -> Option<()> {
         let mut partition_state = Partition {
             leader: (leader != "none").then(|| leader.parse().unwrap()),
             leader_epoch: LeaderEpoch(7),

@@ -198,8 +198,14 @@ pub enum PromotionRule {
 impl Policy {
     /// Returns the settings of the policy, in the order of the settings file.
     pub fn entries(&mut self) -> Vec<Setting<'_>> {
-        let default = (Presence::HasDefault, Mode::default().to_file());
-        let mode = Setting::new("act.mode".to_owned(), MODE_HELP, default, None, &mut self.mode);
+        let mode = Setting::new(
+            "act.mode".to_owned(),
+            MODE_HELP,
+            Presence::HasDefault,
+            Mode::default().to_file(),
+            None,
+            &mut self.mode,
+        );
         let mut entries = vec![mode];
         entries.extend(self.act.entries("act"));
         entries.extend(self.detect.entries("detect"));

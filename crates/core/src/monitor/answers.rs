@@ -45,7 +45,8 @@ impl Monitor {
         &self,
         request: &RequestBody,
         status: &StatusView,
-        (asked_at, now): (Timestamp, Timestamp),
+        asked_at: Timestamp,
+        now: Timestamp,
         settings: AnswerSettings,
     ) -> OperatorResponse {
         let log_end_age_max = settings.log_end_age_max;
@@ -56,9 +57,9 @@ impl Monitor {
                 .map_or(NO_METADATA, OperatorResponse::Brokers),
             RequestBody::Partitions(query) => self.partitions(query, status, now, log_end_age_max),
             RequestBody::RestartCheck(check) => {
-                OperatorResponse::RestartCheck(self.restart_check(*check, status, (asked_at, now), log_end_age_max))
+                OperatorResponse::RestartCheck(self.restart_check(*check, status, asked_at, now, log_end_age_max))
             }
-            RequestBody::RestartStatus => self.restart_status(status, (asked_at, now), log_end_age_max),
+            RequestBody::RestartStatus => self.restart_status(status, asked_at, now, log_end_age_max),
             RequestBody::Risks => {
                 self.risks(status, now, settings).map_or(NO_METADATA, |view| OperatorResponse::Risks(Box::new(view)))
             }

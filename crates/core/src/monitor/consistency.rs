@@ -61,7 +61,7 @@ proptest! {
             let target: BTreeSet<FailureTarget> = [FailureTarget::Broker(broker)].into();
             let forecast = monitor.forecast(&target, &status, NOW, SETTINGS.log_end_age_max).unwrap().unwrap();
             let check = RestartCheck { broker, interruption: Interruption::Forbidden };
-            let restart = monitor.restart_check(check, &status, (NOW, NOW), SETTINGS.log_end_age_max);
+            let restart = monitor.restart_check(check, &status, NOW, NOW, SETTINGS.log_end_age_max);
             let stops = restart.reasons.iter().any(|reason| {
                 matches!(
                     reason,

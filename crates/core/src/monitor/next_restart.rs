@@ -25,7 +25,8 @@ impl Monitor {
     pub(super) fn restart_status(
         &self,
         status: &StatusView,
-        times: (Timestamp, Timestamp),
+        asked_at: Timestamp,
+        now: Timestamp,
         log_end_age_max: Duration,
     ) -> OperatorResponse {
         // Without a majority, this node may know only an earlier state of the restart.
@@ -38,9 +39,9 @@ impl Monitor {
         };
         let next = match self.readings.topology() {
             _ if restart.status != RestartStatus::Running => None,
-            Some(topology) if self.has_metadata_since(times.0) => Some(
-                self.unhealthy_part(&restart, topology, status, times.1, log_end_age_max)
-                    .unwrap_or_else(|| self.next_step(&restart, topology, status, times, log_end_age_max)),
+            Some(topology) if self.has_metadata_since(asked_at) => Some(
+                self.unhealthy_part(&restart, topology, status, now, log_end_age_max)
+                    .unwrap_or_else(|| self.next_step(&restart, topology, status, asked_at, now, log_end_age_max)),
             ),
             _ => return OperatorResponse::Refused(RequestRefusal::NoMetadata),
         };
@@ -96,7 +97,8 @@ impl Monitor {
         restart: &Restart,
         topology: &Topology,
         status: &StatusView,
-        times: (Timestamp, Timestamp),
+        asked_at: Timestamp,
+        now: Timestamp,
         log_end_age_max: Duration,
     ) -> RestartNext {
         let (next, interruption) = (self.next_processes(restart, topology), restart.options.interruption);
@@ -111,8 +113,13 @@ impl Monitor {
                 KafkaProcess::Controller(id) if self.controller_objection(id, interruption).is_some() => return stop,
                 KafkaProcess::Controller(_) => {}
                 KafkaProcess::Broker(broker) => {
-                    let check =
-                        self.restart_check(RestartCheck { broker, interruption }, status, times, log_end_age_max);
+                    let check = self.restart_check(
+                        RestartCheck { broker, interruption },
+                        status,
+                        asked_at,
+                        now,
+                        log_end_age_max,
+                    );
                     if check.reasons.iter().any(interrupts) {
                         return stop;
                     } else if !check.may_restart {
@@ -193,7 +200,7 @@ mod tests {
         restart.options.at_once_max = at_once_max;
         loop {
             let status = StatusView { restart: Some(restart.clone()), ..StatusView::empty() };
-            let OperatorResponse::Restart(view) = monitor.restart_status(&status, (AT, AT), Duration::from_secs(12))
+            let OperatorResponse::Restart(view) = monitor.restart_status(&status, AT, AT, Duration::from_secs(12))
             else {
                 panic!("no answer")
             };

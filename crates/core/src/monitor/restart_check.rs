@@ -50,7 +50,8 @@ impl Monitor {
         &self,
         check: RestartCheck,
         status: &StatusView,
-        (asked_at, now): (Timestamp, Timestamp),
+        asked_at: Timestamp,
+        now: Timestamp,
         log_end_age_max: Duration,
     ) -> RestartCheckView {
         let broker = check.broker;
@@ -254,7 +255,7 @@ mod tests {
         monitor_at(AT, &format!("{BROKERS}{partitions}"))
     }
 
-    fn note_log_end(monitor: &mut Monitor, (seconds, broker, offset): (u64, i32, u64)) {
+    fn note_log_end(monitor: &mut Monitor, seconds: u64, broker: i32, offset: u64) {
         let log_ends = [(partition(0), LogEnd { offset: Offset(offset), leader_epoch: None })].into();
         let reading = offsets_reading(broker, Timestamp(seconds * 1_000_000), log_ends);
         monitor.note(&Observation { at: AT, fact: Fact::Offsets(reading) });
@@ -263,7 +264,7 @@ mod tests {
     /// Asks about b1. Returns the objections without their details.
     fn objections(monitor: &Monitor, status: &StatusView, interruption: Interruption) -> Vec<String> {
         let check = RestartCheck { broker: BrokerId(1), interruption };
-        let found = monitor.restart_check(check, status, (AT, AT), Duration::from_secs(12)).reasons;
+        let found = monitor.restart_check(check, status, AT, AT, Duration::from_secs(12)).reasons;
         let name = |objection: &RestartObjection| match objection {
             RestartObjection::NotInSync { broker, .. } => format!("{broker} not in sync"),
             other => format!("{other:?}").split([' ', '{']).next().unwrap().to_owned(),
@@ -293,13 +294,13 @@ mod tests {
         for (seconds, broker, offset) in
             [(90, 1, 100), (90, 2, 100), (90, 3, 100), (96, 1, 900), (97, 2, 100), (97, 3, 100)]
         {
-            note_log_end(&mut monitor, (seconds, broker, offset));
+            note_log_end(&mut monitor, seconds, broker, offset);
         }
         for (seconds, broker, offset) in [(99, 1, 1900), (100, 2, 100), (100, 3, 100)] {
-            note_log_end(&mut monitor, (seconds, broker, offset));
+            note_log_end(&mut monitor, seconds, broker, offset);
         }
         let check = RestartCheck { broker: BrokerId(1), interruption: Interruption::Forbidden };
-        let view = monitor.restart_check(check, &StatusView::empty(), (AT, AT), Duration::from_secs(12));
+        let view = monitor.restart_check(check, &StatusView::empty(), AT, AT, Duration::from_secs(12));
         assert_eq!((view.reasons, view.relieved.len()), (vec![], 1));
     }
 
@@ -334,8 +335,8 @@ mod tests {
         assert_eq!(found, ["UnderMinIsr", "b2 not in sync"]);
 
         let mut lagging = monitor(partitions);
-        for end in [(80, 1, 100), (85, 1, 200), (90, 1, 300), (95, 1, 400), (96, 3, 150)] {
-            note_log_end(&mut lagging, end);
+        for (seconds, broker, offset) in [(80, 1, 100), (85, 1, 200), (90, 1, 300), (95, 1, 400), (96, 3, 150)] {
+            note_log_end(&mut lagging, seconds, broker, offset);
         }
         let found = objections(&lagging, &StatusView::empty(), Interruption::Forbidden);
         assert_eq!(found, ["UnderMinIsr", "b3 not in sync"]);
@@ -379,13 +380,13 @@ mod tests {
         let later = AT.plus(Duration::from_secs(1));
         let check = RestartCheck { broker: BrokerId(1), interruption: Interruption::Forbidden };
         let ask = |monitor: &Monitor, check| {
-            monitor.restart_check(check, &StatusView::empty(), (later, later), Duration::from_secs(12)).reasons
+            monitor.restart_check(check, &StatusView::empty(), later, later, Duration::from_secs(12)).reasons
         };
         let age = Some(Duration::from_secs(1));
         assert_eq!(ask(&monitor(""), check), [RestartObjection::OldMetadata { age }]);
         assert_eq!(ask(&Monitor::default(), check), [RestartObjection::OldMetadata { age: None }]);
         let unknown = RestartCheck { broker: BrokerId(7), ..check };
-        let found = monitor("").restart_check(unknown, &StatusView::empty(), (AT, AT), Duration::ZERO).reasons;
+        let found = monitor("").restart_check(unknown, &StatusView::empty(), AT, AT, Duration::ZERO).reasons;
         assert_eq!(found, [RestartObjection::UnknownBroker { known: (1..=3).map(BrokerId).collect() }]);
     }
 }

@@ -177,7 +177,8 @@ impl Lab {
     pub(super) fn recovery_times(
         &mut self,
         fault: &str,
-        (action, delay): (&str, Duration),
+        action: &str,
+        delay: Duration,
         watch: Duration,
     ) -> (Option<Duration>, Option<Duration>) {
         self.inject(fault);

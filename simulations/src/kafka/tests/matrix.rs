@@ -58,14 +58,14 @@ fn differing(cell: &Cell, runs: &[Run]) -> Vec<String> {
     let seeds = if *partitions <= 6 { 1..4 } else { 1..2 };
     let mut wrong = Vec::new();
     for seed in seeds {
-        let (all, one) = Lab::new(&spec, seed).recovery_times(&format!("{fault} b1"), (actions(action), delay), watch);
+        let (all, one) = Lab::new(&spec, seed).recovery_times(&format!("{fault} b1"), actions(action), delay, watch);
         let recorded_all: Vec<Option<u64>> = runs.iter().map(|run| run.all_worst_ms).collect();
         let recorded_one: Vec<Option<u64>> = runs.iter().map(|run| run.one_worst_ms).collect();
         let tolerance = tolerance(cell);
         for (acks, model, recorded, tolerance) in
             [("all", all, recorded_all, tolerance.0), ("1", one, recorded_one, tolerance.1)]
         {
-            if !is_alike(model, &recorded, (tolerance + LATE, tolerance), slowness(cell)) {
+            if !is_alike(model, &recorded, tolerance + LATE, tolerance, slowness(cell)) {
                 wrong.push(format!(
                     "{cell:?} seed {seed}: acks={acks} {model:?}, recorded {recorded:?} ms, tolerance {tolerance:?}"
                 ));
@@ -124,7 +124,8 @@ fn slowness((_, _, action, _, partitions): &Cell) -> u32 {
 fn is_alike(
     model: Option<Duration>,
     recorded: &[Option<u64>],
-    (sooner, later): (Duration, Duration),
+    sooner: Duration,
+    later: Duration,
     slowness: u32,
 ) -> bool {
     let Some(model) = model else { return recorded.contains(&None) };

@@ -130,7 +130,7 @@ fn play(spec: &ClusterSpec, seed: u64, row: &str) -> (String, bool) {
     let [fault, action, all, one] = row.split('|').map(str::trim).collect::<Vec<_>>()[..] else { panic!("{row}") };
     let (action, delay) = action.split_once(' ').unwrap();
     let delay: f64 = delay.trim().parse().unwrap();
-    let (acks_all, acks_one) = Lab::new(spec, seed).recovery_times(fault, (action, secs(delay)), secs(60.0));
+    let (acks_all, acks_one) = Lab::new(spec, seed).recovery_times(fault, action, secs(delay), secs(60.0));
     let fits = within(all, acks_all) && within(one, acks_one);
     (format!("acks=all {acks_all:?}, acks=1 {acks_one:?}"), fits)
 }

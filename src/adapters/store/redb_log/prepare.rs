@@ -37,7 +37,7 @@ pub(super) fn init(
     refuse_unless_empty(dir)?;
     let unfinished = |name: &str| dir.join(name).with_added_extension(UNFINISHED);
     let database = open_database(dir, |builder| builder.create(unfinished(DATABASE_FILE)))?;
-    write_first(dir, &database, owner, (store_id, first))?;
+    write_first(dir, &database, owner, store_id, first)?;
     drop(database);
     WriteCounter::create(&unfinished(WRITE_COUNTER_FILE), store_id, INITIAL_WRITES)?;
     // Rename the database first. If the write counter file is then missing, the database shows that it was never used.
@@ -93,7 +93,8 @@ fn write_first(
     dir: &Path,
     database: &Database,
     owner: &StoreOwner,
-    (store_id, first): ([u8; 16], &RecoveredState),
+    store_id: [u8; 16],
+    first: &RecoveredState,
 ) -> Result<(), StoreError> {
     let failed = |error: redb::Error| StoreError::redb(dir, "preparing the database", error);
     let transaction = database.begin_write().map_err(|e| failed(e.into()))?;

@@ -62,7 +62,7 @@ impl TestNetwork {
         let peers = peers.iter().copied().map(NodeId).collect();
         let opened = OpenedStore { head, missing_records: 0, condition: StoreCondition::Intact };
         let history =
-            History::new(store.clone(), ledger, (updates, frames), (peers, mpsc::channel(1).0), (opened, committed));
+            History::new(store.clone(), ledger, updates, frames, peers, mpsc::channel(1).0, opened, committed);
         tokio::spawn(history.run());
         (TestNode { store, kept }, Courier { from: NodeId(node), outbox })
     }

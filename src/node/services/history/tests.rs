@@ -32,19 +32,12 @@ struct Running {
 }
 
 /// Starts the history of a node that knows about the records up to `committed`.
-fn run(
-    dir: &Path,
-    node: u64,
-    links: Links,
-    (store, opened): (AuditStore, OpenedStore),
-    committed: ChainHead,
-) -> Running {
+fn run(dir: &Path, node: u64, links: Links, store: AuditStore, opened: OpenedStore, committed: ChainHead) -> Running {
     let started = start_ledger(dir, node, 2, links);
     let (keep, kept) = mpsc::unbounded_channel();
     let (tell, rebuilt) = mpsc::channel(1);
     let peers = vec![NodeId(3 - node)];
-    let history =
-        History::new(store.clone(), started.handle, (kept, started.history), (peers, tell), (opened, committed));
+    let history = History::new(store.clone(), started.handle, kept, started.history, peers, tell, opened, committed);
     let task = tokio::spawn(history.run());
     Running { store, rebuilt, _kept: keep, _ledger: started.ledger, _task: task }
 }
@@ -63,7 +56,11 @@ async fn two(
     let (first, opened) = store(dirs[0], 1, ChainHead::GENESIS).await;
     let head = first.append(stored).await.unwrap();
     let opened = OpenedStore { head, ..opened };
-    [run(dirs[0], 1, (one, one_inbound), (first, opened), head), run(dirs[1], 2, (two, two_inbound), second, committed)]
+    let (second, second_opened) = second;
+    [
+        run(dirs[0], 1, (one, one_inbound), first, opened, head),
+        run(dirs[1], 2, (two, two_inbound), second, second_opened, committed),
+    ]
 }
 
 async fn reaches(store: &AuditStore, head: ChainHead) {

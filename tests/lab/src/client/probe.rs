@@ -184,7 +184,7 @@ impl ProbeWorker {
             let Some(acks) = self.acks_sequence.get(turn) else { continue };
             self.in_flight.extend(&partitions);
             let connection = self.idle.remove(&address);
-            attempts.spawn(self.context.clone().attempt((address, *acks), partitions, connection));
+            attempts.spawn(self.context.clone().attempt(address, *acks, partitions, connection));
         }
     }
 
@@ -201,12 +201,13 @@ impl ProbeContext {
     /// Sends one record to each partition. If a partition refuses it, pauses before returning.
     async fn attempt(
         self,
-        (address, acks): (SocketAddr, Acks),
+        address: SocketAddr,
+        acks: Acks,
         partitions: Vec<i32>,
         connection: Option<Connection>,
     ) -> AttemptResult {
         let sent = tokio::select! {
-            sent = self.clone().send((address, acks), &partitions, connection) => sent,
+            sent = self.clone().send(address, acks, &partitions, connection) => sent,
             () = await_other_leader(self.leaders.clone(), address, &partitions) => None,
             () = time::sleep_until(self.end.into()) => None,
         };
@@ -220,7 +221,8 @@ impl ProbeContext {
 
     async fn send(
         self,
-        (address, acks): (SocketAddr, Acks),
+        address: SocketAddr,
+        acks: Acks,
         partitions: &[i32],
         connection: Option<Connection>,
     ) -> Option<(Vec<(i32, Duration)>, Connection)> {

@@ -265,7 +265,7 @@ impl DemoTestbed {
         ours: impl Fn(&Origin) -> bool,
     ) -> Result<CompletedPlan, LabError> {
         let completed = |entries: &[AuditEntry]| failover_report::find_completed_plan(entries, &ours);
-        match audit_records::await_record(&self.trio, (self.running_node(), since), STEP_TIMEOUT, completed).await? {
+        match audit_records::await_record(&self.trio, self.running_node(), since, STEP_TIMEOUT, completed).await? {
             Some(completed) => Ok(completed),
             None => Err(self.missing_plan_error(awaited).await),
         }

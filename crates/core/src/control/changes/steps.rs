@@ -269,9 +269,9 @@ fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Chan
     // Replicas on a broker that keeps failing are behind for another reason.
     let unstable = round.step.state.incidents.values().filter(|incident| 1 < incident.failures);
     let unstable: BTreeSet<BrokerId> = unstable.map(|incident| incident.finding.broker).collect();
-    let watch = memory.throttle.get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, (topology, &unstable)));
+    let watch = memory.throttle.get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, topology, &unstable));
     let current = change.throttle_bytes_per_s.unwrap_or(planned);
-    let rate = watch.next_rate(now, &change.plan, (topology, &unstable), current);
+    let rate = watch.next_rate(now, &change.plan, topology, &unstable, current);
     Copies {
         disturb_others: watch.is_worse(),
         new_rate: rate.filter(|rate| *rate != current),

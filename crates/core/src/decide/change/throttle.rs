@@ -40,8 +40,13 @@ pub struct ThrottleWatch {
 impl ThrottleWatch {
     /// Begins to watch. A copy that has just begun cannot have disturbed other replicas yet. Replicas on `unstable` brokers
     /// do not count.
-    pub fn new(now: Timestamp, plan: &ChangePlan, cluster: (&Topology, &BTreeSet<BrokerId>)) -> Self {
-        Self { fewest_behind: partitions_behind(plan, cluster), is_worse: false, since: now, is_stopped: false }
+    pub fn new(now: Timestamp, plan: &ChangePlan, topology: &Topology, unstable: &BTreeSet<BrokerId>) -> Self {
+        Self {
+            fewest_behind: partitions_behind(plan, topology, unstable),
+            is_worse: false,
+            since: now,
+            is_stopped: false,
+        }
     }
 
     /// Returns the limit that should apply now, or `None` if copying should stop. `current` is the limit that applies.
@@ -49,11 +54,12 @@ impl ThrottleWatch {
         &mut self,
         now: Timestamp,
         plan: &ChangePlan,
-        cluster: (&Topology, &BTreeSet<BrokerId>),
+        topology: &Topology,
+        unstable: &BTreeSet<BrokerId>,
         current: u64,
     ) -> Option<u64> {
         let planned = plan.preview.throttle_bytes_per_s.unwrap_or(current);
-        let behind = partitions_behind(plan, cluster);
+        let behind = partitions_behind(plan, topology, unstable);
         self.fewest_behind = self.fewest_behind.min(behind);
         let is_worse = self.fewest_behind < behind;
         if is_worse != self.is_worse {
@@ -81,7 +87,7 @@ impl ThrottleWatch {
 
 /// Counts the partitions with a replica out of sync although its broker runs. Replicas that the plan adds or removes do not
 /// count.
-fn partitions_behind(plan: &ChangePlan, (topology, unstable): (&Topology, &BTreeSet<BrokerId>)) -> usize {
+fn partitions_behind(plan: &ChangePlan, topology: &Topology, unstable: &BTreeSet<BrokerId>) -> usize {
     let is_active = |broker: &BrokerId| !unstable.contains(broker) && topology.is_active(*broker);
     let behind = |partition: &Partition| -> Vec<BrokerId> {
         let missing = partition.replicas.iter().filter(|broker| !partition.isr.contains(broker) && is_active(broker));
@@ -170,12 +176,12 @@ mod tests {
     fn rates(states: &[&str]) -> Vec<(u64, u64)> {
         let plan = plan();
         let at = |second: u64| Timestamp(0).plus(Duration::from_secs(second));
-        let mut watch = ThrottleWatch::new(at(0), &plan, (&topology(states[0]), &BTreeSet::new()));
+        let mut watch = ThrottleWatch::new(at(0), &plan, &topology(states[0]), &BTreeSet::new());
         let (mut current, mut changes) = (800, vec![(0, 800)]);
         for (begin, state) in (0..).step_by(400).zip(states) {
             let topology = topology(state);
             for second in begin..begin + 400 {
-                let rate = watch.next_rate(at(second), &plan, (&topology, &BTreeSet::new()), current);
+                let rate = watch.next_rate(at(second), &plan, &topology, &BTreeSet::new(), current);
                 current = rate.unwrap_or(current);
                 if changes.last().is_some_and(|(_, last)| *last != rate.unwrap_or(0)) {
                     changes.push((second, rate.unwrap_or(0)));
@@ -205,7 +211,7 @@ mod tests {
         let moved =
             ReplicaChange { partition: partition(0), from: vec![BrokerId(1), BrokerId(2)], to: vec![BrokerId(2)] };
         let plan = |change| ChangePlan { steps: vec![ChangeStep::Reassign { partitions: vec![change] }], ..plan() };
-        let behind = |moved| partitions_behind(&plan(moved), (&topology(""), &BTreeSet::new()));
+        let behind = |moved| partitions_behind(&plan(moved), &topology(""), &BTreeSet::new());
         assert_eq!(behind(moved.clone()), 1);
         assert_eq!(behind(ReplicaChange { to: vec![BrokerId(1)], ..moved }), 0);
     }

@@ -115,11 +115,11 @@ fn state_at(at: u64, records: &[(RecordIndex, Record)]) -> StateAtTime<'_> {
         next_record: records.get(until().count()),
         ..StateAtTime::default()
     };
-    until().for_each(|(index, record)| apply_record(&mut then, at, (*index, record)));
+    until().for_each(|(index, record)| apply_record(&mut then, at, *index, record));
     then
 }
 
-fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, (index, record): (RecordIndex, &'a Record)) {
+fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, record: &'a Record) {
     match &record.body {
         Body::Paused { .. } => then.paused = Some((index, record)),
         Body::Resumed { .. } => then.paused = None,

@@ -29,7 +29,7 @@ pub(super) fn story(id: IncidentId, records: &[(RecordIndex, Record)], session_t
         _ => None,
     });
     match requested {
-        Some(requested) => change_story(id, requested, &own),
+        Some((at, plan, by)) => change_story(id, at, plan, by, &own),
         None => incident_story(id, &own, session_timeout),
     }
 }
@@ -38,7 +38,7 @@ fn time(wall_ms: u64) -> String {
     format!("{} UTC", utc_seconds(wall_ms))
 }
 
-fn change_story(id: IncidentId, (at, plan, by): (u64, &ChangePlan, String), own: &[&Record]) -> Vec<String> {
+fn change_story(id: IncidentId, at: u64, plan: &ChangePlan, by: String, own: &[&Record]) -> Vec<String> {
     let id = ChangeId(id);
     let mut lines = vec![format!("{id}, requested by {by} at {}: {}", time(at), request_text(&plan.request))];
     let mut approved = BTreeSet::new();

@@ -114,7 +114,7 @@ async fn first_plan_timeline(trio: &Trio) -> Result<Vec<TimelineEntry>, LabError
             Some(outcome.timeline.clone())
         })
     };
-    Ok(audit_records::await_record(trio, (NODE_IDS[0], 0), OUTCOME_TIMEOUT, stages).await?.unwrap_or_default())
+    Ok(audit_records::await_record(trio, NODE_IDS[0], 0, OUTCOME_TIMEOUT, stages).await?.unwrap_or_default())
 }
 
 /// Stops the clients without waiting for them, because one may hang until the broker is healed.
