@@ -12,8 +12,8 @@ use super::partitions::{
     broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem, lost_replicas_problem,
     responsible_alert, spare_copy_problem,
 };
-use super::problem::{AlertProblem, LOGIN, Outages, PERSISTENT_AFTER, Situation};
-use super::tanist::{has_login_failures, login_problems, tanist_problems};
+use super::problem::{AlertProblem, LOGIN, Outages, PERSISTENT_AFTER, Situation, has_login_failures};
+use super::tanist::{login_problems, tanist_problems};
 use crate::control::state::Incident;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::problem::{
     AlertProblem, KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
+    has_login_failures,
 };
-use super::tanist::has_login_failures;
 use crate::control::changes::lost_replicas::replica_requests;
 use crate::decide::detect::detect_broker;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};

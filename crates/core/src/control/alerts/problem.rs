@@ -88,3 +88,7 @@ impl<'a> Situation<'a> {
 
 /// The open incidents, by the incident whose alert covers them.
 pub(super) type Outages<'a> = BTreeMap<IncidentId, Vec<(IncidentId, &'a Incident)>>;
+
+pub(super) fn has_login_failures(situation: Situation<'_>) -> bool {
+    situation.reports.values().any(|(_, report)| !report.login_problems.failures.is_empty())
+}

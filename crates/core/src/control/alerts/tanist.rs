@@ -65,10 +65,6 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
     problems
 }
 
-pub(super) fn has_login_failures(situation: Situation<'_>) -> bool {
-    situation.reports.values().any(|(_, report)| !report.login_problems.failures.is_empty())
-}
-
 /// Returns the problems with logins to Kafka, one of each kind, because several nodes often have the same.
 pub(super) fn login_problems(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
     type Texts = fn(&LoginProblems) -> &Vec<String>;
