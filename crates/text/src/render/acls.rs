@@ -268,10 +268,41 @@ mod tests {
         "##]]
         .assert_eq(&closed_cluster(Mode::Observe));
         let all = closed_cluster(Mode::Auto);
-        let optional: Vec<&str> = all.lines().skip_while(|line| !line.contains("Optional")).collect();
-        expect![[r#"
+        let optional: Vec<&str> = all.lines().skip_while(|line| !line.contains("tanist change")).collect();
+        expect![[r##"
+            # Recommended: `tanist change` and the repair of lost replicas need these.
+            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
+              --add --allow-principal User:tanist --cluster --operation Create --operation AlterConfigs
+            kafka-acls.sh --bootstrap-server kafka-1:9092 --command-config admin.properties \
+              --add --allow-principal User:tanist --topic '*' --operation Alter --operation AlterConfigs
 
-        "#]]
+            # The same for Strimzi. Add the type of login to spec.authentication.
+            apiVersion: kafka.strimzi.io/v1
+            kind: KafkaUser
+            metadata:
+              name: tanist
+              labels:
+                strimzi.io/cluster: my-cluster
+            spec:
+              authorization:
+                type: simple
+                acls:
+                  - resource: { type: topic, name: "*", patternType: literal }
+                    operations: [Describe]
+                  - resource: { type: cluster }
+                    operations: [Describe, Alter]
+            # Recommended: Tanist then knows min.insync.replicas, which a fast failover needs.
+                  - resource: { type: topic, name: "*", patternType: literal }
+                    operations: [DescribeConfigs]
+            # Recommended: Tanist then also shows consumer lag.
+                  - resource: { type: group, name: "*", patternType: literal }
+                    operations: [Describe]
+            # Recommended: `tanist change` and the repair of lost replicas need these.
+                  - resource: { type: cluster }
+                    operations: [Create, AlterConfigs]
+                  - resource: { type: topic, name: "*", patternType: literal }
+                    operations: [Alter, AlterConfigs]
+        "##]]
         .assert_eq(&format!("{}\n", optional.join("\n")));
     }
 

@@ -159,7 +159,7 @@ mod tests {
         };
         let expected = [
             "     0.08 s  two of three nodes lose their connection to b1",
-            "     0.13 s  decision: take b1 out of the ISR; b2 leads 1 partitions, b3 leads 3",
+            "     0.13 s  decision: take b1 out of the ISR; b2 leads 1 partition, b3 leads 3",
             "     0.90 s  every partition accepts writes again          Kafka alone: 8.90 s",
         ];
         assert_eq!(failover_lines(&completed, &observed), expected);
