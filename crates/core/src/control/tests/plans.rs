@@ -276,7 +276,8 @@ fn no_plan_is_sent_while_a_pause_file_exists() {
 fn intent_that_was_proposed_twice_runs_once() {
     let mut world = auto();
     world.kill();
-    world.pass(Duration::from_secs(11));
+    // The leader has given up the batch and proposed it again, and Raft commits both.
+    world.proposed.extend(world.proposed.clone());
     world.commit();
     let intents = world.find(|body| match body {
         Body::Decided(decision) => matches!(decision.verdict, DecisionVerdict::Act { .. }).then_some(()),
