@@ -1,4 +1,4 @@
-//! The clock of the adapters. Pure code (layers 0 to 3) must not call it, and receives the time as an argument.
+//! The clock of the adapters. The pure crates must not call it, and receive the time as an argument.
 
 use std::time::{Duration, Instant};
 
