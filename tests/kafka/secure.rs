@@ -421,7 +421,8 @@ async fn printed_acls_are_enough_for_a_failover() {
             }
         };
         println!("Kafka {kafka}: all partitions accept writes again after {took:?}");
-        assert!(took < Duration::from_secs(5), "Kafka itself needs 9 s");
+        let records = trio.run_command(1, &["audit", "list"]).await.unwrap().stdout;
+        assert!(took < Duration::from_secs(5), "Kafka itself needs 9 s\n{records}");
     }
 }
 

@@ -177,6 +177,13 @@ pub enum ProbeError {
     Unsupported,
 }
 
+impl ProbeError {
+    /// Returns whether the broker has answered, and would answer the same if it were asked again at once.
+    pub fn is_refusal(self) -> bool {
+        matches!(self, Self::Denied | Self::Throttled | Self::Unsupported)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PingOutcome {
     Answered {

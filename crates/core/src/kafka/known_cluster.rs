@@ -26,6 +26,8 @@ struct Known {
     brokers: BTreeMap<BrokerId, KnownBroker>,
     topology: Option<Arc<Topology>>,
     min_isr: Arc<BTreeMap<TopicId, u16>>,
+    /// The topics without `min.insync.replicas` whose settings this node has asked for.
+    asked_topics: BTreeSet<TopicId>,
     reassigning: Arc<BTreeSet<PartitionId>>,
     /// The reassignments that add replicas, and when Kafka last listed them.
     adding: BTreeMap<PartitionId, (OngoingReassignment, Timestamp)>,
@@ -170,6 +172,21 @@ impl KnownCluster {
     /// Returns `min.insync.replicas` of the topics whose settings are known.
     pub(super) fn min_isr(&self) -> Arc<BTreeMap<TopicId, u16>> {
         Arc::clone(&self.known().min_isr)
+    }
+
+    /// Returns the topics without `min.insync.replicas` that no earlier call has returned.
+    pub(super) fn take_new_topics(&self, topology: &Topology) -> BTreeSet<TopicId> {
+        let lacking: BTreeSet<TopicId> =
+            topology.topics.iter().filter(|(_, topic)| topic.min_isr.is_none()).map(|(id, _)| *id).collect();
+        let mut known = self.known();
+        let new = &lacking - &known.asked_topics;
+        known.asked_topics = lacking;
+        new
+    }
+
+    /// Lets [`Self::take_new_topics`] return these topics again.
+    pub(super) fn keep_new_topics(&self, topics: &BTreeSet<TopicId>) {
+        self.known().asked_topics.retain(|id| !topics.contains(id));
     }
 
     pub(super) fn learn_min_isr(&self, min_isr: BTreeMap<TopicId, u16>) {

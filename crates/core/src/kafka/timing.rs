@@ -72,8 +72,7 @@ impl PollIntervals {
     /// If the broker did not answer, it is asked again soon, so that `status` does not call a recovered broker
     /// unavailable.
     pub fn next_log_dirs(&self, error: Option<ProbeError>) -> Duration {
-        let refused = matches!(error, Some(ProbeError::Denied | ProbeError::Throttled | ProbeError::Unsupported));
-        if error.is_none() || refused { self.background } else { self.offsets.min(self.background) }
+        if error.is_none_or(ProbeError::is_refusal) { self.background } else { self.offsets.min(self.background) }
     }
 
     /// Returns the time until the next check whether a broker accepts another connection, after one that ended with

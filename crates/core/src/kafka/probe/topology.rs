@@ -58,7 +58,30 @@ impl<N: Network> Client<N> {
         };
         self.learn_topology(&topology);
         self.watch_new_brokers();
+        if let Some(source) = sources.first() {
+            self.probe_new_topics(*source, &topology);
+        }
         self.network.report(Fact::Topology(TopologyReading { topology, sources, sent_at })).await;
+    }
+
+    /// Reads the settings of new topics at once. After a start, all topics are new.
+    ///
+    /// Without `min.insync.replicas`, a partition gets no fast failover. The regular reading gives way to other requests, and
+    /// pauses when a broker fails, which is just when the value is needed. This one does neither. It is repeated with each
+    /// reading of the topology until a broker has answered. A refusal is an answer too, so a missing right costs one request.
+    fn probe_new_topics(self: &Arc<Self>, broker: BrokerId, topology: &Arc<Topology>) {
+        let new = self.known.take_new_topics(topology);
+        if new.is_empty() {
+            return;
+        }
+        self.known.count_request(broker, self.network.now());
+        let topology = Arc::clone(topology);
+        self.spawn(async move |client| {
+            let error = client.read_topic_settings(broker, new.clone(), &topology).await;
+            if error.is_some_and(|error| !error.is_refusal()) {
+                client.known.keep_new_topics(&new);
+            }
+        });
     }
 
     /// Adds `min.insync.replicas` and the reassignments. Copies the topology only if something is missing.
@@ -82,7 +105,7 @@ impl<N: Network> Client<N> {
         topology
     }
 
-    /// Reads reassignments and the settings of topics regularly. Reads the settings of new topics soon, and the
+    /// Reads reassignments and the settings of topics regularly. Reads missing settings again soon, and the
     /// reassignments as soon as a partition has other replicas.
     pub(super) async fn watch_reassignments_and_settings(self: Arc<Self>) {
         let (mut all_read_at, mut listed_for) = (None, Arc::<Topology>::default());
@@ -135,10 +158,16 @@ impl<N: Network> Client<N> {
         }
     }
 
-    async fn read_topic_settings(&self, broker: BrokerId, topics: BTreeSet<TopicId>, topology: &Topology) {
+    /// Returns why there are no settings, if there are none.
+    async fn read_topic_settings(
+        &self,
+        broker: BrokerId,
+        topics: BTreeSet<TopicId>,
+        topology: &Topology,
+    ) -> Option<ProbeError> {
         // Without an answer, another broker is asked for the missing values in a later round.
         let reply = self.probe(broker, Purpose::Background, Request::TopicSettings(topics)).await;
-        let Ok(Reply::TopicSettings(settings)) = reply else { return };
+        let Ok(Reply::TopicSettings(settings)) = reply else { return Some(error_of(reply)) };
         let mut min_isr = (*self.known.min_isr()).clone();
         min_isr.retain(|id, _| topology.topics.contains_key(id));
         min_isr.extend(settings.min_isr);
@@ -146,6 +175,7 @@ impl<N: Network> Client<N> {
         self.network
             .report(Fact::TopicSettings { effective: Arc::new(settings.effective), own: Arc::new(settings.own) })
             .await;
+        None
     }
 }
 
