@@ -218,8 +218,9 @@ impl Demo {
             }
             self.begin_race(fault);
         }
+        let failures_before = self.player.failures().len();
         let lines = self.play_in_both(&command);
-        let done = !lines.iter().any(|line| line.starts_with("no: "));
+        let done = self.player.failures().len() == failures_before;
         match command {
             Command::Inflict(fault) if done => self.active_faults.push(fault),
             Command::Heal(fault) if done => self.active_faults.retain(|active| *active != fault),

@@ -105,8 +105,7 @@ mod tests {
     use super::*;
 
     fn alert(key: &str, title: &str) -> Notification {
-        let (key, title) = (key.to_owned(), title.to_owned());
-        Notification { key, level: AlertLevel::Page, title, details: Vec::new(), incident: None, since_wall_ms: 0 }
+        Notification::new(key, AlertLevel::Page, title, 0)
     }
 
     #[test]

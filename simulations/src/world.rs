@@ -155,7 +155,7 @@ pub enum TimelineEvent {
     ChangeRequestSent(NodeId, Box<Request>),
     OperatorAnswered(u64, Box<OperatorResponse>),
     ClusterChanged(ClusterChange),
-    Alert(AlertMessage),
+    Alert(Box<AlertMessage>),
     Warning(NodeId, String),
 }
 

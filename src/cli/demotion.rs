@@ -67,7 +67,7 @@ pub(super) async fn await_maintenance(
     }
     if style.format == OutputFormat::Table {
         for text in brokers.iter().filter_map(|broker| render::demotion_text(&status, *broker)) {
-            writeln!(out, "{text}")?;
+            writeln!(out, "{}", text.plain())?;
         }
     }
     // Scripts must notice that the leaders have not moved.

@@ -22,6 +22,7 @@ use tanist_model::restart::{
     KafkaProcess, Restart, RestartCommand, RestartNext, RestartPhase, RestartRefusal, RestartStatus, RestartStep,
     RestartStop, RestartView,
 };
+use tanist_text::Text;
 use tanist_text::render::{self, Style};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -71,7 +72,7 @@ impl RestartCall {
             style.print(&OperatorResponse::Restart(Box::new(view)), out)?;
         } else if restart.call == call {
             // Line breaks would keep people from pasting the command.
-            writeln!(out, "\n{}", render::restart_lines(restart, &resume).join("\n"))?;
+            writeln!(out, "\n{}", Text::join(render::restart_lines(restart, &resume), "\n").plain())?;
         } else {
             writeln!(
                 out,
@@ -230,7 +231,7 @@ impl ProgressLines {
         }
         // The line about the phase has said this already.
         let next = view.next.as_ref().filter(|next| !matches!(next, RestartNext::WaitForReturn(_)));
-        self.show_wait(next.and_then(render::restart_next), out)
+        self.show_wait(next.and_then(render::restart_next).map(|wait| wait.plain()), out)
     }
 
     fn show_wait(&mut self, wait: Option<String>, out: &mut impl Write) -> std::io::Result<()> {

@@ -30,12 +30,10 @@ use tanist_model::operator::replication::{PartitionFilter, PartitionPage, Partit
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
 use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserRole};
+use tanist_text::actions::{LISTED_PARTITIONS, LISTED_RECORDS};
 
 /// One list has at most this many records.
 const LIST_RECORDS_MAX: u32 = 200;
-
-/// An answer in the chat or for an assistant lists at most this many partitions. The worst come first.
-const CHAT_PARTITIONS_MAX: u32 = 20;
 
 /// Move Kafka leadership away from failed brokers, and explain every decision
 #[derive(Debug, Parser)]
@@ -409,7 +407,7 @@ enum AuditArguments {
     /// List the newest records
     List {
         /// List at most this many records
-        #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=i64::from(LIST_RECORDS_MAX)))]
+        #[arg(long, value_name = "COUNT", default_value_t = LISTED_RECORDS, value_parser = clap::value_parser!(u32).range(1..=i64::from(LIST_RECORDS_MAX)))]
         last: u32,
         /// List only the records of this incident or change, such as inc-17 or chg-31
         #[arg(long, value_name = "ID", value_parser = incident_or_change)]
@@ -764,7 +762,7 @@ pub(super) fn read_words<'a>(words: impl Iterator<Item = &'a str> + Clone) -> an
         Command::Ask { query: Query::RestartCheck { check, .. }, .. } => Ok(RequestBody::RestartCheck(check)),
         Command::Ask { query: Query::List(Listing::Brokers), .. } => Ok(RequestBody::Brokers),
         Command::Ask { query: Query::List(Listing::Partitions { topic, problem, filter, .. }), .. } => {
-            let page = PartitionPage::Worst { limit: CHAT_PARTITIONS_MAX };
+            let page = PartitionPage::Worst { limit: LISTED_PARTITIONS };
             Ok(RequestBody::Partitions(PartitionQuery { topic, problem, filter, page }))
         }
         _ => anyhow::bail!("the chat cannot run this. Run it in a terminal: {}", words.collect::<Vec<_>>().join(" ")),
@@ -1000,5 +998,54 @@ mod tests {
         let words =
             std::iter::once("tanist").chain(line.split(' ').filter(|word| !line.is_empty() || !word.is_empty()));
         Ok(Arguments::try_parse_from(words)?.into_command()?)
+    }
+
+    #[test]
+    fn command_of_each_action_makes_its_request() {
+        use tanist_text::actions as offer;
+        let (broker, incident, plan) = (BrokerId(2), IncidentId(17), tanist_model::ids::Digest([7; 32]));
+        let change = tanist_model::change::ChangeId(incident);
+        let changes = ["replicas orders 3", "partitions orders --by 2", "config orders retention.ms=5m", "drain 2"];
+        let changes = changes.map(|words| crate::commands::change::parse_request(words).unwrap());
+        let problems = [
+            PartitionProblem::Offline,
+            PartitionProblem::UnderMinIsr,
+            PartitionProblem::AtMinIsr,
+            PartitionProblem::UnderReplicated,
+            PartitionProblem::Lagging,
+        ];
+        let without_argument = [
+            offer::status,
+            offer::risks,
+            offer::advise,
+            offer::audit_list,
+            offer::resume,
+            offer::list_plans,
+            offer::list_changes,
+            offer::balance_leaders,
+        ];
+        let of_change = [
+            offer::show_change,
+            offer::approve_change,
+            offer::reject_change,
+            offer::pause_change,
+            offer::resume_change,
+            offer::records_of,
+        ];
+        let mut all: tanist_text::Text = without_argument.iter().map(|make| make()).collect();
+        all.extend(of_change.map(|make| make(change)));
+        all.extend([offer::show_plan, offer::approve_plan, offer::reject_plan].map(|make| make(&plan)));
+        all.extend([offer::restart_check, offer::end_maintenance, offer::promote].map(|make| make(broker)));
+        all.extend([offer::why(incident), offer::undo(incident), offer::ask_why("b2"), offer::more_details("why b2")]);
+        all.extend([offer::group("billing"), offer::group("a; b"), offer::partitions(None)]);
+        all.extend([offer::set("act.mode", Some("auto")), offer::set("act.mode", None)]);
+        all.extend(problems.map(|problem| offer::partitions(Some(problem))));
+        all.extend(changes.iter().map(offer::change));
+        all.extend(changes.map(offer::preview));
+        for action in all.actions() {
+            let reason = Reason::to_fill_in();
+            let words = action.command.split(' ').map(|word| if word == "TEXT" { reason.text() } else { word });
+            assert_eq!(Some(read_words(words).unwrap()), action.request, "{}", action.command);
+        }
     }
 }

@@ -20,7 +20,7 @@ const CHAT_OUTPUT_BYTES_MAX: usize = 12_000;
 
 /// Returns an answer as an assistant reads it.
 pub(crate) fn answer_text(answer: &OperatorResponse, bytes_max: usize) -> String {
-    shorten(name_tools(&render::answer(answer, Style::plain(WIDTH_COLUMNS))), bytes_max)
+    shorten(name_tools(&render::answer_text(answer, Style::plain(WIDTH_COLUMNS))), bytes_max)
 }
 
 /// Carries out a tool call of the chat's language model. Errors are answers, too, so that the model can correct them.

@@ -244,7 +244,6 @@ pub(super) fn size(text: &str) -> Result<u64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tanist_text::render::request_command;
 
     #[test]
     fn sizes_have_units() {
@@ -264,7 +263,10 @@ mod tests {
             "demote 2 3 --until 7200s",
             "promote 2",
         ] {
-            assert_eq!(request_command(&parse_request(line).unwrap()), format!("tanist change {line}"));
+            assert_eq!(
+                tanist_text::actions::change(&parse_request(line).unwrap()).plain(),
+                format!("tanist change {line}")
+            );
         }
         assert!(parse_request("config num.io.threads=16").is_err());
         assert!(parse_request("config --broker 2 orders num.io.threads=16").is_err());

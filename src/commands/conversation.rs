@@ -13,7 +13,8 @@ use tanist_model::change::advice::Remedy;
 use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_model::review::NoReview;
-use tanist_text::render::{escape, model_turn, request_command};
+use tanist_text::actions;
+use tanist_text::render::{escape, model_turn};
 
 /// Shows the tools' outputs behind the last answer of the language model.
 pub(crate) const SHOW_SOURCES: &str = "sources";
@@ -181,7 +182,7 @@ async fn next_turn(
 /// Returns the command that follows a piece of advice.
 fn advice_command(remedy: &Remedy) -> String {
     match remedy {
-        Remedy::Change { request, .. } | Remedy::Refused { request, .. } => request_command(request),
+        Remedy::Change { request, .. } | Remedy::Refused { request, .. } => actions::change(request).plain(),
         // Only people can do this. The answer says how.
         Remedy::LongerTimeout { .. } | Remedy::Producers => "tanist advise".to_owned(),
     }

@@ -54,7 +54,7 @@ impl OutputStyle {
 
     pub(crate) fn alerts(self, view: &StatusView) -> String {
         match self.format {
-            OutputFormat::Table => render::open_alerts(&view.alerts, self.style),
+            OutputFormat::Table => render::open_alerts(&view.alerts, self.style).plain(),
             OutputFormat::Json => render::json::line("alerts", json!({ "alerts": view.alerts })),
         }
     }

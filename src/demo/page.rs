@@ -181,7 +181,7 @@ impl DemoPage {
                     }
                 }
                 @let stages = view.story.as_ref().map_or(&[][..], |story| &story.stages);
-                @if let (Some(story), []) = (&view.story, stages) { p { (story.headline) " " (story.reason) } }
+                @if let (Some(story), []) = (&view.story, stages) { p { (story.headline) " " (story.reason.plain()) } }
                 @if view.story.is_none() { p.soft { "Nothing yet. It watches all brokers." } }
                 @if !stages.is_empty() { table.table { tbody {
                     @for stage in stages { tr { td.num.nowrap { (render::duration(stage.after)) } td { (stage.text) } } }

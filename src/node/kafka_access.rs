@@ -66,7 +66,7 @@ impl KafkaAccess {
         let certificates = expiring_certificates(self.certificate_expiry(), clock::wall_ms());
         LoginProblems {
             failures: self.connect.security.problems(),
-            expiring_certificates: certificates.map(|risk| risk_text(&risk)).collect(),
+            expiring_certificates: certificates.map(|risk| risk_text(&risk).plain()).collect(),
             lacks_rights: false,
         }
     }

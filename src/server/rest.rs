@@ -25,6 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::page::site::Site;
 use super::routes::Sender;
+use tanist_model::action::Action;
 use tanist_model::ids::{RecordIndex, RequestId};
 use tanist_model::operator::{AuditEntry, OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_text::render::{self, Style};
@@ -168,6 +169,7 @@ pub(super) fn problem(status: StatusCode, detail: &str, answer: Option<&Operator
     let title = status.canonical_reason().unwrap_or("Error");
     let body = json!({
         "type": "about:blank", "title": title, "status": status.as_u16(), "detail": detail, "answer": answer,
+        "actions": answer.map(render::json::actions_of).unwrap_or_default(),
     });
     (status, [(CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
 }
@@ -217,10 +219,12 @@ fn describe() -> Value {
         settings.meta_schema = None;
     });
     let mut generator = settings.into_generator();
+    let actions = generator.subschema_for::<Vec<Action>>().to_value();
     let answers: Vec<Value> = variants::<OperatorResponse>(&mut generator)
         .into_iter()
         .map(|(kind, content, _)| {
-            let mut properties = json!({ "version": { "const": OPERATOR_VERSION }, "kind": { "const": kind } });
+            let mut properties =
+                json!({ "version": { "const": OPERATOR_VERSION }, "kind": { "const": kind }, "actions": actions });
             let mut required = vec!["version".to_owned(), "kind".to_owned()];
             if let (Some(content), Some(all)) = (content, properties.as_object_mut()) {
                 all.insert(kind.clone(), content);
@@ -242,7 +246,7 @@ fn describe() -> Value {
             "description": "What went wrong (RFC 9457). `detail` says what to do.",
             "properties": {
                 "type": { "type": "string" }, "title": { "type": "string" }, "status": { "type": "integer" },
-                "detail": { "type": "string" }, "answer": {},
+                "detail": { "type": "string" }, "answer": {}, "actions": actions,
             },
             "required": ["type", "title", "status", "detail"],
         }),

@@ -35,15 +35,12 @@ const FAST: NotifierTiming = NotifierTiming {
 /// Returns an alert about a crashed broker.
 fn crash(level: AlertLevel, title: &str) -> Notification {
     Notification {
-        key: "inc-17".to_owned(),
-        level,
-        title: title.to_owned(),
         details: vec![
             "3 partitions of orders have no leader, and b2 has their last copy.".to_owned(),
             "Start b2 again.".to_owned(),
         ],
         incident: Some(IncidentId(17)),
-        since_wall_ms: SINCE_WALL_MS,
+        ..Notification::new("inc-17", level, title, SINCE_WALL_MS)
     }
 }
 

@@ -87,13 +87,11 @@ pub fn history() -> Vec<(RecordIndex, Record)> {
 
 /// An alert about the second incident.
 pub fn alert() -> Notification {
+    let title = "clients cannot reach the leader of 4 partitions: b3 does not respond";
     Notification {
-        key: "inc-10".to_owned(),
-        level: AlertLevel::Page,
-        title: "clients cannot reach the leader of 4 partitions: b3 does not respond".to_owned(),
         details: vec!["Tanist does not act: Tanist is paused.".to_owned(), "Start b3 again, or replace it.".to_owned()],
         incident: Some(IncidentId(10)),
-        since_wall_ms: START_MS + 1_260_000,
+        ..Notification::new("inc-10", AlertLevel::Page, title, START_MS + 1_260_000)
     }
 }
 

@@ -13,6 +13,7 @@
 //! - **record**: one entry of the audit log, which is replicated and hash-chained.
 
 pub mod acl;
+pub mod action;
 pub mod broker_setting;
 pub mod canonical_json;
 pub mod chain;

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::action::PlacedAction;
 use super::ids::IncidentId;
 
 /// How urgent an alert is. Each level includes the ones before it.
@@ -27,7 +28,33 @@ pub struct Notification {
     pub title: String,
     /// What Tanist did or does next, and what the reader should do. One sentence each.
     pub details: Vec<String>,
+    /// What the reader can do. The title is line 0, and the details follow.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<PlacedAction>,
+    /// Whether the title names or counts partitions that are in trouble.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_about_partitions: bool,
+    /// Whether the problem has just disappeared. The alert ends soon, unless the problem returns.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_over: bool,
     pub incident: Option<IncidentId>,
     /// When it began, in milliseconds since 1970 UTC.
     pub since_wall_ms: u64,
+}
+
+impl Notification {
+    /// Returns an alert that consists of its title.
+    pub fn new(key: &str, level: AlertLevel, title: &str, since_wall_ms: u64) -> Self {
+        Self {
+            key: key.to_owned(),
+            level,
+            title: title.to_owned(),
+            details: Vec::new(),
+            actions: Vec::new(),
+            is_about_partitions: false,
+            is_over: false,
+            incident: None,
+            since_wall_ms,
+        }
+    }
 }

@@ -24,6 +24,7 @@ use jiff::civil::DateTime;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::action::PlacedAction;
 use super::change::advice::AdviceView;
 use super::change::{ChangeCommand, ChangeId, ChangeRefusal, ChangeRequest, ChangeSummary, ChangeView};
 use super::checkup::CheckupView;
@@ -310,6 +311,9 @@ pub struct Explanation {
     pub question: String,
     pub found: AnswerFound,
     pub lines: Vec<String>,
+    /// What the lines offer to do next.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<PlacedAction>,
     /// The records that support the answer.
     pub cites: Vec<RecordIndex>,
     /// Whether the same question with `details` has a longer answer.

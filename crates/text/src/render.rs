@@ -37,11 +37,11 @@ mod why;
 pub use acls::acls;
 pub use advice::advice_text;
 pub use alerts::open_alerts;
-pub use answer::{answer, model_turn, role_source};
+pub use answer::{answer, answer_text, model_turn, role_source};
 pub use capacity::{capacity_headline, full_in, kept_for};
 pub use change_effect::effect_table;
 pub use change_status::{change_line, change_record, change_status, requester};
-pub use changes::{change_facts, refusal_text, request_command};
+pub use changes::{RefusalParts, change_facts, refusal_parts};
 pub use demotions::demotion_text;
 pub use doctor::{checkup, checkup_verdict};
 pub use events::{event_rows, past_partition};
@@ -52,6 +52,7 @@ pub use incident::{
     outage_text, record_texts, response_text, totals,
 };
 pub use overview::{IncidentAnswers, Overview, Urgency, overview};
+pub use plans::plan_without_actions;
 pub use probe_errors::{hidden_by_kafka, probe_error_line};
 pub use replication::problem_text;
 pub use requests::request_text;

@@ -89,8 +89,8 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         }
         Body::IncidentClosed { resolution } => ("closed", format!("{incident}{}", sentences::resolution(*resolution))),
         Body::Change(ChangeRecord::Began { .. }) => return None,
-        Body::Change(change) => ("change", format!("{incident}{}", change_record(change))),
-        Body::Restart { event, by, .. } => ("restart", restart_record(event, by)),
+        Body::Change(change) => ("change", format!("{incident}{}", change_record(change).plain())),
+        Body::Restart { event, by, .. } => ("restart", restart_record(event, by).plain()),
         Body::Initialized { .. }
         | Body::LeaderElected
         | Body::PolicyChanged { .. }
@@ -139,7 +139,7 @@ fn decision_text(incident: &str, decision: &Decision) -> (&'static str, String) 
             ("pending", format!("{incident}{} (needs {approvals})", plan_text(decision.plan.as_ref())))
         }
         DecisionVerdict::DoNothing(reason) => {
-            ("no-action", format!("{incident}{}", sentences::inaction(reason, &TopicNames::number_only())))
+            ("no-action", format!("{incident}{}", sentences::inaction(reason, &TopicNames::number_only()).plain()))
         }
     }
 }
@@ -309,7 +309,7 @@ fn is_about_the_cluster(response: &tanist_model::operator::OperatorResponse) -> 
 fn answer_text(response: &tanist_model::operator::OperatorResponse) -> String {
     use tanist_model::operator::OperatorResponse as A;
     match response {
-        A::Change(view) => change_line(&view.summary),
+        A::Change(view) => change_line(&view.summary).plain(),
         A::Done { .. } | A::Maintenance(_) => "done".to_owned(),
         A::MoreApprovalsNeeded { missing, .. } => format!("needs {} more", count_text(*missing, "approval")),
         A::PendingApproval { approvals_needed, .. } => {

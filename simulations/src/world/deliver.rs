@@ -170,7 +170,8 @@ impl World {
             }
             CheckEvent::Notified(alerts) => {
                 let messages = self.inbox.receive(self.now, node, alerts);
-                self.timeline.extend(messages.into_iter().map(|message| (self.now, TimelineEvent::Alert(message))));
+                self.timeline
+                    .extend(messages.into_iter().map(|message| (self.now, TimelineEvent::Alert(Box::new(message)))));
             }
             CheckEvent::Warning(message) => self.timeline.push((self.now, TimelineEvent::Warning(node, message))),
         }

@@ -158,7 +158,7 @@ mod tests {
     const RECEIVER: &str = "chat";
 
     fn notification(key: &str, level: AlertLevel, title: &str) -> Notification {
-        Notification { key: key.into(), level, title: title.into(), details: vec![], incident: None, since_wall_ms: 5 }
+        Notification::new(key, level, title, 5)
     }
 
     /// Plays a list of events for one alert, and returns the messages that the receiver gets.

@@ -1,6 +1,6 @@
 //! Names tools in place of commands, because an assistant cannot run commands.
 
-use tanist_text::render::formatting::end_of_command;
+use tanist_text::{Part, Text};
 
 /// A command that a tool replaces: its words, the tool, and how the words after it become arguments.
 struct ToolCommand {
@@ -55,68 +55,48 @@ const TOOL_COMMANDS: [ToolCommand; 28] = [
     tool("change undo", "suggest_change", Argument::Whole("change")),
 ];
 
-/// Replaces each command that a tool can answer by the call of this tool.
-pub(super) fn name_tools(text: &str) -> String {
-    const PROGRAM: &str = "tanist ";
-    let mut named = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once(PROGRAM) {
-        named.push_str(before);
-        rest = after;
-        let is_word = before.ends_with(|letter: char| letter.is_alphanumeric() || letter == '-' || letter == '/');
-        let command = TOOL_COMMANDS.iter().filter(|_| !is_word).find_map(|known| {
-            let arguments = after.strip_prefix(known.command)?;
-            (!arguments.starts_with(|letter: char| letter.is_alphanumeric() || letter == '-'))
-                .then_some((known, arguments))
-        });
-        let Some((known, arguments)) = command else {
-            named.push_str(PROGRAM);
-            continue;
-        };
-        let values = arguments.get(..end_of_command(arguments)).unwrap_or_default();
-        let call = |name: &str, value: &str| format!("{}({name}={value:?})", known.tool);
-        let (text, used) = match known.argument {
-            Argument::None => (known.tool.to_owned(), 0),
-            Argument::Fixed(name, value) => (call(name, value), 0),
-            Argument::Rest(name) => (call(name, &values.trim().replace("--", "")), values.len()),
-            Argument::Whole(name) => {
-                let change = known.command.strip_prefix("change ").unwrap_or(known.command);
-                (call(name, &format!("{change}{values}")), values.len())
-            }
-        };
-        // Quotes would stand around a call otherwise.
-        if named.ends_with('`') {
-            named.pop();
-        }
-        named.push_str(&text);
-        rest = arguments.get(used..).unwrap_or_default();
-        rest = rest.strip_prefix('`').unwrap_or(rest);
-    }
-    named + rest
+/// Returns a text with the call of a tool in place of each action that a tool can do.
+pub(super) fn name_tools(text: &Text) -> String {
+    let write = |part: &Part| match part {
+        Part::Words(words) => words.clone(),
+        Part::Action(action) => tool_call(&action.command).unwrap_or_else(|| action.command.clone()),
+    };
+    text.unquoted_parts().iter().map(write).collect()
+}
+
+fn tool_call(command: &str) -> Option<String> {
+    let words = command.strip_prefix("tanist ")?;
+    let (known, values) = TOOL_COMMANDS.iter().find_map(|known| {
+        let values = words.strip_prefix(known.command)?;
+        (values.is_empty() || values.starts_with(' ')).then_some((known, values))
+    })?;
+    let call = |name: &str, value: &str| format!("{}({name}={value:?})", known.tool);
+    Some(match known.argument {
+        Argument::None => known.tool.to_owned(),
+        Argument::Fixed(name, value) => call(name, value),
+        Argument::Rest(name) => call(name, &values.trim().replace("--", "")),
+        Argument::Whole(name) => call(name, words.strip_prefix("change ").unwrap_or(words)),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tanist_text::{actions, text};
 
     #[test]
     fn commands_become_tools() {
         let cases = [
-            ("Details: tanist why inc-5 --details", "Details: why(question=\"inc-5 details\")"),
-            ("(details: tanist why inc-5)", "(details: why(question=\"inc-5\"))"),
-            ("see `tanist status` first", "see status first"),
-            ("Details: tanist partitions --offline", "Details: partitions(problem=\"offline\")"),
-            (
-                "Add replicas: tanist change replicas TOPIC 3 (for Kafka's own topics, add --internal).",
-                "Add replicas: suggest_change(change=\"replicas TOPIC 3\") (for Kafka's own topics, add --internal).",
-            ),
-            ("tanist change balance --leaders\n", "suggest_change(change=\"balance --leaders\")\n"),
+            ("tanist why inc-5 --details", "why(question=\"inc-5 details\")"),
+            ("tanist status", "status"),
+            ("tanist partitions --offline", "partitions(problem=\"offline\")"),
+            ("tanist change balance --leaders", "suggest_change(change=\"balance --leaders\")"),
             // People approve, not assistants.
-            ("Start it: tanist approve chg-31", "Start it: tanist approve chg-31"),
-            ("the tanist user", "the tanist user"),
+            ("tanist approve chg-31", "tanist approve chg-31"),
         ];
-        for (text, expected) in cases {
-            assert_eq!(name_tools(text), expected);
+        for (command, call) in cases {
+            let text = text!("Not tanist status, but `{}`.", actions::command(command));
+            assert_eq!(name_tools(&text), format!("Not tanist status, but {call}."));
         }
     }
 }

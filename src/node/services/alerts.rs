@@ -95,7 +95,7 @@ pub(crate) async fn start_notifier(
 /// Returns the receivers that get no messages now, for `status`.
 pub(crate) fn receiver_problems(problems: &BTreeMap<String, String>) -> Vec<String> {
     let text = |(receiver, problem): (&String, &String)| {
-        format!("Alerts do not reach {receiver}: {problem}. To test it: tanist alerts test --config FILE")
+        format!("Alerts do not reach {receiver}: {problem}. To test it: `tanist alerts test --config FILE`")
     };
     problems.iter().map(text).collect()
 }
@@ -104,12 +104,8 @@ pub(crate) fn receiver_problems(problems: &BTreeMap<String, String>) -> Vec<Stri
 pub(crate) async fn test(settings: &AlertsSection, level: AlertLevel) -> Vec<SampleResult> {
     let now = clock::wall_ms();
     let sample = Notification {
-        key: format!("test-{now}"),
-        level,
-        title: "This is a test of Tanist's alerts".to_owned(),
         details: vec!["Nothing is wrong. Somebody has tested the alerts of Tanist.".to_owned()],
-        incident: None,
-        since_wall_ms: now,
+        ..Notification::new(&format!("test-{now}"), level, "This is a test of Tanist's alerts", now)
     };
     let receivers = receivers(settings);
     let results = receivers.iter().map(|receiver| async {

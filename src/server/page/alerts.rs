@@ -18,7 +18,8 @@ use tanist_model::operator::risk::{FailureForecast, FailureTarget, Risk, RisksVi
 use tanist_model::operator::view::{Quorum, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_model::record::Body;
-use tanist_text::render;
+use tanist_text::render::alerts::AlertText;
+use tanist_text::{Text, actions, render};
 
 /// The list of ended alerts comes from so many records.
 const RECORDS_MAX: u32 = 200;
@@ -82,8 +83,8 @@ fn open(alerts: &[&Notification], now_wall_ms: u64, visitor: &Visitor) -> Markup
                 div {
                     h3 { (level) ": " (alert.title) }
                     p.soft { "Since " (render::time_text(alert.since_wall_ms, now_wall_ms)) }
-                    @for line in alert.details.iter().filter(|line| !line.starts_with("Details: ")) { p { (with_controls(line, visitor)) } }
-                    @if alert.title.contains("partition") { p { a href="/partitions" { "Show the partitions" } } }
+                    @for line in &details(alert) { p { (with_controls(line, visitor)) } }
+                    @if alert.is_about_partitions { p { a href="/partitions" { "Show the partitions" } } }
                 }
                 @if let Some(incident) = alert.incident {
                     a.button href={ "/incidents/" (incident) } { "Open " (incident) }
@@ -91,6 +92,14 @@ fn open(alerts: &[&Notification], now_wall_ms: u64, visitor: &Visitor) -> Markup
             }
         }
     }
+}
+
+/// Returns the details of an alert. If the last line only leads to its incident, the button beside it does that.
+fn details(alert: &Notification) -> Vec<Text> {
+    let mut details = AlertText::of(alert).details;
+    let incident = alert.incident.map(actions::why);
+    details.pop_if(|last| incident.is_some_and(|incident| last.actions().eq(incident.actions())));
+    details
 }
 
 /// The alerts that have ended according to the newest records, the newest first.
@@ -175,7 +184,7 @@ fn advice(view: Option<&AdviceView>, visitor: &Visitor) -> Markup {
                 div {
                     p { (with_controls(&render::advice_text(one), visitor)) }
                     @if let Remedy::Change { request, .. } = &one.remedy {
-                        p { (with_controls(&format!("`{}`", render::request_command(request)), visitor)) }
+                        p { (with_controls(&actions::change(request), visitor)) }
                     }
                 }
             }

@@ -13,14 +13,15 @@ use super::site::{Page, Site};
 use crate::commands::exit::ExitStatus;
 use tanist_model::change::{ChangeCommand, ChangeRefusal, ChangeView, ChangeWait};
 use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal, UserRole};
-use tanist_text::render::{self, Style};
+use tanist_text::render::{self, RefusalParts, Style};
+use tanist_text::{Text, text};
 
 const DID_NOTHING: &str = "Tanist did nothing.";
 
 /// Shows the answer to a form, if it says more than that the request was carried out.
 pub(super) async fn show(site: &Site, answer: &OperatorResponse, attempt: &Attempt) -> Response {
     // The browser wraps the lines.
-    let text = render::answer(answer, Style::plain(u16::MAX));
+    let text = render::answer_text(answer, Style::plain(u16::MAX));
     let parts = match answer {
         OperatorResponse::Change(view) => plan(site, view, attempt),
         OperatorResponse::Refused(RequestRefusal::MissingRole { needed, .. }) => {
@@ -29,24 +30,26 @@ pub(super) async fn show(site: &Site, answer: &OperatorResponse, attempt: &Attem
             vec![parts::verdict_with(Sign::Warning, DID_NOTHING, &why, &sign_in)]
         }
         OperatorResponse::Refused(RequestRefusal::Change(why)) => {
-            let text = render::refusal_text(why).replace("\nYou can run:", " Instead:");
-            refusal(site, &text, attempt, is_temporary(why))
+            let RefusalParts { why: mut text, instead, patch } = render::refusal_parts(why);
+            text.extend(instead.map(|instead| text!(" Instead: {}", instead)));
+            let patch = html! { section.part id="answer" { @if let Some(patch) = patch { (parts::text(&patch)) } } };
+            vec![refusal(site, &text, attempt, is_temporary(why)), patch]
         }
         OperatorResponse::NotFound(_)
         | OperatorResponse::Refused(RequestRefusal::AlreadyApproved { .. } | RequestRefusal::OwnRequest { .. }) => {
-            refusal(site, &parts::full_sentence(&text), attempt, false)
+            vec![refusal(site, &parts::full_sentence(&text), attempt, false)]
         }
         OperatorResponse::Refused(_) | OperatorResponse::NotLeader { .. } | OperatorResponse::NoQuorum { .. } => {
-            refusal(site, &parts::full_sentence(&text), attempt, true)
+            vec![refusal(site, &parts::full_sentence(&text), attempt, true)]
         }
         _ => other(site, answer, &text, attempt),
     };
-    framed(site, StatusCode::OK, parts, &text).await
+    framed(site, StatusCode::OK, parts, &text.plain()).await
 }
 
 /// Shows why a form is not valid.
 pub(super) async fn show_mistake(site: &Site, why: &str, attempt: &Attempt) -> Response {
-    let parts = refusal(site, why, attempt, false);
+    let parts = vec![refusal(site, &why.into(), attempt, false)];
     framed(site, StatusCode::BAD_REQUEST, parts, &format!("{DID_NOTHING}\n{why}")).await
 }
 
@@ -64,17 +67,12 @@ fn back(attempt: &Attempt, label: &str) -> Markup {
 }
 
 /// "Try again" repeats the request if the reason can pass. Otherwise, it leads back to the form.
-fn refusal(site: &Site, why: &str, attempt: &Attempt, can_pass: bool) -> Vec<Markup> {
-    // What to change in another tool follows after an empty line.
-    let (why, patch) = why.split_once("\n\n").unwrap_or((why, ""));
+fn refusal(site: &Site, why: &Text, attempt: &Attempt, can_pass: bool) -> Markup {
     let actions = match &attempt.request {
         Some(request) if can_pass => html! { (attempt.form(request, "Try again")) (back(attempt, "Back")) },
         _ => back(attempt, "Try again"),
     };
-    vec![
-        parts::verdict_with(Sign::Warning, DID_NOTHING, &with_controls(why, &site.visitor), &actions),
-        html! { section.part id="answer" { @if !patch.is_empty() { (parts::text(patch)) } } },
-    ]
+    parts::verdict_with(Sign::Warning, DID_NOTHING, &with_controls(why, &site.visitor), &actions)
 }
 
 /// Returns whether the same request can succeed later, because the reason is the state of the cluster.
@@ -100,13 +98,12 @@ fn is_temporary(why: &ChangeRefusal) -> bool {
 fn plan(site: &Site, view: &ChangeView, attempt: &Attempt) -> Vec<Markup> {
     let summary = &view.summary;
     let (more, actions) = match (summary.id, &summary.waits) {
-        (Some(id), _) if attempt.seen_plan.is_some() => (
-            format!("The plan has changed since you saw it, so {id} has not started."),
-            changes::buttons(summary, site),
-        ),
-        (Some(_), _) => (format!("{}.", render::change_line(summary)), changes::buttons(summary, site)),
-        (None, Some(ChangeWait::ObserveOnly)) => (render::sentences::OBSERVE_ONLY.to_owned(), html! {}),
-        (None, _) => ("Nothing has been sent yet.".to_owned(), start(site, view, attempt)),
+        (Some(id), _) if attempt.seen_plan.is_some() => {
+            (text!("The plan has changed since you saw it, so {id} has not started."), changes::buttons(summary, site))
+        }
+        (Some(_), _) => (text!("{}.", render::change_line(summary)), changes::buttons(summary, site)),
+        (None, Some(ChangeWait::ObserveOnly)) => (render::sentences::observe_only(), html! {}),
+        (None, _) => ("Nothing has been sent yet.".into(), start(site, view, attempt)),
     };
     let (more, actions) = (with_controls(&more, &site.visitor), html! { (actions) (back(attempt, "Back")) });
     vec![
@@ -132,7 +129,7 @@ fn start(site: &Site, view: &ChangeView, attempt: &Attempt) -> Markup {
     Attempt { seen_plan, ..attempt.clone() }.form(&request, label)
 }
 
-fn other(site: &Site, answer: &OperatorResponse, text: &str, attempt: &Attempt) -> Vec<Markup> {
+fn other(site: &Site, answer: &OperatorResponse, text: &Text, attempt: &Attempt) -> Vec<Markup> {
     let sign = match answer {
         OperatorResponse::PendingApproval { .. } | OperatorResponse::MoreApprovalsNeeded { .. } => Sign::Waiting,
         OperatorResponse::OutcomeUnknown => Sign::Unknown,
@@ -141,15 +138,15 @@ fn other(site: &Site, answer: &OperatorResponse, text: &str, attempt: &Attempt) 
     };
     let ((headline, more), lines) = match answer {
         OperatorResponse::AlertsTested(_) => {
-            (("Tanist has sent a test to each receiver.".to_owned(), String::new()), text)
+            (("Tanist has sent a test to each receiver.".to_owned(), Text::default()), text.plain())
         }
         _ => {
-            let (first, lines) = text.split_once('\n').unwrap_or((text, ""));
-            (parts::first_sentence(first), lines)
+            let (first, lines) = text.split_once(&["\n"]).unwrap_or_else(|| (text.clone(), Text::default()));
+            (parts::first_sentence(&first), lines.plain())
         }
     };
     vec![
         parts::verdict_with(sign, &headline, &with_controls(&more, &site.visitor), &back(attempt, "Back")),
-        html! { section.part id="answer" { @if !lines.trim().is_empty() { (parts::text(lines)) } } },
+        html! { section.part id="answer" { @if !lines.trim().is_empty() { (parts::text(&lines)) } } },
     ]
 }

@@ -98,7 +98,7 @@ fn answers(broker: &BrokerView, status: &StatusView, check: Option<&RestartCheck
                 Some(open) => { (open.happened) " " a href={ "/incidents/" (open.id) } { "Open " (open.id) } },
                 None => "Nothing. No incident of this broker is open.",
             } } }
-            div { dt { "What you need to do" } " " dd { (incident.map_or("Nothing.", |open| open.to_do.as_str())) } }
+            div { dt { "What you need to do" } " " dd { (incident.and_then(|open| open.to_do.as_deref()).unwrap_or("Nothing.")) } }
         }
     }
 }

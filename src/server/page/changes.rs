@@ -12,6 +12,7 @@ use tanist_model::change::{ChangeCommand, ChangeId, ChangeRequest, ChangeStatus,
 use tanist_model::operator::view::{PlanState, PlanView, StatusView};
 use tanist_model::operator::{OperatorResponse, Reason, RequestBody, UserRole};
 use tanist_text::render::{self, Style};
+use tanist_text::text;
 
 /// The list of ended changes has at most this many rows.
 const ENDED_MAX: usize = 20;
@@ -74,7 +75,7 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
         other => return Err(PageError::Unanswered(Box::new(other))),
     };
     let requested = render::time_text(view.summary.requested_wall_ms, now_wall_ms);
-    let more = format!(
+    let more = text!(
         "{id}, from {} at {requested}. Now: {}.",
         render::requester(&view.summary),
         render::change_status(&view.summary)
@@ -102,10 +103,7 @@ pub(super) async fn one(site: &Site, now_wall_ms: u64, id: ChangeId) -> Result<P
 
 /// A failover or failback that waits for a person.
 fn plan(view: &PlanView, visitor: &Visitor) -> Markup {
-    let text = render::answer(&OperatorResponse::Plan(Box::new(view.clone())), Style::plain(PLAN_COLUMNS));
-    // The buttons stand beside it.
-    let is_command = |line: &str| line.starts_with("Approve it:") || line.starts_with("Reject it:");
-    let text: String = text.split_inclusive('\n').filter(|line| !is_command(line)).collect();
+    let text = render::plan_without_actions(view, Style::plain(PLAN_COLUMNS));
     html! {
         article.change id={ "plan-" (view.digest.short()) } {
             div.part {
@@ -127,7 +125,7 @@ fn change(view: &ChangeView, site: &Site) -> Markup {
                 (facts(view, &site.visitor))
             }
             aside.part {
-                p.soft { (render::change_status(&view.summary)) }
+                p.soft { (with_controls(&render::change_status(&view.summary), &site.visitor)) }
                 (buttons(&view.summary, site))
             }
         }
@@ -136,13 +134,7 @@ fn change(view: &ChangeView, site: &Site) -> Markup {
 
 /// What a change does and costs. The heading and the buttons say the rest.
 pub(super) fn facts(view: &ChangeView, visitor: &Visitor) -> Markup {
-    let mut facts = render::change_facts(view);
-    // The list of ended changes has the button for this command.
-    for (_, line) in facts.iter_mut().filter(|(label, _)| *label == "undo") {
-        if let Some((_, rest)) = line.rsplit_once('`') {
-            *line = format!("An undo{rest}");
-        }
-    }
+    let facts = render::change_facts(view);
     let labels = std::iter::once("").chain(facts.iter().map(|(label, _)| *label));
     html! {
         dl.facts.plan {
@@ -163,7 +155,7 @@ fn running(summary: &ChangeSummary, site: &Site) -> Markup {
                     h3 { (render::request_text(&summary.request)) } " "
                     p {
                         a href={ "/changes/" (id) } { (id) } ", from " (render::requester(summary)) ", "
-                        (with_controls(&format!("{}.", render::change_status(summary)), &site.visitor))
+                        (with_controls(&text!("{}.", render::change_status(summary)), &site.visitor))
                         @if percent.is_some() {
                             " " a href=(partitions::address(&partitions::only(|filter| filter.reassigning = true))) { "Show the partitions" }
                         }

@@ -20,6 +20,7 @@ use tanist_model::operator::replication::{
 use tanist_model::operator::risk::{FailureTarget, RisksView};
 use tanist_model::operator::view::{BrokerView, NodeView, Quorum, StatusView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::Text;
 use tanist_text::render::formatting::join_commas;
 use tanist_text::render::{self, Overview, Urgency};
 
@@ -105,9 +106,8 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             ("Nothing. No incident is open.".to_owned(), "It watches all brokers.")
         }
     };
-    let of_incidents = overview.incidents.iter().map(|incident| incident.to_do.as_str());
-    let mut to_do: Vec<&str> = of_incidents.chain(overview.to_do.iter().map(String::as_str)).collect();
-    to_do.retain(|text| *text != "Nothing.");
+    let of_incidents = overview.incidents.iter().filter_map(|incident| incident.to_do.as_ref());
+    let mut to_do: Vec<Text> = of_incidents.map(Text::from).chain(overview.to_do.iter().cloned()).collect();
     to_do.dedup();
     html! {
         dl.answers id="answers" {
@@ -126,7 +126,7 @@ fn answers(overview: &Overview, data: &ClusterData, visitor: &Visitor) -> Markup
             }
             div { dt { "What you need to do" } " "
                 @if to_do.is_empty() && overview.alerts.is_empty() { dd { "Nothing." } }
-                @for text in to_do { dd { (with_controls(text, visitor)) } }
+                @for text in &to_do { dd { (with_controls(text, visitor)) } }
                 @for (key, title) in &overview.alerts { dd { a.wraps href={ "/alerts#alert-" (key) } { "Alert: " (title) } } }
                 @for plan in overview.incidents.iter().filter_map(|incident| incident.plan.as_ref()) {
                     dd { a href={ "/changes#plan-" (plan.short()) } { "Show the plan" } " " (parts::decide(visitor, plan)) }

@@ -2,13 +2,14 @@
 
 use maud::{Markup, html};
 
-use super::controls::{with_code, with_controls};
+use super::controls::with_controls;
 use super::frame::Tab;
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use crate::server::access::Visitor;
 use tanist_model::operator::group::{GroupQuery, GroupView, GroupsView, Progress};
 use tanist_model::operator::{OperatorResponse, RequestBody, TopicName};
+use tanist_text::Text;
 use tanist_text::render::{self, Style, groups as text};
 
 /// Returns the page of the group with this name, or of all groups.
@@ -31,7 +32,7 @@ pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
         },
         Err(why) => {
             let (headline, more) = parts::first_sentence(&why);
-            (Sign::Unknown, headline, with_code(&more), [search(), html! {}])
+            (Sign::Unknown, headline, with_controls(&more, &site.visitor), [search(), html! {}])
         }
     };
     let parts = vec![
@@ -50,15 +51,15 @@ pub(super) async fn of_topic(site: &Site, topic: &TopicName) -> Markup {
             (parts::heading("Consumer groups", &format!("{} {}", text::headline(&view), text::blind_spots(&view).join(" "))))
             (list(&view, &site.visitor))
         },
-        Err(why) => (parts::heading("Consumer groups", &with_code(&parts::full_sentence(&why)))),
+        Err(why) => (parts::heading("Consumer groups", &with_controls(&parts::full_sentence(&why), &site.visitor))),
     } } }
 }
 
 /// The error says why there is no answer.
-async fn ask(site: &Site, query: GroupQuery) -> Result<Box<GroupsView>, String> {
+async fn ask(site: &Site, query: GroupQuery) -> Result<Box<GroupsView>, Text> {
     match site.ask(RequestBody::Groups(query)).await {
         OperatorResponse::Groups(view) => Ok(view),
-        other => Err(render::answer(&other, Style::plain(u16::MAX)).trim_end().to_owned()),
+        other => Err(render::answer_text(&other, Style::plain(u16::MAX))),
     }
 }
 
@@ -71,7 +72,7 @@ fn sign(is_in_trouble: bool, known: usize) -> Sign {
 }
 
 fn explanation(group: &GroupView, now_wall_ms: u64, visitor: &Visitor) -> Markup {
-    with_controls(&text::explanation(group, now_wall_ms).join(" "), visitor)
+    with_controls(&Text::join(text::explanation(group, now_wall_ms), " "), visitor)
 }
 
 /// Returns the address of a group's page.

@@ -43,7 +43,7 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: Option<IncidentId
     parts.push(html! { div.sections id="choices" { (choices(&story)) } });
     parts.push(records(&story));
     parts.push(html! { section.part id="earlier" { (incidents(&list, id)) } });
-    let title = format!("{id}: {}", story.headline.split(',').next().unwrap_or_default());
+    let title = format!("{id}: {}", story.problem);
     Ok(Page { title, tab: Tab::Incidents, parts })
 }
 
@@ -99,7 +99,7 @@ fn verdict(story: &IncidentStory, status: &StatusView, visitor: &Visitor) -> Mar
         @if !story.reason.is_empty() { (with_controls(&story.reason, visitor)) " " }
         @match (end, &now) {
             (Some(end), _) => { "It ended at " (render::time_text(end.wall_ms, status.now_wall_ms)) "." },
-            (None, Some(open)) => { @if story.reason.is_empty() { (with_controls(&open.done, visitor)) } @if open.to_do != "Nothing." { " " b { (open.to_do) } } },
+            (None, Some(open)) => { @if story.reason.is_empty() { (with_controls(&open.done, visitor)) } @if let Some(to_do) = &open.to_do { " " b { (to_do) } } },
             (None, None) => {},
         }
     };

@@ -21,7 +21,7 @@ use tanist_text::render::formatting::join_and;
 use tanist_text::render::{self, count_text};
 
 /// How many partitions a list shows: at first, and after each "Show more". A node sends at most 2,000.
-const ROWS: u32 = 20;
+const ROWS: u32 = tanist_text::actions::LISTED_PARTITIONS;
 const MORE_ROWS: [u32; 2] = [200, 2000];
 
 /// Each problem with its name in addresses, and its label beside a number.

@@ -8,6 +8,7 @@ use tanist_model::ids::BrokerId;
 use tanist_model::observation::Reachability;
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody};
 use tanist_model::plan::PlanDigest;
+use tanist_text::Text;
 use tanist_text::render::formatting;
 
 /// The sign beside the first sentence of a page.
@@ -50,15 +51,15 @@ pub(super) fn verdict_with(sign: Sign, headline: &str, more: &Markup, actions: &
 }
 
 /// Splits a text into a headline and the rest, at the first full stop, colon or semicolon.
-pub(super) fn first_sentence(text: &str) -> (String, String) {
-    let ends = [". ", ": ", "; ", "\n"].into_iter().filter_map(|end| text.split_once(end));
-    let (first, more) = ends.min_by_key(|(first, _)| first.len()).unwrap_or((text, ""));
-    (full_sentence(first), full_sentence(more))
+pub(super) fn first_sentence(text: &Text) -> (String, Text) {
+    let (first, more) = text.split_once(&[". ", ": ", "; ", "\n"]).unwrap_or_else(|| (text.clone(), Text::default()));
+    (full_sentence(&first).plain(), full_sentence(&more))
 }
 
 /// Turns a text of the command line into a sentence.
-pub(super) fn full_sentence(text: &str) -> String {
-    formatting::full_sentence(text.trim().trim_end_matches('.'))
+pub(super) fn full_sentence(text: &Text) -> Text {
+    let text = text.map_start(|start| start.trim_start().to_owned());
+    formatting::as_sentence(&text.map_end(|end| end.trim_end().trim_end_matches('.').to_owned()))
 }
 
 /// The heading of a section, with a sentence beside it.
@@ -157,7 +158,7 @@ pub(super) fn text(text: &str) -> Markup {
     html! { pre.text { (linked(text.trim_end())) } }
 }
 
-/// A text with links to what it names.
+/// Words with a link at each ID of a broker, an incident or a change. IDs have a fixed form, whatever the sentence is.
 pub(super) fn linked(text: &str) -> Markup {
     let is_part_of_word = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
     html! {

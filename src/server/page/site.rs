@@ -210,9 +210,9 @@ impl IntoResponse for PageError {
                     OperatorResponse::NotFound(_) => StatusCode::NOT_FOUND,
                     _ => StatusCode::SERVICE_UNAVAILABLE,
                 };
-                let text = tanist_text::render::answer(&answer, tanist_text::render::Style::plain(u16::MAX));
+                let text = tanist_text::render::answer_text(&answer, tanist_text::render::Style::plain(u16::MAX));
                 let (first, more) = parts::first_sentence(&text);
-                (status, format!("{first}\n{more}"))
+                (status, format!("{first}\n{}", more.plain()))
             }
         };
         frame::problem(status, &why)

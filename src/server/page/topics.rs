@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use super::controls::with_controls;
 use super::frame::Tab;
 use super::partitions;
 use super::parts::{self, Sign, broker_link};
@@ -9,6 +10,7 @@ use super::site::{Page, PageError, Site};
 use tanist_model::operator::capacity::{CapacityView, DiskView, TopicSize, Traffic};
 use tanist_model::operator::replication::PartitionQuery;
 use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::Text;
 use tanist_text::render;
 
 pub(super) async fn page(site: &Site) -> Result<Page, PageError> {
@@ -18,7 +20,7 @@ pub(super) async fn page(site: &Site) -> Result<Page, PageError> {
     };
     let (headline, more) = if view.disks.is_empty() {
         let count = view.topics.len().saturating_add(usize::try_from(view.more_topics).unwrap_or_default());
-        (format!("The cluster has {}.", render::count_text(count, "topic")), String::new())
+        (format!("The cluster has {}.", render::count_text(count, "topic")), Text::default())
     } else {
         parts::first_sentence(&render::capacity_headline(&view))
     };
@@ -28,7 +30,7 @@ pub(super) async fn page(site: &Site) -> Result<Page, PageError> {
         _ => Sign::Good,
     };
     let parts = vec![
-        parts::verdict(sign, &headline, &more),
+        parts::verdict(sign, &headline, &with_controls(&more, &site.visitor)),
         html! { section.part id="topics" { (topics(&view)) } },
         disks(&view.disks),
     ];

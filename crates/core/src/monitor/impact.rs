@@ -196,7 +196,7 @@ mod tests {
             silent.iter().map(|(id, seconds)| BrokerView::silent(BrokerId(*id), Duration::from_secs(*seconds)));
         let status =
             StatusView { brokers: brokers.collect(), now_wall_ms: START_WALL_MS + now.0 / 1000, ..StatusView::empty() };
-        monitor.impacts(&status, now).iter().map(|impact| impact_text(impact, status.now_wall_ms)).collect()
+        monitor.impacts(&status, now).iter().map(|impact| impact_text(impact, status.now_wall_ms).plain()).collect()
     }
 
     #[test]

@@ -39,7 +39,7 @@ mod tests {
 
     fn explain(partitions: &str) -> Option<String> {
         let monitor = monitor_at(Timestamp(1), &format!("broker b1\nbroker b2\nbroker b3\n{partitions}"));
-        monitor.leadership(BrokerId(1)).map(|view| leadership_text(&view))
+        monitor.leadership(BrokerId(1)).map(|view| leadership_text(&view).plain())
     }
 
     #[test]

@@ -211,7 +211,7 @@ mod tests {
                     (next, RestartPhase::Restarted)
                 }
                 RestartNext::Step(other) => return format!("{text}{other:?}"),
-                wait => return text + &restart_next(&wait).unwrap(),
+                wait => return text + &restart_next(&wait).unwrap().plain(),
             };
             restart.processes.extend(next.into_iter().map(|process| (process, phase)));
         }

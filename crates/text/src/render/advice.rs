@@ -1,10 +1,11 @@
 //! `tanist advise`: the changes that help most, each with its effect, its cost and the command that proposes it.
 
 use super::Style;
-use super::changes::{copy_costs, labelled, refusal_text, request_command};
+use super::changes::{copy_costs, labelled, refusal_text};
 use super::formatting::{count_text, duration_text, escape, join_and, join_commas, wrap};
 use super::impact::impact_lines;
 use super::risks::risk_text;
+use crate::{Text, actions, text};
 use tanist_model::change::ChangeRequest;
 use tanist_model::change::advice::{
     Advice, AdviceView, Goal, HotPartition, KafkaTimeout, Problem, Remedy, UncheckedLoad,
@@ -12,9 +13,9 @@ use tanist_model::change::advice::{
 use tanist_model::plan::Risk;
 use tanist_model::topic_setting::MIN_ISR;
 
-pub(super) fn advice(view: &AdviceView, style: Style) -> String {
+pub(super) fn advice(view: &AdviceView, style: Style) -> Text {
     let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
-    text.extend(view.urgent.iter().map(|risk| wrap(&format!("SOON: {}", risk_text(risk)), style)));
+    text.extend(view.urgent.iter().map(|risk| wrap(&text!("SOON: {}", risk_text(risk)), style)));
     let is_first = view.impacts.is_empty() && view.urgent.is_empty();
     text += match (view.advice.is_empty(), &view.unchecked) {
         (false, _) if !is_first => "When this is solved, these changes would help most:\n",
@@ -26,8 +27,8 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> String {
         (true, Some(_)) => "Nothing to advise for now: the topics have enough replicas and safe settings.\n",
     };
     for (number, one) in (1..).zip(&view.advice) {
-        text.push_str(&format!("\n{}", wrap(&format!("{number}. {}", problem(&one.problem)), style)));
-        text.push_str(&labelled(rows(one), style));
+        text.push(&text!("\n{}", wrap(&format!("{number}. {}", problem(&one.problem)), style)));
+        text.push(&labelled(rows(one), style));
     }
     let more = (0 < view.more_topics)
         .then(|| format!("Not shown: {} with such problems.", count_text(view.more_topics, "more topic")));
@@ -38,21 +39,21 @@ pub(super) fn advice(view: &AdviceView, style: Style) -> String {
         }
     });
     for line in [more, unchecked].into_iter().flatten() {
-        text.push_str(&format!("\n{}", wrap(&line, style)));
+        text.push(&text!("\n{}", wrap(&line, style)));
     }
     text
 }
 
 /// Says what is wrong, and what the change would achieve. If there is no possible change, says why, or what else helps.
-pub fn advice_text(advice: &Advice) -> String {
-    let more = match &advice.remedy {
-        Remedy::Change { .. } => effect(&advice.problem).map(|effect| format!("After the change, {effect}.")),
+pub fn advice_text(advice: &Advice) -> Text {
+    let more: Option<Text> = match &advice.remedy {
+        Remedy::Change { .. } => effect(&advice.problem).map(|effect| text!("After the change, {effect}.")),
         Remedy::Refused { refusal, .. } => {
-            Some(format!("The change that helps is not possible now. {}", refusal_text(refusal)))
+            Some(text!("The change that helps is not possible now. {}", refusal_text(refusal)))
         }
         Remedy::LongerTimeout { .. } | Remedy::Producers => rows(advice).into_iter().next().map(|(_, helps)| helps),
     };
-    format!("{} {}", problem(&advice.problem), more.unwrap_or_default())
+    text!("{} {}", problem(&advice.problem), more.unwrap_or_default())
 }
 
 fn problem(problem: &Problem) -> String {
@@ -136,18 +137,19 @@ fn load(goal: Goal) -> &'static str {
     }
 }
 
-fn rows(advice: &Advice) -> Vec<(&'static str, String)> {
+fn rows(advice: &Advice) -> Vec<(&'static str, Text)> {
     match &advice.remedy {
         Remedy::Change { request, risk, preview } => {
             let costs = if *risk == Risk::Costly { copy_costs(preview) } else { vec!["copies no data".to_owned()] };
-            let mut rows: Vec<_> = effect(&advice.problem).map(|effect| ("effect", effect)).into_iter().collect();
-            rows.extend(costs.into_iter().map(|line| ("costs", line)));
-            rows.push(("risk", change_risk(&advice.problem, request, *risk).to_owned()));
-            rows.push(("start", request_command(request)));
+            let mut rows: Vec<(&str, Text)> =
+                effect(&advice.problem).map(|effect| ("effect", effect.into())).into_iter().collect();
+            rows.extend(costs.into_iter().map(|line| ("costs", line.into())));
+            rows.push(("risk", change_risk(&advice.problem, request, *risk).into()));
+            rows.push(("start", actions::change(request)));
             rows
         }
         Remedy::Refused { request, refusal } => {
-            vec![("helps", request_command(request)), ("blocked", refusal_text(refusal))]
+            vec![("helps", actions::change(request)), ("blocked", refusal_text(refusal))]
         }
         Remedy::LongerTimeout { timeout, raise_by } => {
             let (on, risk) = match timeout {
@@ -158,19 +160,19 @@ fn rows(advice: &Advice) -> Vec<(&'static str, String)> {
             vec![
                 (
                     "helps",
-                    format!(
+                    text!(
                         "First look for the cause of the pauses, such as garbage collection or slow disks. If they are \
                          normal, raise {name} by {raise_by} in the files of all {on}, and restart these one after the other."
                     ),
                 ),
-                ("risk", risk.to_owned()),
+                ("risk", risk.into()),
             ]
         }
         Remedy::Producers => vec![(
             "helps",
             "Only the producers can change this, with keys that spread the records better. Moving the partitions does \
              not help."
-                .to_owned(),
+                .into(),
         )],
     }
 }
@@ -300,7 +302,7 @@ mod tests {
 
             Not shown: 7 more topics with such problems.
         "#]]
-        .assert_eq(&advice(&view, Style::plain(100)));
+        .assert_eq(&advice(&view, Style::plain(100)).plain());
     }
 
     #[test]
@@ -308,7 +310,7 @@ mod tests {
         let view = AdviceView::default();
         let down = UncheckedLoad::BrokersDown([BrokerId(3)].into());
         let waiting = AdviceView { unchecked: Some(down), ..view.clone() };
-        let text = [view, waiting].map(|view| advice(&view, Style::plain(100))).join("\n");
+        let text = [view, waiting].map(|view| advice(&view, Style::plain(100)).plain()).join("\n");
         expect![[r#"
             Nothing to advise: the load is spread evenly, and the topics have enough replicas and safe settings.
 

@@ -23,13 +23,14 @@ use tanist_model::topology::{PartitionSet, Topology};
 use super::Style;
 use super::change_effect::worse_text;
 use super::change_status::why_stopped;
-use super::changes::request_command;
 use super::formatting::{
-    TopicNames, bytes_text, capitalized, count_text, duration_text, full_sentence, join_and, utc_text, wrap,
+    TopicNames, as_sentence, bytes_text, capitalized, count_text, duration_text, full_sentence, join_and, utc_text,
+    wrap,
 };
 use super::probe_errors::{probe_error_name, remedy};
 use super::restart::stop_text;
 use super::sentences;
+use crate::{Text, actions, text};
 
 /// The key of the alert about lost records.
 pub const LOST_RECORDS: &str = "lost-records";
@@ -39,9 +40,6 @@ const NAMED_PARTITIONS_MAX: usize = 3;
 
 /// An alert contains commands for at most this many topics.
 const NAMED_TOPICS_MAX: usize = 3;
-
-/// Begins the title of an alert that is about to end.
-const OVER: &str = "over: ";
 
 const ENDS_SOON: &str = "This alert ends in a minute unless the problem returns.";
 
@@ -55,8 +53,10 @@ const NOT_COPYING_CAUSES: &str = "Check the network between these brokers. If th
 /// The title and the details of an alert.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlertText {
-    pub title: String,
-    pub details: Vec<String>,
+    pub title: Text,
+    pub details: Vec<Text>,
+    is_about_partitions: bool,
+    is_over: bool,
 }
 
 /// Failures that began together, and what follows from them.
@@ -133,19 +133,41 @@ pub enum Response<'a> {
 }
 
 impl AlertText {
-    fn new(title: String, details: Vec<String>) -> Self {
-        Self { title, details }
+    pub fn new(title: impl Into<Text>, details: Vec<Text>) -> Self {
+        Self { title: title.into(), details, is_about_partitions: false, is_over: false }
+    }
+
+    fn about_partitions(self) -> Self {
+        Self { is_about_partitions: true, ..self }
+    }
+
+    /// Returns the text of an alert that was sent.
+    pub fn of(alert: &Notification) -> Self {
+        let mut lines = Text::from_lines([&alert.title].into_iter().chain(&alert.details), &alert.actions).into_iter();
+        let title = lines.next().unwrap_or_default();
+        Self { title, details: lines.collect(), is_about_partitions: alert.is_about_partitions, is_over: alert.is_over }
+    }
+
+    /// Returns the alert with this text.
+    pub fn written_into(self, alert: Notification) -> Notification {
+        let Self { title, details, is_about_partitions, is_over } = self;
+        let (lines, actions) = Text::to_lines(&[vec![title], details].concat());
+        let mut lines = lines.into_iter();
+        let title = lines.next().unwrap_or_default();
+        Notification { title, details: lines.collect(), actions, is_about_partitions, is_over, ..alert }
     }
 }
 
 /// Describes a change after which something is worse. `undo` is the change with which Tanist undoes it.
 pub fn harmful_change(change: ChangeId, plan: &ChangePlan, effect: &ChangeEffect, undo: Option<ChangeId>) -> AlertText {
-    let next = match undo {
-        Some(undo) => format!("Tanist undoes it with {undo}, because that copies no data."),
-        None if plan.can_undo() => format!("To restore what it has replaced: tanist change undo {change}"),
-        None => "It cannot be undone. To see which partitions are in trouble: tanist partitions".to_owned(),
+    let next: Text = match undo {
+        Some(undo) => text!("Tanist undoes it with {undo}, because that copies no data."),
+        None if plan.can_undo() => {
+            text!("To restore what it has replaced: {}", actions::change(&ChangeRequest::Undo { change }))
+        }
+        None => text!("It cannot be undone. To see which partitions are in trouble: {}", actions::partitions(None)),
     };
-    let details = vec![next, format!("Details: tanist change show {change}")];
+    let details = vec![next, text!("Details: {}", actions::show_change(change))];
     AlertText::new(format!("{change} has made things worse: {}", worse_text(effect)), details)
 }
 
@@ -154,13 +176,16 @@ pub fn stopped_change(change: ChangeId, status: &ChangeStatus, request: &ChangeR
     let is_refused = matches!(status, ChangeStatus::Failed { refusal: Some(_), .. });
     let next = if is_refused { "Correct this, then request it again" } else { "Request it again" };
     let details =
-        vec![format!("{next}: {}", request_command(request)), format!("Details: tanist change show {change}")];
-    AlertText::new(format!("{change} has stopped: {}", why_stopped(status)), details)
+        vec![text!("{next}: {}", actions::change(request)), text!("Details: {}", actions::show_change(change))];
+    AlertText::new(text!("{change} has stopped: {}", why_stopped(status)), details)
 }
 
 pub fn stopped_restart(why: &RestartStop) -> AlertText {
-    let next = "To see which brokers are left, and how to go on or give up: tanist restart status".to_owned();
-    AlertText::new("the rolling restart has stopped".to_owned(), vec![capitalized(&stop_text(why)), next])
+    let next = text!(
+        "To see which brokers are left, and how to go on or give up: {}",
+        actions::command("tanist restart status")
+    );
+    AlertText::new("the rolling restart has stopped".to_owned(), vec![stop_text(why).map_start(capitalized), next])
 }
 
 /// Describes copies that a throttle delays too much.
@@ -177,16 +202,20 @@ pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
         bytes => format!("{}/s", bytes_text(bytes)),
     };
     let rates = THROTTLE_RATES.map(|name| format!("{name}=50000000")).join(",");
+    let set_rates = format!(
+        "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type brokers --entity-name BROKER --add-config {rates}"
+    );
     AlertText::new(
         format!("copying {partitions} {takes}, because replication is limited to {limit}"),
         vec![
-            format!("Somebody has set this limit on {}.", join_and(&copies.brokers)),
-            format!(
-                "Set a higher one in bytes per second, such as 50 MB/s, on each of them: kafka-configs.sh \
-                 --bootstrap-server KAFKA:9092 --alter --entity-type brokers --entity-name BROKER --add-config {rates}"
+            text!("Somebody has set this limit on {}.", join_and(&copies.brokers)),
+            text!(
+                "Set a higher one in bytes per second, such as 50 MB/s, on each of them: {}",
+                actions::command(set_rates)
             ),
         ],
     )
+    .about_partitions()
 }
 
 /// Describes failed brokers: first what clients notice, then the cause.
@@ -215,10 +244,11 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
             }
             _ => recovery_title(&outage.brokers),
         },
-        ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker)).title,
+        ([], pausing) => pauses(pausing.iter().map(|broker| broker.broker)).title.plain(),
         (down, _) => cause(down, outage.topology.brokers.len()),
     };
     let stuck = &outage.partitions.reassigning;
+    let is_about_partitions = effect.is_some() || !stuck.is_empty();
     let title = match effect {
         Some(effect) => format!("{effect}: {cause}"),
         None if !stuck.is_empty() => {
@@ -228,10 +258,10 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
         None if has_failed_over && !down.is_empty() => format!("{cause}, and other brokers have taken over"),
         None => cause,
     };
-    details.extend(outage.errors.iter().map(|error| error_text(*error)));
+    details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
     details.extend(next_step(&down, &hung, outage));
-    details.push(format!("Details: tanist why {}", outage.incident));
-    AlertText::new(title, details)
+    details.push(text!("Details: {}", actions::why(outage.incident)));
+    AlertText { is_about_partitions, ..AlertText::new(title, details) }
 }
 
 /// Says what clients notice, if they notice anything.
@@ -300,15 +330,15 @@ fn is_down(kind: FindingKind) -> bool {
 pub fn pauses(brokers: impl IntoIterator<Item = BrokerId>) -> AlertText {
     let names: Vec<BrokerId> = brokers.into_iter().collect();
     let keep = if names.len() == 1 { "keeps" } else { "keep" };
-    AlertText::new(format!("{} {keep} pausing for seconds", join_and(names)), vec![PAUSE_CAUSES.to_owned()])
+    AlertText::new(format!("{} {keep} pausing for seconds", join_and(names)), vec![PAUSE_CAUSES.into()])
 }
 
 /// Describes brokers that answer, but slowly. The slowest takes this long.
 pub fn slow_brokers<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>, response_time: Duration) -> AlertText {
     let title = format!("requests to {} take about {}", join_and(brokers), duration_text(response_time));
     let details = vec![
-        "Tanist does not replace them as leaders, because they still work.".to_owned(),
-        "Check the CPUs and disks of their hosts, and the network between them and their clients.".to_owned(),
+        "Tanist does not replace them as leaders, because they still work.".into(),
+        "Check the CPUs and disks of their hosts, and the network between them and their clients.".into(),
     ];
     AlertText::new(title, details)
 }
@@ -323,34 +353,34 @@ fn recovery_title(brokers: &[FailedBroker]) -> String {
     }
 }
 
-fn partition_details(partitions: &AffectedPartitions, hung: &BTreeSet<BrokerId>) -> Vec<String> {
-    let mut details = Vec::new();
+fn partition_details(partitions: &AffectedPartitions, hung: &BTreeSet<BrokerId>) -> Vec<Text> {
+    let mut details: Vec<Text> = Vec::new();
     if !partitions.offline.is_empty() {
         let copies = join_and(&partitions.last_copies);
         let start = sentences::start_or_restart(&partitions.last_copies, hung);
         details.push(match partitions.last_copies.len() {
-            0 => "Kafka knows no broker with a complete copy. Bring back all brokers that are down.".to_owned(),
-            1 => format!("Only {copies} has a complete copy. {start} first, and do not replace its disks."),
-            _ => format!("Only {copies} have complete copies. {start} first, and do not replace their disks."),
+            0 => "Kafka knows no broker with a complete copy. Bring back all brokers that are down.".into(),
+            1 => text!("Only {copies} has a complete copy. {start} first, and do not replace its disks."),
+            _ => text!("Only {copies} have complete copies. {start} first, and do not replace their disks."),
         });
     }
     if !partitions.under_min_isr.is_empty() {
-        details.push("More replicas must copy their records before writes with acks=all work again.".to_owned());
+        details.push("More replicas must copy their records before writes with acks=all work again.".into());
     }
     details
 }
 
-fn response(outage: &Outage<'_>) -> Option<String> {
+fn response(outage: &Outage<'_>) -> Option<Text> {
     Some(match &outage.response {
         Response::None => return None,
         Response::FailedOver { partitions: 0, after } => {
-            format!("The failover took {}.", duration_text(*after))
+            text!("The failover took {}.", duration_text(*after))
         }
         Response::FailedOver { partitions, after } => {
-            format!("Its {} had new leaders after {}.", count_text(*partitions, "partition"), duration_text(*after))
+            text!("Its {} had new leaders after {}.", count_text(*partitions, "partition"), duration_text(*after))
         }
         Response::AwaitsApproval(plan) => {
-            format!("A plan waits for your approval: tanist plan show {}", plan.short())
+            text!("A plan waits for your approval: {}", actions::show_plan(plan))
         }
         Response::DoesNotAct(why) => {
             let names = match why {
@@ -359,33 +389,33 @@ fn response(outage: &Outage<'_>) -> Option<String> {
             };
             let why_text = sentences::inaction(why, &names);
             match why {
-                Inaction::NothingToDo(_) | Inaction::WarningOnly(_) => full_sentence(&why_text),
-                _ => format!("Tanist does not act: {why_text}."),
+                Inaction::NothingToDo(_) | Inaction::WarningOnly(_) => as_sentence(&why_text),
+                _ => text!("Tanist does not act: {}.", why_text),
             }
         }
         // The undo would return the leadership to brokers that are down.
         Response::PlanFailed if outage.brokers.iter().any(|broker| broker.recovery == Recovery::Down) => {
-            format!("Tanist's last plan failed in part, or its result is unknown: tanist why {}", outage.incident)
+            text!("Tanist's last plan failed in part, or its result is unknown: {}", actions::why(outage.incident))
         }
-        Response::PlanFailed => format!(
-            "Tanist's last plan failed, or its result is unknown. To restore the replica order: tanist undo {}",
-            outage.incident
+        Response::PlanFailed => text!(
+            "Tanist's last plan failed, or its result is unknown. To restore the replica order: {}",
+            actions::undo(outage.incident)
         ),
-        Response::FailbackFailed(_) => format!(
-            "Tanist returned one partition and took it back. {NOT_COPYING_CAUSES} Then run: tanist undo {}",
-            outage.incident
+        Response::FailbackFailed(_) => text!(
+            "Tanist returned one partition and took it back. {NOT_COPYING_CAUSES} Then run: {}",
+            actions::undo(outage.incident)
         ),
-        Response::WillFailBack { stable_time } => format!(
-            "It leads its partitions again when it has been healthy for {}. To do this now: tanist undo {}",
+        Response::WillFailBack { stable_time } => text!(
+            "It leads its partitions again when it has been healthy for {}. To do this now: {}",
             duration_text(*stable_time),
-            outage.incident
+            actions::undo(outage.incident)
         ),
     })
 }
 
 /// Says what the reader should do with the brokers.
-fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<String> {
-    let mut steps = Vec::new();
+fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<Text> {
+    let mut steps: Vec<Text> = Vec::new();
     let stops_often = |broker: &FailedBroker| 2 < broker.failures && broker.kind == FindingKind::BrokerUnresponsive;
     let must_start = |broker: &&&FailedBroker| {
         is_down(broker.kind)
@@ -397,38 +427,37 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         // The alert already says which broker to start first.
         _ if !outage.partitions.offline.is_empty() => {}
         [] => {}
-        [one] if hung.contains(one) => steps.push(format!("Restart {one}, or replace it.")),
-        [one] => steps.push(format!("Start {one} again, or replace it.")),
+        [one] if hung.contains(one) => steps.push(text!("Restart {one}, or replace it.")),
+        [one] => steps.push(text!("Start {one} again, or replace it.")),
         [..] if dead.iter().any(|broker| hung.contains(broker)) => {
             let start = sentences::start_or_restart(&dead.iter().copied().collect(), hung);
-            steps.push(format!("{start}, or replace them."));
+            steps.push(text!("{start}, or replace them."));
         }
-        [..] => steps.push("Start these brokers again, or replace them.".to_owned()),
+        [..] => steps.push("Start these brokers again, or replace them.".into()),
     }
     let keeps_pausing = |broker: &FailedBroker| {
         broker.recovery == Recovery::Pausing || broker.recovery == Recovery::Down && stops_often(broker)
     };
     if outage.brokers.iter().any(keeps_pausing) {
-        steps.push(PAUSE_CAUSES.to_owned());
+        steps.push(PAUSE_CAUSES.into());
     }
     let stuck = &outage.partitions.reassigning;
     if !stuck.is_empty() {
-        steps.push(format!(
-            "Until then, the reassignment of {} cannot finish. To use another broker instead: \
-             kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional \
-             --reassignment-json-file FILE",
-            few_or_count(stuck, outage.topology)
+        steps.push(text!(
+            "Until then, the reassignment of {} cannot finish. To use another broker instead: {}",
+            few_or_count(stuck, outage.topology),
+            actions::reassign_by_hand()
         ));
     }
     let at_min_isr = outage.partitions.at_min_isr.len();
     if 0 < at_min_isr {
         let has = if at_min_isr == 1 { "has" } else { "have" };
-        steps.push(format!(
+        steps.push(text!(
             "{} {has} no copy to spare. Do not stop another broker until this alert ends.",
             count_text(at_min_isr, "partition")
         ));
     } else if outage.brokers.iter().any(|broker| broker.recovery == Recovery::CatchingUp) {
-        steps.push("Do not stop another broker until this alert ends.".to_owned());
+        steps.push("Do not stop another broker until this alert ends.".into());
     }
     steps
 }
@@ -440,13 +469,14 @@ fn error_text(error: ProbeError) -> String {
 
 /// Describes a problem that has just disappeared.
 pub fn over(alert: &Notification) -> AlertText {
-    let title = alert.title.strip_prefix(OVER).unwrap_or(&alert.title);
-    AlertText::new(format!("{OVER}{title}"), vec![ENDS_SOON.to_owned()])
+    let before = AlertText::of(alert);
+    let title = if alert.is_over { before.title } else { text!("over: {}", before.title) };
+    AlertText { title, details: vec![ENDS_SOON.into()], is_over: true, ..before }
 }
 
 /// Describes brokers whose incidents have ended.
 pub fn recovered(brokers: &[BrokerId]) -> AlertText {
-    AlertText::new(in_sync_title(brokers), vec![ENDS_SOON.to_owned()])
+    AlertText::new(in_sync_title(brokers), vec![ENDS_SOON.into()])
 }
 
 fn in_sync_title(brokers: &[BrokerId]) -> String {
@@ -464,6 +494,7 @@ pub fn cluster(
 ) -> AlertText {
     let effect = effect(partitions, topology);
     let mut details = partition_details(partitions, &BTreeSet::new());
+    let is_about_partitions = effect.is_some();
     let cause = if partitions.offline.is_empty() { stuck_title(stuck) } else { None };
     let title = match (effect, error) {
         (Some(effect), Some(ProbeError::NoAnswer)) => format!("{effect}, and no broker answers"),
@@ -475,14 +506,15 @@ pub fn cluster(
         (None, None) => "all partitions work again".to_owned(),
     };
     match error {
-        Some(ProbeError::NoAnswer) => details.push(
-            "Check whether the brokers run, and whether the Tanist nodes can reach them: tanist status".to_owned(),
-        ),
-        Some(error) => details.push(error_text(error)),
-        None if cause.is_some() => details.push(NOT_COPYING_CAUSES.to_owned()),
-        None => details.push("Check the brokers that have these partitions: tanist status".to_owned()),
+        Some(ProbeError::NoAnswer) => details.push(text!(
+            "Check whether the brokers run, and whether the Tanist nodes can reach them: {}",
+            actions::status()
+        )),
+        Some(error) => details.push(error_text(error).into()),
+        None if cause.is_some() => details.push(NOT_COPYING_CAUSES.into()),
+        None => details.push(text!("Check the brokers that have these partitions: {}", actions::status())),
     }
-    AlertText::new(title, details)
+    AlertText { is_about_partitions, ..AlertText::new(title, details) }
 }
 
 /// Names the followers and the leader, if there is only one of either.
@@ -504,10 +536,11 @@ pub fn no_copy_to_spare(partitions: &PartitionSet, topology: &Topology) -> Alert
     AlertText::new(
         format!("{} {has} no copy to spare", few_or_count(partitions, topology)),
         vec![
-            "When one of their brokers fails or restarts, acks=all writes are refused.".to_owned(),
-            "Check why replicas are not in sync. If all are, add a replica or lower min.insync.replicas.".to_owned(),
+            "When one of their brokers fails or restarts, acks=all writes are refused.".into(),
+            "Check why replicas are not in sync. If all are, add a replica or lower min.insync.replicas.".into(),
         ],
     )
+    .about_partitions()
 }
 
 /// Describes partitions that have fewer replicas than the others of their topics. `last` are those with a single one.
@@ -524,18 +557,18 @@ pub fn lost_replicas<'a>(
         true => format!("{} {} lost replicas", few_or_count(partitions, topology), has(partitions)),
         false => format!("{} {} only one replica left", few_or_count(last, topology), has(last)),
     };
-    let risk = "If the disk of its broker fails, all records of the partition are lost.".to_owned();
-    let mut details: Vec<String> = (!last.is_empty()).then_some(risk).into_iter().collect();
+    let risk = "If the disk of its broker fails, all records of the partition are lost.";
+    let mut details: Vec<Text> = (!last.is_empty()).then_some(risk.into()).into_iter().collect();
     let mut advise = |remedy: &str, action: &str, requests: Vec<&ChangeRequest>| {
-        details.extend((!requests.is_empty()).then(|| remedy.to_owned()));
+        details.extend((!requests.is_empty()).then(|| remedy.into()));
         let named = requests.into_iter().take(NAMED_TOPICS_MAX);
-        details.extend(named.map(|request| format!("{action}: {}", request_command(request))));
+        details.extend(named.map(|request| text!("{action}: {}", actions::change(request))));
     };
     let remedy = "In mode auto, Tanist adds the missing replicas after two minutes if all brokers work.";
     advise(remedy, "Add them now", only_lost.collect());
     let remedy = "Tanist adds none to a topic whose partitions had different numbers of replicas.";
     advise(remedy, "To give each partition as many replicas as any of them had", more_than_lost.collect());
-    AlertText::new(title, details)
+    AlertText::new(title, details).about_partitions()
 }
 
 /// Replicas that a broker has lost during an incident.
@@ -552,24 +585,25 @@ pub struct ReplicaLoss<'a> {
 
 pub fn replica_loss(loss: &ReplicaLoss<'_>, topology: &Topology) -> AlertText {
     let ReplicaLoss { broker, partitions, with_one_replica, switched_off, mode } = *loss;
-    let mut details = Vec::new();
+    let mut details: Vec<Text> = Vec::new();
     if 0 < with_one_replica {
         let last = count_text(with_one_replica, "partition");
-        details.push(format!("Only one replica is left of {last}. If its disk fails, all their records are lost."));
+        details.push(text!("Only one replica is left of {last}. If its disk fails, all their records are lost."));
     }
     if switched_off {
-        details.push(format!(
+        details.push(text!(
             "Tanist's failover has removed them although Kafka answered in time, so Tanist has set {FAST_FAILOVER} to \
              \"never\". Please report this with your Kafka release."
         ));
     }
     details.push(match mode {
-        Mode::Auto => format!("Tanist adds them again as soon as {broker} is healthy."),
-        Mode::Approve => format!("As soon as {broker} is healthy, Tanist asks for your approval to add them again."),
-        Mode::Observe => "In mode observe, Tanist does not add them again.".to_owned(),
+        Mode::Auto => text!("Tanist adds them again as soon as {broker} is healthy."),
+        Mode::Approve => text!("As soon as {broker} is healthy, Tanist asks for your approval to add them again."),
+        Mode::Observe => "In mode observe, Tanist does not add them again.".into(),
     });
-    details.push(format!("To add them yourself: {}", request_command(&ChangeRequest::Return { broker })));
+    details.push(text!("To add them yourself: {}", actions::change(&ChangeRequest::Return { broker })));
     AlertText::new(format!("{broker} has lost its replica of {}", few_or_count(partitions, topology)), details)
+        .about_partitions()
 }
 
 /// Describes partitions whose leader lacks acknowledged records.
@@ -582,24 +616,24 @@ pub fn lost_records(lost: &BTreeMap<PartitionId, LostRecords>, topology: &Topolo
         few_or_count(&partitions, topology),
         count_text(records, "record")
     );
-    let mut details = Vec::new();
+    let mut details: Vec<Text> = Vec::new();
     let returned_empty: BTreeSet<BrokerId> =
         lost.values().filter(|loss| loss.old_leader == loss.new_leader).map(|loss| loss.new_leader).collect();
     if !returned_empty.is_empty() {
-        details.push(format!("The log on {} is shorter than before: check its disks.", join_and(&returned_empty)));
+        details.push(text!("The log on {} is shorter than before: check its disks.", join_and(&returned_empty)));
     }
     let changed = || lost.values().filter(|loss| loss.old_leader != loss.new_leader);
     let (old, new): (BTreeSet<_>, BTreeSet<_>) = changed().map(|loss| (loss.old_leader, loss.new_leader)).unzip();
     if !old.is_empty() {
-        details.push(format!("{} became leader without being in sync (an unclean election).", join_and(&new)));
-        details.push(format!(
+        details.push(text!("{} became leader without being in sync (an unclean election).", join_and(&new)));
+        details.push(text!(
             "{} may still have the records. If it is down, copy its log directories before you start it: Kafka then \
              deletes these records there, too.",
             join_and(&old)
         ));
     }
-    details.push("Ask the owners of the topics whether their producers can send the records again.".to_owned());
-    AlertText::new(title, details)
+    details.push("Ask the owners of the topics whether their producers can send the records again.".into());
+    AlertText::new(title, details).about_partitions()
 }
 
 pub fn no_active_controller() -> AlertText {
@@ -607,9 +641,9 @@ pub fn no_active_controller() -> AlertText {
         "Kafka has no active controller, so no partition can get a new leader".to_owned(),
         vec![
             "Clients notice nothing until a broker fails or restarts. Then its partitions stay without a leader."
-                .to_owned(),
+                .into(),
             "Start the Kafka controllers that are down, and check the network between them. A majority must run."
-                .to_owned(),
+                .into(),
         ],
     )
 }
@@ -623,7 +657,7 @@ pub fn controllers_down(down: &[ControllerId], has_spare: bool) -> AlertText {
     };
     let risk = "If one more controller fails, no partition can get a new leader.".to_owned();
     let next = format!("Start or restart {names}, or check the network between the controllers.");
-    AlertText::new(title, (!has_spare).then_some(risk).into_iter().chain([next]).collect())
+    AlertText::new(title, (!has_spare).then_some(risk).into_iter().chain([next]).map(Text::from).collect())
 }
 
 /// Describes brokers to which new connections fail, with the reasons. `concerns_all` says whether no other broker works.
@@ -646,7 +680,8 @@ pub fn new_connections_fail(
     };
     let consequence = "Open connections still work, so clients fail only when they connect again. Until this is fixed, \
                        restart neither brokers nor clients.";
-    let details = [consequence, next_step].map(str::to_owned).into_iter().chain(login_failures).collect();
+    let details =
+        [consequence, next_step].map(str::to_owned).into_iter().chain(login_failures).map(Text::from).collect();
     AlertText::new(title, details)
 }
 
@@ -657,9 +692,8 @@ pub fn no_majority(reachable: &BTreeSet<NodeId>) -> AlertText {
         format!("{} cannot reach the other Tanist nodes", join_and(reachable)),
         vec![
             "If they do not reach each other either, Tanist cannot act. Kafka then replaces failed leaders itself, after \
-             about 10 s."
-                .to_owned(),
-            "Start the Tanist nodes that are down, and check the network between them.".to_owned(),
+             about 10 s.".into(),
+            "Start the Tanist nodes that are down, and check the network between them.".into(),
         ],
     )
 }
@@ -668,8 +702,8 @@ pub fn silent_node(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the Tanist node {node} does not report"),
         vec![
-            "If one more Tanist node fails, Tanist cannot act.".to_owned(),
-            format!("Start or restart {node}, or replace it."),
+            "If one more Tanist node fails, Tanist cannot act.".into(),
+            text!("Start or restart {node}, or replace it."),
         ],
     )
 }
@@ -679,9 +713,11 @@ pub fn changes_denied(nodes: &BTreeSet<NodeId>) -> AlertText {
     AlertText::new(
         format!("Kafka refuses changes from {}", join_and(nodes)),
         vec![
-            "Tanist can only act while a node with the rights leads it.".to_owned(),
-            "Give their Kafka user Alter on the cluster. This prints the command: tanist doctor --acls --config FILE"
-                .to_owned(),
+            "Tanist can only act while a node with the rights leads it.".into(),
+            text!(
+                "Give their Kafka user Alter on the cluster. This prints the command: {}",
+                actions::command("tanist doctor --acls --config FILE")
+            ),
         ],
     )
 }
@@ -691,7 +727,7 @@ pub fn login_failed(nodes: &BTreeSet<NodeId>, reasons: BTreeSet<String>) -> Aler
     let consequence = "Until then, Tanist may not notice that a broker fails.".to_owned();
     AlertText::new(
         format!("{} cannot log in to Kafka", join_and(nodes)),
-        reasons.into_iter().chain([consequence]).collect(),
+        reasons.into_iter().chain([consequence]).map(Text::from).collect(),
     )
 }
 
@@ -699,37 +735,37 @@ pub fn login_failed(nodes: &BTreeSet<NodeId>, reasons: BTreeSet<String>) -> Aler
 pub fn certificate_expires(nodes: &BTreeSet<NodeId>, certificates: BTreeSet<String>) -> AlertText {
     let subject = if certificates.len() == 1 { "a certificate expires" } else { "certificates expire" };
     let title = format!("{subject} soon, and {} cannot connect then", join_and(nodes));
-    AlertText::new(title, certificates.into_iter().collect())
+    AlertText::new(title, certificates.into_iter().map(Text::from).collect())
 }
 
 pub fn paused_for_long() -> AlertText {
     AlertText::new(
         "Tanist has been paused for more than 4 hours".to_owned(),
-        vec!["If a broker fails now, Tanist does not act. To continue: tanist resume".to_owned()],
+        vec![text!("If a broker fails now, Tanist does not act. To continue: {}", actions::resume())],
     )
 }
 
 pub fn audit_log_rebuilt(node: NodeId) -> AlertText {
     AlertText::new(
         format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
-        vec![format!("Check the disk of {node}. This alert ends after a day.")],
+        vec![text!("Check the disk of {node}. This alert ends after a day.")],
     )
 }
 
 /// Returns the line about an alert for the log of a node.
 pub fn alert_log_line(alert: &Notification) -> String {
-    format!("alert {} ({}): {}", alert.key, level_name(alert.level), alert_text(alert))
+    format!("alert {} ({}): {}", alert.key, level_name(alert.level), alert_text(alert).plain())
 }
 
 /// Returns an alert as text for a list.
-pub(super) fn alert_line(alert: &Notification) -> String {
-    format!("{} since {} UTC: {}", level_name(alert.level), utc_text(alert.since_wall_ms), alert_text(alert))
+pub(super) fn alert_line(alert: &Notification) -> Text {
+    text!("{} since {} UTC: {}", level_name(alert.level), utc_text(alert.since_wall_ms), alert_text(alert))
 }
 
 /// Returns the open alerts, the most urgent first.
-pub fn open_alerts(alerts: &[Notification], style: Style) -> String {
+pub fn open_alerts(alerts: &[Notification], style: Style) -> Text {
     if alerts.is_empty() {
-        return "There are no open alerts.\n".to_owned();
+        return "There are no open alerts.\n".into();
     }
     let mut alerts: Vec<&Notification> = alerts.iter().collect();
     alerts.sort_by_key(|alert| std::cmp::Reverse(alert.level));
@@ -737,11 +773,11 @@ pub fn open_alerts(alerts: &[Notification], style: Style) -> String {
 }
 
 /// Returns the title and the details as one text.
-pub(super) fn alert_text(alert: &Notification) -> String {
-    let mut text = alert.title.clone();
-    for detail in &alert.details {
-        text.push_str(if text.ends_with('.') { " " } else { ". " });
-        text.push_str(detail);
+pub(super) fn alert_text(alert: &Notification) -> Text {
+    let AlertText { title: mut text, details, .. } = AlertText::of(alert);
+    for detail in &details {
+        text += if text.plain().ends_with('.') { " " } else { ". " };
+        text += detail;
     }
     text
 }

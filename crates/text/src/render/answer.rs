@@ -30,10 +30,16 @@ use super::review::no_review;
 use super::risks::{failure_forecast, risks};
 use super::sentences;
 use super::status::{maintenance_lines, status};
+use crate::{Text, ToText, actions, text};
 
 /// Returns an answer as text that ends in a line break.
 pub fn answer(answer: &OperatorResponse, style: Style) -> String {
-    let line = |text: String| wrap(&text, style);
+    answer_text(answer, style).plain()
+}
+
+/// Like [`answer`], but keeps the actions.
+pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
+    let line = |text: Text| wrap(&text, style);
     match answer {
         OperatorResponse::Status(view) => status(view, style),
         OperatorResponse::Impacts(impacts) => impacts.iter().map(|impact| line(impact_text(impact, 0))).collect(),
@@ -51,82 +57,90 @@ pub fn answer(answer: &OperatorResponse, style: Style) -> String {
         OperatorResponse::Groups(view) => groups(view, style),
         OperatorResponse::People(view) => people(view, style),
         OperatorResponse::Checkup(view) => checkup(&view.checkup, style),
-        OperatorResponse::AlertsTested(results) => results.iter().map(|result| line(sample_text(result))).collect(),
+        OperatorResponse::AlertsTested(results) => {
+            results.iter().map(|result| line(sample_text(result).into())).collect()
+        }
         OperatorResponse::Explained(explanation) => explanation_text(explanation, style),
-        OperatorResponse::Maintenance(all) if all.is_empty() => line("no broker is in maintenance".to_owned()),
+        OperatorResponse::Maintenance(all) if all.is_empty() => line("no broker is in maintenance".into()),
         OperatorResponse::Maintenance(all) => maintenance_lines(all).into_iter().map(line).collect(),
         OperatorResponse::Risks(view) => risks(view, style),
         OperatorResponse::Forecast(forecast) => failure_forecast(forecast, style),
         OperatorResponse::Capacity(view) => capacity(view, style),
         OperatorResponse::Events(view) => events(view, style),
-        OperatorResponse::PastPartition(view) => line(past_partition(view)),
+        OperatorResponse::PastPartition(view) => line(past_partition(view).into()),
         OperatorResponse::Interpreted(view) => meaning(&view.meaning, style),
-        OperatorResponse::Said(turn) => model_turn(turn) + "\n",
+        OperatorResponse::Said(turn) => model_turn(turn).to_text() + "\n",
         OperatorResponse::Change(view) => change(view, style),
         OperatorResponse::Changes(views) => changes(views, style),
         OperatorResponse::Advice(view) => advice(view, style),
         OperatorResponse::Done { record, plan, copying } => {
             let plan = plan.as_ref().map(|plan| format!(": {}", plan_name(plan))).unwrap_or_default();
             let record = record.map(|record| format!(" (record {record})")).unwrap_or_default();
-            line(format!("done{plan}{record}")) + &copying.map(|change| line(still_copying(change))).unwrap_or_default()
+            line(text!("done{plan}{record}")) + &copying.map(|change| line(still_copying(change))).unwrap_or_default()
         }
         OperatorResponse::MoreApprovalsNeeded { plan, missing } => {
             let people = match missing {
                 1 => "1 more person".to_owned(),
                 several => format!("{several} more people"),
             };
-            line(format!("you approved {}; {people} must approve it before it runs", plan_name(plan)))
+            line(text!("you approved {}; {people} must approve it before it runs", plan_name(plan)))
         }
-        OperatorResponse::PendingApproval { plan, approvals_needed } => line(format!(
-            "{} waits for the approval of {}: tanist plan show {}",
+        OperatorResponse::PendingApproval { plan, approvals_needed } => line(text!(
+            "{} waits for the approval of {}: {}",
             plan_name(plan),
             sentences::people(*approvals_needed),
-            plan.short()
+            actions::show_plan(plan)
         )),
         OperatorResponse::Superseded { plan, by, difference } => {
             let next = by.as_ref().map_or_else(
-                || "it is no longer needed".to_owned(),
-                |by| format!("{} replaces it: tanist plan show {}", plan_name(by), by.short()),
+                || "it is no longer needed".into(),
+                |by| text!("{} replaces it: {}", plan_name(by), actions::show_plan(by)),
             );
-            let mut text = line(format!("nothing was approved, because {} is out of date; {next}", plan_name(plan)));
-            text.extend(difference.iter().map(|difference| line(difference_text(difference))));
+            let mut text = line(text!("nothing was approved, because {} is out of date; {}", plan_name(plan), next));
+            text.extend(difference.iter().map(|difference| line(difference_text(difference).into())));
             text
         }
         OperatorResponse::NotFound(what) => line(not_found_text(what)),
         OperatorResponse::Refused(why) => line(refusal_text(why)),
-        OperatorResponse::NotLeader { leader } => line(format!("{leader} has just become the leader: try again")),
+        OperatorResponse::NotLeader { leader } => line(text!("{leader} has just become the leader: try again")),
         OperatorResponse::NoQuorum { term, reachable_nodes } => {
             let reach = match reachable_nodes.as_slice() {
                 [alone] => format!("{alone} reaches no other node"),
                 nodes => format!("only {} reach each other", join_and(nodes)),
             };
-            line(format!(
+            line(text!(
                 "nothing was changed, because Tanist has no majority (term {term}): {reach}. To pause Tanist anyway, \
                  create a file named PAUSE in the data directory of any node."
             ))
         }
-        OperatorResponse::OutcomeUnknown => line(
-            "no answer in time, so the request may or may not have taken effect: check with `tanist audit list`"
-                .to_owned(),
-        ),
+        OperatorResponse::OutcomeUnknown => line(text!(
+            "no answer in time, so the request may or may not have taken effect: check with `{}`",
+            actions::audit_list()
+        )),
     }
 }
 
-fn still_copying(change: ChangeId) -> String {
-    format!(
-        "Kafka continues to copy data for {change}. To stop this too, run `tanist resume` and `tanist change pause {change} \
-         --reason TEXT`, and then pause Tanist again."
+fn still_copying(change: ChangeId) -> Text {
+    text!(
+        "Kafka continues to copy data for {change}. To stop this too, run `{}` and `{}`, and then pause Tanist again.",
+        actions::resume(),
+        actions::pause_change(change)
     )
 }
 
-fn explanation_text(explanation: &Explanation, style: Style) -> String {
-    let mut text: String = explanation.lines.iter().map(|line| wrap(line, style)).collect();
+fn explanation_text(explanation: &Explanation, style: Style) -> Text {
+    let lines = Text::from_lines(&explanation.lines, &explanation.actions);
+    let mut text: Text = lines.iter().map(|line| wrap(line, style)).collect();
     if explanation.has_details {
-        text.push_str(&wrap(&format!("Details: tanist {} --details", escape(&explanation.question)), style));
+        text.push(&wrap(&text!("Details: {}", actions::more_details(&explanation.question)), style));
     } else if !explanation.cites.is_empty() {
         let noun = if explanation.cites.len() == 1 { "record" } else { "records" };
-        text.push_str(&wrap(
-            &format!("Source: {noun} {} (tanist audit show NUMBER)", join_commas(&explanation.cites)),
+        text.push(&wrap(
+            &text!(
+                "Source: {noun} {} ({})",
+                join_commas(&explanation.cites),
+                actions::command("tanist audit show NUMBER")
+            ),
             style,
         ));
     }
@@ -137,28 +151,31 @@ fn difference_text(one: &PlanDifference) -> String {
     format!("  {}: {} instead of {}", escape(&one.part), escape(&one.new), escape(&one.old))
 }
 
-fn not_found_text(what: &NotFound) -> String {
+fn not_found_text(what: &NotFound) -> Text {
     match what {
-        NotFound::Plan(prefix) => format!("no plan {prefix}: see `tanist plan list`"),
+        NotFound::Plan(prefix) => text!("no plan {prefix}: see `{}`", actions::list_plans()),
         NotFound::Ambiguous(plans) => {
-            format!(
+            text!(
                 "several plans begin like this, type more digits: {}",
                 join_commas(plans.iter().map(|plan| plan.short()))
             )
         }
-        NotFound::Record { index, last } => format!("no record {index}: the last record is {last}"),
+        NotFound::Record { index, last } => text!("no record {index}: the last record is {last}"),
         NotFound::Incident(incident) => {
-            format!("nothing to undo: {incident} does not exist or has changed nothing (see `tanist why {incident}`)")
+            text!(
+                "nothing to undo: {incident} does not exist or has changed nothing (see `{}`)",
+                actions::why(*incident)
+            )
         }
         NotFound::Maintenance(broker) => {
-            format!("{broker} is not in maintenance: see `tanist maintenance list`")
+            text!("{broker} is not in maintenance: see `tanist maintenance list`")
         }
-        NotFound::Group { name, similar } => groups::not_found(name, similar),
-        NotFound::Change(change) => format!("{change} does not exist: see `tanist change list`"),
+        NotFound::Group { name, similar } => groups::not_found(name, similar).into(),
+        NotFound::Change(change) => text!("{change} does not exist: see `{}`", actions::list_changes()),
         NotFound::Topic { name, similar } => {
             change_refusal(&ChangeRefusal::UnknownTopic { topic: name.clone(), similar: similar.clone() })
         }
-        NotFound::Partition { partition, partitions } => format!(
+        NotFound::Partition { partition, partitions } => text!(
             "{} does not exist: {} has {}, from 0 to {}",
             escape(&partition.to_string()),
             escape(&partition.topic),
@@ -167,7 +184,7 @@ fn not_found_text(what: &NotFound) -> String {
         ),
         NotFound::FailureTarget { target, known } => {
             let known = join_commas(known.iter().map(|name| escape(&name.to_string())));
-            format!("the cluster has no {}, only {known}", escape(&target.to_string()))
+            text!("the cluster has no {}, only {known}", escape(&target.to_string()))
         }
     }
 }
@@ -180,86 +197,87 @@ fn sample_text(result: &SampleResult) -> String {
     format!("{}: {result_text}", result.receiver)
 }
 
-fn refusal_text(why: &RequestRefusal) -> String {
+fn refusal_text(why: &RequestRefusal) -> Text {
     let names = TopicNames::default();
     match why {
         RequestRefusal::MissingRole { by, needed } => {
-            format!(
+            text!(
                 "{} needs the role {needed}. Send the token of somebody who has it, or ask an admin (tanist people role).",
                 escape(&by.0)
             )
         }
         RequestRefusal::AlreadyApproved { by } => {
-            format!("{} has already approved this plan: a different person must approve it too", escape(&by.0))
+            text!("{} has already approved this plan: a different person must approve it too", escape(&by.0))
         }
-        RequestRefusal::OwnRequest { by } => format!(
+        RequestRefusal::OwnRequest { by } => text!(
             "{} has requested this change: a different person must approve it (setting approval.second_person)",
             escape(&by.0)
         ),
-        RequestRefusal::NotSuggested { change } => format!(
-            "{change} is not a suggestion of yours that still waits: a person can reject it with `tanist reject {change} \
-             --reason TEXT`"
+        RequestRefusal::NotSuggested { change } => text!(
+            "{change} is not a suggestion of yours that still waits: a person can reject it with `{}`",
+            actions::reject_change(*change)
         ),
         RequestRefusal::Expired { plan } => {
-            format!("{} has expired: see `tanist plan list` for a new one", plan_name(plan))
+            text!("{} has expired: see `{}` for a new one", plan_name(plan), actions::list_plans())
         }
         RequestRefusal::Held(objections) => {
             let objections = join_sentences(sentences::objections(objections, &names));
-            format!("Tanist holds this plan back, because {objections}")
+            text!("Tanist holds this plan back, because {objections}")
         }
         RequestRefusal::Change(why) => change_refusal(why),
         RequestRefusal::Restart(why) => restart_refusal(why),
         RequestRefusal::NoPlan(why) => {
-            format!("Tanist cannot make a plan: {}", sentences::inaction(&Inaction::NoPlan(why.clone()), &names))
+            text!("Tanist cannot make a plan: {}", sentences::inaction(&Inaction::NoPlan(why.clone()), &names))
         }
-        RequestRefusal::ObserveOnly => sentences::OBSERVE_ONLY.to_owned(),
+        RequestRefusal::ObserveOnly => sentences::observe_only(),
         RequestRefusal::PausedByFile { node } => {
-            format!("the file PAUSE in the data directory of {node} pauses Tanist: delete this file")
+            text!("the file PAUSE in the data directory of {node} pauses Tanist: delete this file")
         }
-        RequestRefusal::Busy => "the node is busy: try again in a few seconds".to_owned(),
+        RequestRefusal::Busy => "the node is busy: try again in a few seconds".into(),
         RequestRefusal::UnsupportedVersion { newest_supported } => {
-            format!(
-                "this node is older than your tanist program (it supports API version {newest_supported}): update it"
-            )
+            text!("this node is older than your tanist program (it supports API version {newest_supported}): update it")
         }
         RequestRefusal::NoMetadata => {
-            "this node has not read the cluster's metadata yet: try again in a few seconds, or run `tanist status` to \
-             see why"
-                .to_owned()
+            text!(
+                "this node has not read the cluster's metadata yet: try again in a few seconds, or run `{}` to \
+                 see why",
+                actions::status()
+            )
         }
         RequestRefusal::Unanswered => {
-            "Tanist did not answer in time. This node or its leader may be busy: try again, or ask another node."
-                .to_owned()
+            "Tanist did not answer in time. This node or its leader may be busy: try again, or ask another node.".into()
         }
         RequestRefusal::GroupsNotRead => {
-            "Tanist has not read the consumer groups yet. This takes some seconds after a start or an election. If it \
-             lasts, see `tanist status`."
-                .to_owned()
+            text!(
+                "Tanist has not read the consumer groups yet. This takes some seconds after a start or an election. If it \
+                 lasts, see `{}`.",
+                actions::status()
+            )
         }
         RequestRefusal::EventsUnreadable => {
             "this node cannot read the changes that it has recorded: check the disk and the permissions of its data \
              directory, or ask another node"
-                .to_owned()
+                .into()
         }
-        RequestRefusal::AuditRebuilding => {
-            "this node is checking or rebuilding its audit log: ask another node".to_owned()
-        }
+        RequestRefusal::AuditRebuilding => "this node is checking or rebuilding its audit log: ask another node".into(),
     }
 }
 
-fn people(view: &PeopleView, style: Style) -> String {
+fn people(view: &PeopleView, style: Style) -> Text {
     if view.people.is_empty() {
-        let text = "No person has a role or a token yet. Root and the user who runs the node may do everything with the command \
-                    line, and everybody else may read. To let people and programs use the web page and the HTTP API: tanist \
-                    people token NAME";
-        return wrap(text, style);
+        let text = text!(
+            "No person has a role or a token yet. Root and the user who runs the node may do everything with the command \
+             line, and everybody else may read. To let people and programs use the web page and the HTTP API: {}",
+            actions::command("tanist people token NAME")
+        );
+        return wrap(&text, style);
     }
     let mut table = table(style, &["name", "role", "given by", "token"]);
     for (name, person) in &view.people {
         let token = if person.has_token { "yes" } else { "no" };
         table.add_row([escape(&name.0), person.role.to_string(), role_source(&person.role_source), token.to_owned()]);
     }
-    table_text(&table)
+    table_text(&table).into()
 }
 
 /// Says who has given a role.
@@ -281,7 +299,7 @@ const EXAMPLES: [&str; 5] = [
 ];
 
 /// Says what `tanist ask` and `tanist chat` have understood.
-fn meaning(meaning: &Meaning, style: Style) -> String {
+fn meaning(meaning: &Meaning, style: Style) -> Text {
     let line = |text: &str| wrap(&escape(text), style);
     match meaning {
         Meaning::Command(command) => line(&format!("> {command}")),
@@ -291,8 +309,8 @@ fn meaning(meaning: &Meaning, style: Style) -> String {
             clarification.text.lines().map(line).chain(choices).collect()
         }
         Meaning::NotUnderstood => {
-            let examples: String = EXAMPLES.iter().map(|example| line(&format!("  {example}"))).collect();
-            format!("{}{examples}", line("I do not understand this. Write one question or one request, for example:"))
+            let examples: Text = EXAMPLES.iter().map(|example| line(&format!("  {example}"))).collect();
+            line("I do not understand this. Write one question or one request, for example:") + &examples
         }
     }
 }

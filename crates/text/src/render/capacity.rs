@@ -6,6 +6,7 @@ use tanist_model::operator::capacity::{CapacityView, DiskFilling, DiskView, Topi
 
 use super::Style;
 use super::formatting::{bytes_text, count_text, duration_text, escape, join_commas, table, table_text, wrap};
+use crate::{Text, actions, text};
 
 /// From this share on, a disk is too full for new replicas.
 const FULL_PERCENT: u16 = 85;
@@ -15,7 +16,7 @@ const NOT_KNOWN_YET: &str = "not known yet";
 /// The text lists so many topics.
 const TOPICS_MAX: usize = 20;
 
-pub(super) fn capacity(view: &CapacityView, style: Style) -> String {
+pub(super) fn capacity(view: &CapacityView, style: Style) -> Text {
     let mut text = wrap(&capacity_headline(view), style);
     if view.traffic != Traffic::PRESENT {
         text += &wrap("Tanist does not know how much the networks and CPUs can take.", style);
@@ -44,7 +45,7 @@ pub(super) fn capacity(view: &CapacityView, style: Style) -> String {
         0 => String::new(),
         more => format!("and {}\n", count_text(more, "smaller topic")),
     };
-    format!("{text}\n{}\n{}{more}", table_text(&disks), table_text(&topics))
+    text!("{}\n{}\n{}{more}", text, table_text(&disks), table_text(&topics))
 }
 
 /// Says when a disk is full.
@@ -56,7 +57,7 @@ pub fn full_in(disk: &DiskView) -> String {
 }
 
 /// Says whether a disk fills up. Before that is known, says how full the fullest one is, and when to ask again.
-pub fn capacity_headline(view: &CapacityView) -> String {
+pub fn capacity_headline(view: &CapacityView) -> Text {
     let mut traffic = match view.traffic.times {
         1 => "At the present traffic".to_owned(),
         times => format!("At {times} times the present traffic"),
@@ -66,10 +67,10 @@ pub fn capacity_headline(view: &CapacityView) -> String {
         traffic += &format!(" and with a new topic that receives {bytes}/s (3 replicas, kept for 7 days)");
     }
     let Some(first) = view.disks.first() else {
-        return "This node does not know how full the disks are: see `tanist status`.".to_owned();
+        return text!("This node does not know how full the disks are: see `{}`.", actions::status());
     };
     if !view.topics.is_empty() && !view.topics.iter().any(|topic| topic.has_known_settings) {
-        return format!(
+        return text!(
             "It is not known whether a disk fills up, because Tanist has not read how long Kafka keeps the topics. That needs \
              the right DescribeConfigs. The fullest disk, that of {}, is {} % full.",
             first.broker,
@@ -77,7 +78,7 @@ pub fn capacity_headline(view: &CapacityView) -> String {
         );
     }
     if let Some(left) = view.known_in {
-        return format!(
+        return text!(
             "{traffic}, it is {NOT_KNOWN_YET} whether a disk fills up. The fullest one, that of {}, is {} % full. Ask again \
              in {}, when Tanist has measured a whole day.",
             first.broker,
@@ -91,10 +92,10 @@ pub fn capacity_headline(view: &CapacityView) -> String {
     });
     match (first.forecast, too_full) {
         (Some(DiskFilling { full_after: Some(after), .. }), _) => {
-            format!("{traffic}, the disk of {} is full in {}.", first.broker, duration_text(after))
+            text!("{traffic}, the disk of {} is full in {}.", first.broker, duration_text(after))
         }
-        (_, Some((broker, percent))) => format!("{traffic}, the disk of {broker} will be {percent} % full."),
-        _ => format!("{traffic}, all disks have enough space."),
+        (_, Some((broker, percent))) => text!("{traffic}, the disk of {broker} will be {percent} % full."),
+        _ => text!("{traffic}, all disks have enough space."),
     }
 }
 

@@ -3,26 +3,29 @@
 use super::review::review_lines;
 use std::time::Duration;
 
-use tanist_model::change::{ChangeId, ChangeRecord, ChangeStatus, ChangeSummary, ChangeView, ChangeWait};
+use tanist_model::change::{
+    ChangeId, ChangeRecord, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView, ChangeWait,
+};
 use tanist_model::topology::Topology;
 
 use super::Style;
 use super::change_effect::{effect_table, worse_text};
-use super::changes::{difference, plan_text, refusal_text, request_command};
+use super::changes::{difference, plan_text, refusal_text};
 use super::formatting::{
     TopicNames, bytes_text, count_text, duration_text, escape, join_and, quoted, table, table_text, utc_minute_text,
     wrap,
 };
 use super::requests::request_text;
 use super::sentences;
+use crate::{Text, actions, text};
 
 /// A list shows this many changes.
 const LISTED_MAX: usize = 30;
 
 /// Returns one line for each change.
-pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> String {
+pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> Text {
     if summaries.is_empty() {
-        return "no changes: see `tanist change --help`\n".to_owned();
+        return "no changes: see `tanist change --help`\n".into();
     }
     let mut table = table(style, &["change", "requested (UTC)", "by", "request", "status"]);
     for summary in summaries.iter().take(LISTED_MAX) {
@@ -31,14 +34,14 @@ pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> String {
             utc_minute_text(summary.requested_wall_ms),
             requester(summary),
             request_text(&summary.request),
-            change_status(summary),
+            change_status(summary).plain(),
         ]);
     }
     let older = match summaries.len().saturating_sub(LISTED_MAX) {
         0 => String::new(),
         older => format!("and {} (all of them: -o json)\n", count_text(older, "older change")),
     };
-    format!("{}{older}\nDetails of a change: tanist change show CHANGE\n", table_text(&table))
+    text!("{}{older}\nDetails of a change: {}\n", table_text(&table), actions::command("tanist change show CHANGE"))
 }
 
 /// Names who has requested a change.
@@ -48,60 +51,60 @@ pub fn requester(summary: &ChangeSummary) -> String {
 }
 
 /// Returns the plan of a change, how far it is, and what to do next.
-pub(super) fn change(view: &ChangeView, style: Style) -> String {
-    let mut lines = Vec::new();
+pub(super) fn change(view: &ChangeView, style: Style) -> Text {
+    let mut lines: Vec<Text> = Vec::new();
     if view.plan.is_about_person() && view.summary.id.is_some() {
-        return wrap(&format!("{}: {}", change_line(&view.summary), request_text(&view.summary.request)), style);
+        return wrap(&text!("{}: {}", change_line(&view.summary), request_text(&view.summary.request)), style);
     }
     match view.summary.id {
         Some(id) => {
-            lines.push(format!("{id}, requested by {}, {}", requester(&view.summary), change_status(&view.summary)))
+            lines.push(text!("{id}, requested by {}, {}", requester(&view.summary), change_status(&view.summary)))
         }
-        None => lines.push("This is only a preview. Nothing was recorded.".to_owned()),
+        None => lines.push("This is only a preview. Nothing was recorded.".into()),
     }
     if view.summary.id.is_none() && view.summary.waits == Some(ChangeWait::ObserveOnly) {
-        lines.push(sentences::OBSERVE_ONLY.to_owned());
+        lines.push(sentences::observe_only());
     }
     if let Some((old, _)) = &view.replaces {
-        lines.push(format!("It replaces {old}, whose plan was out of date."));
+        lines.push(text!("It replaces {old}, whose plan was out of date."));
     }
     if let Some(effect) = view.effect.as_ref().filter(|effect| !effect.worse.is_empty()) {
-        lines.push(format!("It has made things worse: {}.", worse_text(effect)));
+        lines.push(text!("It has made things worse: {}.", worse_text(effect)));
     }
-    lines.extend(view.review.iter().flat_map(|review| review_lines(review)));
+    lines.extend(view.review.iter().flat_map(|review| review_lines(review)).map(Text::from));
     let names = Topology { topics: view.topics.clone(), ..Topology::default() };
-    let mut text: String = lines.iter().map(|line| wrap(line, style)).collect();
+    let mut text: Text = lines.iter().map(|line| wrap(line, style)).collect();
     if let Some((_, old)) = &view.replaces {
-        text.push_str(&difference(old, &view.plan, &names, style));
+        text.push(&difference(old, &view.plan, &names, style));
     }
-    text.push('\n');
-    text.push_str(&plan_text(&view.plan, view.summary.id, &names, style));
+    text.push("\n");
+    text.push(&plan_text(&view.plan, view.summary.id, &names, style));
     match &view.effect {
-        Some(effect) => text.push_str(&format!("\n{}", effect_table(&view.plan.preview, effect, style))),
+        Some(effect) => text.push(&format!("\n{}", effect_table(&view.plan.preview, effect, style))),
         None if view.plan.request.demotes_or_promotes() => {}
         None if view.summary.status == ChangeStatus::Done && view.plan.tanist_setting().is_none() => {
             let line = "Tanist measures the effect some minutes after the end, if nothing else happens meanwhile.";
-            text.push_str(&format!("\n{}", wrap(line, style)));
+            text.push(&text!("\n{}", wrap(line, style)));
         }
         None => {}
     }
     let next = view.summary.id.map(|id| next_commands(id, view)).unwrap_or_default();
     if !next.is_empty() {
-        text.push('\n');
+        text.push("\n");
         text.extend(next.iter().map(|line| wrap(line, style)));
     }
     text
 }
 
 /// Says how far a change is, and how to see more.
-pub(super) fn open_change(summary: &ChangeSummary) -> String {
-    let name = name(summary.id);
-    format!("{}: {} Details: tanist change show {name}", change_line(summary), request_text(&summary.request))
+pub(super) fn open_change(summary: &ChangeSummary) -> Text {
+    let details = summary.id.map(|id| text!(" Details: {}", actions::show_change(id))).unwrap_or_default();
+    text!("{}: {}{}", change_line(summary), request_text(&summary.request), details)
 }
 
 /// Returns how far a change is, in one line.
-pub fn change_line(summary: &ChangeSummary) -> String {
-    format!("{} {}", name(summary.id), change_status(summary))
+pub fn change_line(summary: &ChangeSummary) -> Text {
+    text!("{} {}", name(summary.id), change_status(summary))
 }
 
 fn name(id: Option<ChangeId>) -> String {
@@ -109,17 +112,17 @@ fn name(id: Option<ChangeId>) -> String {
 }
 
 /// Says how far a change is: "is running; 3 of 12 partitions are copied".
-pub fn change_status(change: &ChangeSummary) -> String {
+pub fn change_status(change: &ChangeSummary) -> Text {
     let copied =
         change.copying.map(|(left, total)| format!("; {} of {total} partitions are copied", total - left.min(total)));
     let copied = copied.unwrap_or_default();
     let slower = change.throttle_bytes_per_s.map_or_else(String::new, |rate| {
         format!(", at most {}/s per broker because other replicas have fallen behind", bytes_text(rate))
     });
-    let copies_on = match &change.waits {
-        None => "",
-        Some(ChangeWait::ObserveOnly) => ", but copying continues, because Tanist only observes",
-        Some(_) => ", but copying continues until somebody runs `tanist resume`",
+    let copies_on: Text = match &change.waits {
+        None => "".into(),
+        Some(ChangeWait::ObserveOnly) => ", but copying continues, because Tanist only observes".into(),
+        Some(_) => text!(", but copying continues until somebody runs `{}`", actions::resume()),
     };
     let newer = change.replaced_by.map(|newer| format!(" {newer} replaces it.")).unwrap_or_default();
     match &change.status {
@@ -128,98 +131,100 @@ pub fn change_status(change: &ChangeSummary) -> String {
                 0 => String::new(),
                 _ => format!("; {} approved it", join_and(change.approvals.iter().map(|person| escape(&person.0)))),
             };
-            format!("waits for the approval of {}{approved}", sentences::people(change.approvals_needed))
+            text!("waits for the approval of {}{approved}", sentences::people(change.approvals_needed))
         }
         ChangeStatus::Running => {
             let left = change.seconds_left.map(|seconds| duration_text(Duration::from_secs(seconds)));
             let left = left.map(|left| format!(", about {left} left")).unwrap_or_default();
             match &change.waits {
-                None => format!("is running{copied}{left}{slower}"),
-                Some(ChangeWait::ObserveOnly) => format!("waits, because Tanist only observes{copied}"),
-                Some(ChangeWait::TanistPaused) => format!("waits until somebody runs `tanist resume`{copied}"),
-                Some(ChangeWait::OtherChange(other)) => format!("waits until {other} has ended"),
+                None => text!("is running{copied}{left}{slower}"),
+                Some(ChangeWait::ObserveOnly) => text!("waits, because Tanist only observes{copied}"),
+                Some(ChangeWait::TanistPaused) => text!("waits until somebody runs `{}`{copied}", actions::resume()),
+                Some(ChangeWait::OtherChange(other)) => text!("waits until {other} has ended"),
                 Some(ChangeWait::Held(why)) => {
-                    format!("waits: {}{copied}", sentences::inaction(why, &TopicNames::default()))
+                    text!("waits: {}{copied}", sentences::inaction(why, &TopicNames::default()))
                 }
             }
         }
         ChangeStatus::Paused { by, reason } => {
-            format!("is paused by {} ({}){copies_on}{copied}", escape(&by.0), quoted(reason))
+            text!("is paused by {} ({}){}{copied}", escape(&by.0), quoted(reason), copies_on)
         }
-        ChangeStatus::Done => "is done".to_owned(),
+        ChangeStatus::Done => "is done".into(),
         ChangeStatus::Rejected { by, reason } => {
-            format!("was rejected by {} ({}){copies_on}", escape(&by.0), quoted(reason))
+            text!("was rejected by {} ({}){}", escape(&by.0), quoted(reason), copies_on)
         }
-        ChangeStatus::Expired => format!("has expired, because too few people approved it in time{newer}"),
+        ChangeStatus::Expired => text!("has expired, because too few people approved it in time{newer}"),
         ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. } => {
-            format!("has stopped: {}{newer}", why_stopped(&change.status))
+            text!("has stopped: {}{newer}", why_stopped(&change.status))
         }
     }
 }
 
 /// Returns why a change has ended too early.
-pub(super) fn why_stopped(status: &ChangeStatus) -> String {
+pub(super) fn why_stopped(status: &ChangeStatus) -> Text {
     match status {
         ChangeStatus::OutOfDate { why } => refusal_text(why),
         ChangeStatus::Failed { step, kafka_message: Some(message), .. } => {
-            format!("Kafka refused step {step}: {}", escape(message))
+            text!("Kafka refused step {step}: {}", escape(message))
         }
         ChangeStatus::Failed { step, refusal, .. } => {
             let why = refusal.map_or_else(|| "Kafka did not answer".to_owned(), sentences::refusal);
-            format!("step {step} failed: {why}")
+            text!("step {step} failed: {why}")
         }
-        _ => String::new(),
+        _ => Text::default(),
     }
 }
 
-fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<String> {
-    let end = || format!("End it: tanist reject {id} --reason TEXT");
+fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
+    let end = || text!("End it: {}", actions::reject_change(id));
     match &view.summary.status {
         ChangeStatus::AwaitingApproval { .. } => {
-            vec![format!("Start it: tanist approve {id}"), format!("Reject it: tanist reject {id} --reason TEXT")]
+            vec![text!("Start it: {}", actions::approve_change(id)), text!("Reject it: {}", actions::reject_change(id))]
         }
         ChangeStatus::Running => vec![
-            format!("Progress: tanist change show {id}"),
-            format!("Stop copying for a while: tanist change pause {id} --reason TEXT"),
+            text!("Progress: {}", actions::show_change(id)),
+            text!("Stop copying for a while: {}", actions::pause_change(id)),
             end(),
         ],
-        ChangeStatus::Paused { .. } => vec![format!("Continue: tanist change resume {id}"), end()],
-        ChangeStatus::Failed { .. } => vec![format!("What happened: tanist audit list --incident {id}")],
-        ChangeStatus::Done if view.plan.can_undo() => vec![format!("Undo it: tanist change undo {id}")],
+        ChangeStatus::Paused { .. } => vec![text!("Continue: {}", actions::resume_change(id)), end()],
+        ChangeStatus::Failed { .. } => vec![text!("What happened: {}", actions::records_of(id))],
+        ChangeStatus::Done if view.plan.can_undo() => {
+            vec![text!("Undo it: {}", actions::change(&ChangeRequest::Undo { change: id }))]
+        }
         ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } => {
-            vec![format!("Request it again: {}", request_command(&view.plan.request))]
+            vec![text!("Request it again: {}", actions::change(&view.plan.request))]
         }
         ChangeStatus::Done | ChangeStatus::Rejected { .. } => Vec::new(),
     }
 }
 
 /// Says what a record tells about a change.
-pub fn change_record(record: &ChangeRecord) -> String {
+pub fn change_record(record: &ChangeRecord) -> Text {
     match record {
         ChangeRecord::Requested { plan, by, .. } => {
-            format!("{} requested a change: {}", escape(&by.0), request_text(&plan.request))
+            text!("{} requested a change: {}", escape(&by.0), request_text(&plan.request))
         }
-        ChangeRecord::Approved { by, .. } => format!("{} approved the change", escape(&by.0)),
+        ChangeRecord::Approved { by, .. } => text!("{} approved the change", escape(&by.0)),
         ChangeRecord::StatusChanged { status, by, .. } => match (status, by) {
-            (ChangeStatus::Running, Some(by)) => format!("{} resumed the change", escape(&by.0)),
-            (ChangeStatus::Running, _) => "the change continues".to_owned(),
+            (ChangeStatus::Running, Some(by)) => text!("{} resumed the change", escape(&by.0)),
+            (ChangeStatus::Running, _) => "the change continues".into(),
             (ChangeStatus::AwaitingApproval { .. }, _) => {
-                "the language model doubts the change, so a person decides".to_owned()
+                "the language model doubts the change, so a person decides".into()
             }
             (ChangeStatus::Paused { by, reason }, _) => {
-                format!("{} paused the change: {}", escape(&by.0), quoted(reason))
+                text!("{} paused the change: {}", escape(&by.0), quoted(reason))
             }
             (ChangeStatus::Rejected { by, reason }, _) => {
-                format!("{} rejected the change: {}", escape(&by.0), quoted(reason))
+                text!("{} rejected the change: {}", escape(&by.0), quoted(reason))
             }
-            (ChangeStatus::Done, _) => "the change is done".to_owned(),
-            (ChangeStatus::Expired, _) => "the change has expired".to_owned(),
-            (ChangeStatus::OutOfDate { why }, _) => format!("the change has stopped: {}", refusal_text(why)),
-            (ChangeStatus::Failed { step, .. }, _) => format!("the change has stopped at step {step}"),
+            (ChangeStatus::Done, _) => "the change is done".into(),
+            (ChangeStatus::Expired, _) => "the change has expired".into(),
+            (ChangeStatus::OutOfDate { why }, _) => text!("the change has stopped: {}", refusal_text(why)),
+            (ChangeStatus::Failed { step, .. }, _) => text!("the change has stopped at step {step}"),
         },
-        ChangeRecord::Began { .. } => "the change begins".to_owned(),
-        ChangeRecord::Measured { effect } if effect.worse.is_empty() => "the change has made nothing worse".to_owned(),
-        ChangeRecord::Measured { effect } => format!("the change has made things worse: {}", worse_text(effect)),
+        ChangeRecord::Began { .. } => "the change begins".into(),
+        ChangeRecord::Measured { effect } if effect.worse.is_empty() => "the change has made nothing worse".into(),
+        ChangeRecord::Measured { effect } => text!("the change has made things worse: {}", worse_text(effect)),
     }
 }
 
@@ -289,6 +294,6 @@ mod tests {
             Continue: tanist change resume chg-31
             End it: tanist reject chg-31 --reason TEXT
         "#]]
-        .assert_eq(&views.map(|view| change(&view, Style::plain(100))).join("\n"));
+        .assert_eq(&views.map(|view| change(&view, Style::plain(100)).plain()).join("\n"));
     }
 }

@@ -10,13 +10,13 @@ use super::formatting::{
     wrap,
 };
 use super::requests::request_text;
+use crate::{Text, actions, text};
 use tanist_model::broker_setting::broker_setting;
 use tanist_model::change::{
     BalanceGoal, ChangeId, ChangePlan, ChangePreview, ChangeRefusal, ChangeRequest, ChangeStep, ChangeView,
-    ChangeWarning, ChangedSince, DiskForecast, ExcludedBrokers, PartitionCount, ReplicaChange, RetentionForecast,
-    SettingChange, SettingOwner, TopicOwner, TopicToCreate,
+    ChangeWarning, ChangedSince, DiskForecast, ExcludedBrokers, ReplicaChange, RetentionForecast, SettingChange,
+    SettingOwner, TopicOwner, TopicToCreate,
 };
-use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::people::PersonSetting;
 use tanist_model::plan::Risk;
@@ -29,130 +29,98 @@ const MOVES_MAX: usize = 8;
 /// Sentences name at most this many brokers or topics.
 const NAMES_MAX: usize = 8;
 
-/// Returns the command that makes the request.
-pub fn request_command(request: &ChangeRequest) -> String {
-    let internal = |internal: bool| if internal { " --internal" } else { "" };
-    let ids = |brokers: &BTreeSet<BrokerId>| brokers.iter().map(|id| id.0.to_string()).collect::<Vec<_>>().join(" ");
-    let words = match request {
-        ChangeRequest::Replicas { topic, count, internal: is_internal } => {
-            format!("replicas {} {count}{}", topic.text(), internal(*is_internal))
-        }
-        ChangeRequest::Partitions { topic, count: PartitionCount::To(total) } => {
-            format!("partitions {} --to {total}", topic.text())
-        }
-        ChangeRequest::Partitions { topic, count: PartitionCount::By(more) } => {
-            format!("partitions {} --by {more}", topic.text())
-        }
-        ChangeRequest::Setting { topic, name, value, internal: is_internal } => {
-            let value = value.as_deref().unwrap_or("default");
-            format!("config {} {}={}{}", topic.text(), escape(name), escape(value), internal(*is_internal))
-        }
-        ChangeRequest::BrokerSetting { broker, name, value } => {
-            let owner = broker.map_or_else(|| "--all-brokers".to_owned(), |broker| format!("--broker {}", broker.0));
-            format!("config {owner} {}={}", escape(name), escape(value.as_deref().unwrap_or("default")))
-        }
-        ChangeRequest::TanistSetting { name, value, .. } => {
-            format!("setting {}={}", escape(name), escape(value.as_deref().unwrap_or("default")))
-        }
-        ChangeRequest::Drain { broker } => format!("drain {}", broker.0),
-        ChangeRequest::Return { broker } => format!("return {}", broker.0),
-        ChangeRequest::Demote { brokers, end: DemotionEnd::After { lasts } } => {
-            format!("demote {} --until {}s", ids(brokers), lasts.as_secs())
-        }
-        ChangeRequest::Demote { brokers, .. } => format!("demote {}", ids(brokers)),
-        ChangeRequest::Promote { brokers } => format!("promote {}", ids(brokers)),
-        ChangeRequest::Balance { what, bytes_max } => {
-            let what = match what {
-                BalanceGoal::Leaders => "--leaders",
-                BalanceGoal::Replicas => "--replicas",
-            };
-            let limit = bytes_max.map(|bytes| format!(" --max-bytes {bytes}")).unwrap_or_default();
-            format!("balance {what}{limit}")
-        }
-        ChangeRequest::Create { topic, partitions, profile } => {
-            format!("create {} --partitions {partitions} --profile {profile}", topic.text())
-        }
-        ChangeRequest::Reassign { .. } => "reassign FILE".to_owned(),
-        ChangeRequest::Undo { change } => format!("undo {change}"),
-    };
-    format!("tanist change {words}")
-}
-
 /// Returns what a plan does and costs. A preview has no ID. `names` contains the names of the topics.
-pub(super) fn plan_text(plan: &ChangePlan, id: Option<ChangeId>, names: &Topology, style: Style) -> String {
-    format!("{}\n{}", wrap(&request_text(&plan.request), style), labelled(plan_lines(plan, id, names), style))
+pub(super) fn plan_text(plan: &ChangePlan, id: Option<ChangeId>, names: &Topology, style: Style) -> Text {
+    let lines = plan_lines(plan, undo_text(plan, Some(undo_action(plan, id))), names);
+    text!("{}\n{}", wrap(&request_text(&plan.request), style), labelled(lines, style))
 }
 
 /// Returns what differs between the plan that people have seen and the one that replaces it.
-pub(super) fn difference(old: &ChangePlan, new: &ChangePlan, names: &Topology, style: Style) -> String {
-    let (old, new) = (plan_lines(old, None, names), plan_lines(new, None, names));
-    let only = |lines: &[(&str, String)], others: &[(&str, String)], label: &'static str| -> Vec<(&str, String)> {
+pub(super) fn difference(old: &ChangePlan, new: &ChangePlan, names: &Topology, style: Style) -> Text {
+    let [old, new] = [old, new].map(|plan| plan_lines(plan, undo_text(plan, Some(undo_action(plan, None))), names));
+    let only = |lines: &[(&str, Text)], others: &[(&str, Text)], label: &'static str| -> Vec<(&str, Text)> {
         lines.iter().filter(|line| !others.contains(line)).map(|(_, line)| (label, line.clone())).collect()
     };
     labelled([only(&old, &new, "before"), only(&new, &old, "now")].concat(), style)
 }
 
 /// Returns what a change does and costs, each line with its label. Leaves out the command that undoes it.
-pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, String)> {
+pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, Text)> {
     let names = Topology { topics: view.topics.clone(), ..Topology::default() };
-    let mut lines = plan_lines(&view.plan, view.summary.id, &names);
-    lines.retain(|(_, line)| !line.starts_with("tanist "));
-    lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)).map(|line| ("review", line)));
+    let mut lines = plan_lines(&view.plan, undo_text(&view.plan, None), &names);
+    lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)).map(|line| ("review", line.into())));
     lines
 }
 
-fn plan_lines(plan: &ChangePlan, id: Option<ChangeId>, names: &Topology) -> Vec<(&'static str, String)> {
-    let mut lines: Vec<(&str, String)> = Vec::new();
+fn plan_lines(plan: &ChangePlan, undo: Option<Text>, names: &Topology) -> Vec<(&'static str, Text)> {
+    let mut lines: Vec<(&str, Text)> = Vec::new();
     lines.extend(moves(plan, names).into_iter().map(|line| ("does", line)));
-    lines.extend(costs(plan).into_iter().map(|line| ("costs", line)));
-    lines.extend(safety(plan, names).map(|line| ("safety", line)));
-    let command = format!("tanist change undo {}", id.map_or_else(|| "CHANGE".to_owned(), |id| id.to_string()));
-    let undo = match (&plan.request, plan.risk) {
-        (ChangeRequest::Return { broker }, _) if plan.steps.is_empty() => {
-            request_command(&ChangeRequest::Drain { broker: *broker })
-        }
-        (ChangeRequest::TanistSetting { .. }, _) => match plan.tanist_setting() {
-            Some((name, from, _)) => {
-                format!("tanist change setting {}={}", escape(name), escape(from.as_deref().unwrap_or("default")))
-            }
-            None => String::new(),
-        },
-        _ if !plan.can_undo() => {
-            "Not possible: Kafka cannot remove partitions, and Tanist deletes no topics.".to_owned()
-        }
-        (_, Risk::DataLoss) => format!("`{command}` restores the setting, but not the records."),
-        (request, _) => request.opposite().as_ref().map_or(command, request_command),
-    };
-    lines.push(("undo", undo));
+    lines.extend(costs(plan).into_iter().map(|line| ("costs", line.into())));
+    lines.extend(safety(plan, names).map(|line| ("safety", line.into())));
+    lines.extend(undo.map(|line| ("undo", line)));
     lines.extend(plan.warnings.iter().map(|warning| ("warning", warning_text(warning, names))));
     lines
 }
 
+/// Returns the action that undoes a change. A preview has no ID.
+fn undo_action(plan: &ChangePlan, id: Option<ChangeId>) -> Text {
+    let by_id = match id {
+        Some(change) => actions::change(&ChangeRequest::Undo { change }),
+        None => actions::command("tanist change undo CHANGE"),
+    };
+    match &plan.request {
+        ChangeRequest::Return { broker } if plan.steps.is_empty() => {
+            actions::change(&ChangeRequest::Drain { broker: *broker })
+        }
+        ChangeRequest::TanistSetting { .. } => {
+            plan.tanist_setting().map(|(name, from, _)| actions::set(name, from.as_deref())).unwrap_or_default()
+        }
+        _ if plan.risk == Risk::DataLoss => by_id,
+        request => request.opposite().as_ref().map_or(by_id, actions::change),
+    }
+}
+
+/// Says how to undo a change, and what that cannot restore. Without the action, says only the latter.
+fn undo_text(plan: &ChangePlan, action: Option<Text>) -> Option<Text> {
+    match &plan.request {
+        ChangeRequest::Return { .. } | ChangeRequest::TanistSetting { .. } => action,
+        _ if !plan.can_undo() => {
+            Some(text!("Not possible: Kafka cannot remove partitions, and Tanist deletes no topics."))
+        }
+        _ if plan.risk == Risk::DataLoss => {
+            let undo = action.map_or_else(|| text!("An undo"), |action| text!("`{}`", action));
+            Some(undo + " restores the setting, but not the records.")
+        }
+        _ => action,
+    }
+}
+
 /// Returns lines with a label before each. A label that is the same as the one before is left out.
-pub(super) fn labelled(rows: Vec<(&str, String)>, style: Style) -> String {
-    let (mut text, mut last) = (String::new(), "");
+pub(super) fn labelled(rows: Vec<(&str, Text)>, style: Style) -> Text {
+    let (mut text, mut last) = (Text::default(), "");
     for (label, line) in rows {
         let shown = if label == last { "" } else { label };
         last = label;
         // The label must survive the line breaks, which join the words with one space.
-        let wrapped = wrap(&format!("          {line}"), style);
-        text.push_str(&format!("  {shown:<8}{}", wrapped.get(10..).unwrap_or_default()));
+        let wrapped = wrap(&text!("          {}", line), style);
+        text += &wrapped.map_start(|start| format!("  {shown:<8}{}", start.get(10..).unwrap_or_default()));
     }
     text
 }
 
 /// Returns one line for each kind of move, with its partitions.
-fn moves(plan: &ChangePlan, names: &Topology) -> Vec<String> {
+fn moves(plan: &ChangePlan, names: &Topology) -> Vec<Text> {
     let topics = TopicNames::from_topology(names);
-    let mut lines = Vec::new();
+    let mut lines: Vec<Text> = Vec::new();
     if let (ChangeRequest::Return { broker }, []) = (&plan.request, plan.steps.as_slice()) {
-        lines.push(format!(
-            "{broker} can get new replicas again. Its old ones do not move back: they have changed since, or the disk of \
-             {broker} has too little space. To move others there: tanist change balance --replicas"
+        lines.push(text!(
+            "{broker} can get new replicas again. Its old ones do not move back: they have changed since, or \
+             the disk of {broker} has too little space. To move others there: {}",
+            actions::balance(BalanceGoal::Replicas)
         ));
     }
     if plan.request.demotes_or_promotes() && plan.steps.is_empty() {
-        lines.push("No leader has to move now.".to_owned());
+        lines.push("No leader has to move now.".into());
     }
     let mut moved: BTreeMap<String, Vec<PartitionId>> = BTreeMap::new();
     for step in &plan.steps {
@@ -169,14 +137,14 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<String> {
                 }
             }
             ChangeStep::CancelReassignments { partitions } => {
-                lines.push(format!("stops copying {}", topics.partitions(partitions)));
+                lines.push(text!("stops copying {}", topics.partitions(partitions)));
             }
             ChangeStep::ChangeSettings { settings } => {
-                lines.extend(settings.iter().filter_map(|change| setting_change(change, names)));
+                lines.extend(settings.iter().filter_map(|change| setting_change(change, names)).map(Text::from));
             }
             ChangeStep::AddPartitions { topic, existing, replicas } => {
                 let name = topic_name(names, *topic);
-                lines.push(format!(
+                lines.push(text!(
                     "{name} gets {}: {} instead of {existing}, each with {}",
                     count_text(replicas.len(), "more partition"),
                     u64::from(*existing).saturating_add(u64::try_from(replicas.len()).unwrap_or(0)),
@@ -186,7 +154,7 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<String> {
             ChangeStep::CreateTopic(TopicToCreate { name, replicas, settings }) => {
                 let settings = join_commas(settings.iter().map(|(name, value)| format!("{name}={value}")));
                 let partitions = count_text(replicas.len(), "partition");
-                lines.push(format!("{name} gets {partitions}, each with {}; {settings}", factor_text(replicas)));
+                lines.push(text!("{name} gets {partitions}, each with {}; {settings}", factor_text(replicas)));
             }
             ChangeStep::ChangeTanist { name, from, to } => {
                 let value = |value: &Option<String>| match value {
@@ -201,17 +169,12 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<String> {
                             Some(_) => "gets a new token. An earlier one is no longer valid",
                             None => "no longer has a token",
                         };
-                        lines.push(format!("{} {text}.", escape(&person.0)));
+                        lines.push(text!("{} {text}.", escape(&person.0)));
                         continue;
                     }
                     (None, None) => "nothing in this version".to_owned(),
                 };
-                lines.push(format!(
-                    "{}: {} instead of {}. It decides {decides}.",
-                    escape(name),
-                    value(to),
-                    value(from)
-                ));
+                lines.push(text!("{}: {} instead of {}. It decides {decides}.", escape(name), value(to), value(from)));
             }
         }
     }
@@ -220,10 +183,10 @@ fn moves(plan: &ChangePlan, names: &Topology) -> Vec<String> {
     let rest: usize = moved.iter().skip(MOVES_MAX).map(|(_, partitions)| partitions.len()).sum();
     for (what, partitions) in moved.into_iter().take(MOVES_MAX) {
         let partitions: PartitionSet = partitions.into_iter().collect();
-        lines.push(format!("{what}: {}", topics.partitions(&partitions)));
+        lines.push(text!("{what}: {}", topics.partitions(&partitions)));
     }
     if 0 < rest {
-        lines.push(format!("and {} (all of them: -o json)", count_text(rest, "more move")));
+        lines.push(text!("and {} (all of them: -o json)", count_text(rest, "more move")));
     }
     lines
 }
@@ -373,84 +336,79 @@ fn safety(plan: &ChangePlan, names: &Topology) -> Option<String> {
     Some(format!("{at_least}{}{min_isr}{}", parts.join(" "), leaders.unwrap_or_default()))
 }
 
-#[expect(clippy::too_many_lines, reason = "one text for each warning")]
-fn warning_text(warning: &ChangeWarning, names: &Topology) -> String {
+fn warning_text(warning: &ChangeWarning, names: &Topology) -> Text {
     match warning {
         ChangeWarning::KeysMoveToOtherPartitions => {
             "If the records have keys, new records of a key can go to another partition than the old ones. Consumers then \
-             read them in a different order."
-                .to_owned()
+             read them in a different order.".into()
         }
-        ChangeWarning::KeepsLeading { partitions } => format!(
+        ChangeWarning::KeepsLeading { partitions } => text!(
             "The leadership of {} stays where it is: no other replica is in sync and may lead, or Kafka is moving them.",
             named_partitions(partitions)
         ),
         ChangeWarning::ConsumersMissRecords => {
             "Consumers with auto.offset.reset=latest, which is the default, miss the first records of the new partitions: \
              they notice them only after up to 5 minutes (metadata.max.age.ms). Before this change, restart them with \
-             auto.offset.reset=earliest. This does not affect partitions with a committed offset."
-                .to_owned()
+             auto.offset.reset=earliest. This does not affect partitions with a committed offset.".into()
         }
         ChangeWarning::OwnedByApplication { application } => {
-            format!("This topic seems to belong to {}, which may not accept more partitions.", escape(application))
+            text!("This topic seems to belong to {}, which may not accept more partitions.", escape(application))
         }
-        ChangeWarning::NoCopyToSpare { replicas, min_isr } => format!(
+        ChangeWarning::NoCopyToSpare { replicas, min_isr } => text!(
             "With {} and min.insync.replicas={min_isr}, writes with acks=all stop whenever one broker fails or restarts.",
             count_text(*replicas, "replica")
         ),
-        ChangeWarning::FewerReplicas { wanted, replicas } => format!(
+        ChangeWarning::FewerReplicas { wanted, replicas } => text!(
             "The profile asks for {}, but there are only enough brokers for {replicas}.",
             count_text(*wanted, "replica")
         ),
-        ChangeWarning::SharedRacks { partitions } => format!(
+        ChangeWarning::SharedRacks { partitions } => text!(
             "{} will have several replicas in the same rack, although other racks exist.",
             count_text(*partitions, "partition")
         ),
         ChangeWarning::DeletesRecords => {
-            "Kafka deletes records that the new value no longer keeps. They cannot be restored.".to_owned()
+            "Kafka deletes records that the new value no longer keeps. They cannot be restored.".into()
         }
         ChangeWarning::UncleanElections => {
             "If no replica in sync is left, Kafka elects one that lacks records. These records are then lost. It does so \
-             at once for partitions without a leader."
-                .to_owned()
+             at once for partitions without a leader.".into()
         }
         ChangeWarning::HotPartitions { partitions } => {
             let set: PartitionSet = partitions.iter().copied().collect();
-            format!(
+            text!(
                 "Moving does not help {}: each has more load than a broker's fair share. Use more partitions or other keys.",
                 TopicNames::from_topology(names).partitions(&set)
             )
         }
         ChangeWarning::OldValueUnknown => {
-            "Tanist cannot read the current value, so an undo returns the setting to its default.".to_owned()
+            "Tanist cannot read the current value, so an undo returns the setting to its default.".into()
         }
-        ChangeWarning::MoreMoves { partitions } => format!(
+        ChangeWarning::MoreMoves { partitions } => text!(
             "This change makes only the most useful moves. {} more should move: request the change again when this one \
              is done.",
             count_text(*partitions, "partition")
         ),
-        ChangeWarning::ManyFiles => "Kafka begins a new file for each segment and keeps all of them open, so a busy broker can run \
-                                     out of file descriptors and stop. Use at least 10 minutes (segment.ms) and 16 MB \
-                                     (segment.bytes)."
-            .to_owned(),
+        ChangeWarning::ManyFiles => text!(
+            "Kafka begins a new file for each segment and keeps all of them open, so a busy broker can run out of file \
+             descriptors and stop. Use at least 10 minutes (segment.ms) and 16 MB (segment.bytes)."
+        ),
         ChangeWarning::RefusesTimestamps => {
-            "Producers get errors for records that are older or later than that, for example when they repeat old records."
-                .to_owned()
+            text!("Producers get errors for records that are older or later than that, for example when they repeat old \
+             records.")
         }
-        ChangeWarning::ForgetsCompleteCopies { partitions, brokers } => format!(
+        ChangeWarning::ForgetsCompleteCopies { partitions, brokers } => text!(
             "Kafka then forgets which copies of {} are complete, and these partitions have no leader. Start {} before any \
              other broker, or acknowledged records can be lost.",
             named_partitions(partitions),
             join_and(brokers)
         ),
-        ChangeWarning::SizesUnknown => "Tanist does not know how large some replicas are.".to_owned(),
+        ChangeWarning::SizesUnknown => "Tanist does not know how large some replicas are.".into(),
         ChangeWarning::RefusesLargeBatches => {
-            "Producers get errors for batches above the new limit. Make sure that all of them send smaller ones.".to_owned()
+            "Producers get errors for batches above the new limit. Make sure that all of them send smaller ones.".into()
         }
         ChangeWarning::FewerCopies => {
             "Kafka then acknowledges writes with acks=all when fewer replicas have them. If their brokers fail, these \
-             records can be lost."
-                .to_owned()
+             records can be lost.".into()
         }
         ChangeWarning::DiskFills { broker, within_s, fits_ms } => {
             let fits = fits_ms.map_or_else(
@@ -462,22 +420,21 @@ fn warning_text(warning: &ChangeWarning, names: &Topology) -> String {
                     )
                 },
             );
-            format!(
+            text!(
                 "If as much continues to arrive as now, the disk of {broker} is full in {}. {fits}",
                 duration_text(Duration::from_secs(*within_s))
             )
         }
-        ChangeWarning::AllowsFastFailover => format!("{} {}", fast_failover::EXPLANATION, fast_failover::SWITCH_OFF),
+        ChangeWarning::AllowsFastFailover => text!("{} {}", fast_failover::EXPLANATION, fast_failover::switch_off()),
         ChangeWarning::EndsFailover => {
             "Tanist then only watches. If a broker dies, clients wait until Kafka replaces its leaders, which takes about \
-             9 s or more. If only its disk hangs or clients cannot reach it, Kafka does nothing."
-                .to_owned()
+             9 s or more. If only its disk hangs or clients cannot reach it, Kafka does nothing.".into()
         }
         ChangeWarning::ChangedSince(since) => {
-            format!("Somebody has changed this since, so it stays as it is: {}.", changed_since(since))
+            text!("Somebody has changed this since, so it stays as it is: {}.", changed_since(since))
         }
         ChangeWarning::InternalTopic => {
-            "This topic belongs to Kafka itself. Consumer groups and transactions depend on it.".to_owned()
+            "This topic belongs to Kafka itself. Consumer groups and transactions depend on it.".into()
         }
     }
 }
@@ -488,8 +445,25 @@ fn changed_since(since: &ChangedSince) -> String {
     join_commas(since.settings.iter().map(|setting| escape(setting)).chain(partitions))
 }
 
+/// Why there is no plan, and what people can do instead.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RefusalParts {
+    pub why: Text,
+    /// The nearest request that is possible.
+    pub instead: Option<Text>,
+    /// What to change in the tool that manages the topic.
+    pub patch: Option<String>,
+}
+
 /// Returns why there is no plan, and the nearest request that is possible.
-pub fn refusal_text(refusal: &ChangeRefusal) -> String {
+pub(super) fn refusal_text(refusal: &ChangeRefusal) -> Text {
+    let RefusalParts { why: mut text, instead, patch } = refusal_parts(refusal);
+    text.extend(patch.map(|patch| format!("\n\n{patch}")));
+    text.extend(instead.map(|instead| text!("\nYou can run: {}", instead)));
+    text
+}
+
+pub fn refusal_parts(refusal: &ChangeRefusal) -> RefusalParts {
     let nearest = match refusal {
         ChangeRefusal::TooManyPartitions { nearest, .. }
         | ChangeRefusal::InternalTopic { nearest, .. }
@@ -498,166 +472,169 @@ pub fn refusal_text(refusal: &ChangeRefusal) -> String {
         ChangeRefusal::TooFewBrokers { nearest, .. } | ChangeRefusal::FactorTooLow { nearest, .. } => nearest.as_ref(),
         _ => None,
     };
-    let nearest = nearest.map(|request| format!("\nYou can run: {}", request_command(request))).unwrap_or_default();
-    let excluded = match refusal {
+    let patch = match refusal {
+        ChangeRefusal::OwnedByTool { patch, .. } => Some(patch.clone()),
+        _ => None,
+    };
+    let excluded: Text = match refusal {
         ChangeRefusal::TooFewBrokers { excluded, .. }
         | ChangeRefusal::TooLittleDisk { excluded, .. }
         | ChangeRefusal::FewerRacks { excluded, .. } => excluded_text(excluded),
-        _ => String::new(),
+        _ => Text::default(),
     };
-    reason(refusal) + &excluded + &nearest
+    RefusalParts { why: reason(refusal) + &excluded, instead: nearest.map(|request| actions::change(request)), patch }
 }
 
-fn excluded_text(excluded: &ExcludedBrokers) -> String {
+fn excluded_text(excluded: &ExcludedBrokers) -> Text {
     let drained = excluded.drained.iter().map(|broker| {
-        let command = request_command(&ChangeRequest::Return { broker: *broker });
-        format!(" {broker} gets no replicas, because it is drained. To use it again: {command}.")
+        let command = actions::change(&ChangeRequest::Return { broker: *broker });
+        text!(" {broker} gets no replicas, because it is drained. To use it again: {}.", command)
     });
     let in_maintenance = excluded.maintenance.iter().map(|broker| {
-        format!(
-            " {broker} gets no replicas during its maintenance. To end that: tanist maintenance end --broker {}.",
-            broker.0
-        )
+        text!(" {broker} gets no replicas during its maintenance. To end that: {}.", actions::end_maintenance(*broker))
     });
     drained.chain(in_maintenance).take(NAMES_MAX).collect()
 }
 
 #[expect(clippy::too_many_lines, reason = "one sentence for each refusal")]
-fn reason(refusal: &ChangeRefusal) -> String {
+fn reason(refusal: &ChangeRefusal) -> Text {
     match refusal {
         ChangeRefusal::UnknownTopic { topic, similar } => {
-            format!("There is no topic {}.{}", topic.text(), similar_text(similar))
+            text!("There is no topic {}.{}", topic.text(), similar_text(similar))
         }
-        ChangeRefusal::UnknownPartition { topic, number } => format!("{} has no partition {number}.", topic.text()),
+        ChangeRefusal::UnknownPartition { topic, number } => text!("{} has no partition {number}.", topic.text()),
         ChangeRefusal::UnknownBroker { broker, known } => {
             let more = known.len().saturating_sub(NAMES_MAX);
             let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-            format!("There is no broker {}. Brokers: {}{more}.", broker.0, join_commas(known.iter().take(NAMES_MAX)))
+            text!("There is no broker {}. Brokers: {}{more}.", broker.0, join_commas(known.iter().take(NAMES_MAX)))
         }
         ChangeRefusal::UnknownSetting { name, similar } => {
-            format!("Tanist cannot change the setting {}.{}", escape(name), similar_text(similar))
+            text!("Tanist cannot change the setting {}.{}", escape(name), similar_text(similar))
         }
         ChangeRefusal::InvalidValue { name, value, allowed } => {
-            format!("{} is no valid value for {}. Allowed: {allowed}.", escape(value), escape(name))
+            text!("{} is no valid value for {}. Allowed: {allowed}.", escape(value), escape(name))
         }
-        ChangeRefusal::OnlyForAllBrokers { name, .. } => format!("{name} must be the same on all brokers."),
+        ChangeRefusal::OnlyForAllBrokers { name, .. } => text!("{name} must be the same on all brokers."),
         ChangeRefusal::UnknownChange { change } => {
-            format!("There is no change {change} that was carried out: see `tanist change list`.")
+            text!("There is no change {change} that was carried out: see `{}`.", actions::list_changes())
         }
-        ChangeRefusal::TopicNameCollides { topic, existing } => format!(
+        ChangeRefusal::TopicNameCollides { topic, existing } => text!(
             "Kafka refuses the name {} beside {}, because its metrics write \".\" as \"_\": choose another name.",
             topic.text(),
             escape(existing)
         ),
-        ChangeRefusal::TopicExists { topic } => format!("The topic {} exists already.", topic.text()),
-        ChangeRefusal::NothingToChange => "Nothing would change: everything is already as requested.".to_owned(),
-        ChangeRefusal::FewerPartitions { current } => format!(
+        ChangeRefusal::TopicExists { topic } => text!("The topic {} exists already.", topic.text()),
+        ChangeRefusal::NothingToChange => "Nothing would change: everything is already as requested.".into(),
+        ChangeRefusal::FewerPartitions { current } => text!(
             "The topic has {}, and Kafka cannot remove any. Create a new topic instead, and let the clients move to it.",
             count_text(*current, "partition")
         ),
-        ChangeRefusal::PlanTooLarge { partitions, limit } => format!(
+        ChangeRefusal::PlanTooLarge { partitions, limit } => text!(
             "This would move {partitions} partitions, and one change can move {limit}. Move them in parts with `tanist \
              change reassign`."
         ),
         ChangeRefusal::TooManyPartitions { limit, .. } => {
-            format!("One change can create 1 to {limit} partitions (setting act.max_partitions_per_request).")
+            text!("One change can create 1 to {limit} partitions (setting act.max_partitions_per_request).")
         }
-        ChangeRefusal::FixedPartitions { topic } => format!(
+        ChangeRefusal::FixedPartitions { topic } => text!(
             "The number of partitions of {} must not change. Otherwise, Kafka no longer finds what it has stored there, \
              such as the offsets of consumer groups.",
             topic.text()
         ),
-        ChangeRefusal::TooFewBrokers { topic, needed, available, .. } => format!(
+        ChangeRefusal::TooFewBrokers { topic, needed, available, .. } => text!(
             "{} needs {} for {}, but only {available} can take replicas. Add brokers, or lower the replication factor.",
             escape(topic),
             count_text(*needed, "broker"),
             count_text(*needed, "replica")
         ),
-        ChangeRefusal::FactorTooLow { lowest, .. } => format!(
+        ChangeRefusal::FactorTooLow { lowest, .. } => text!(
             "Each partition must keep at least {}, because min.insync.replicas is {lowest}. To have fewer, lower \
              min.insync.replicas first.",
             count_text(*lowest, "replica")
         ),
-        ChangeRefusal::DiskWouldFill { broker, percent } => format!(
+        ChangeRefusal::DiskWouldFill { broker, percent } => text!(
             "The disk of {broker} would be {percent} % full, and the limit is 85 %. Shorten the retention of large topics, \
              or add brokers or disks."
         ),
-        ChangeRefusal::TooLittleDisk { partitions, .. } => format!(
+        ChangeRefusal::TooLittleDisk { partitions, .. } => text!(
             "{} would fill a disk above 85 % on every broker where it would be as safe as now. Shorten the retention of large \
              topics, or add brokers or disks.",
             named_partitions(partitions)
         ),
-        ChangeRefusal::FewerRacks { partitions, .. } => format!(
+        ChangeRefusal::FewerRacks { partitions, .. } => text!(
             "{} would have replicas in fewer racks than now, and so be less safe. Add a broker in another rack.",
             named_partitions(partitions)
         ),
         ChangeRefusal::InvalidReplicas { topic, number } => {
-            format!(
+            text!(
                 "The replicas of {}-{number} are not valid: list at least one broker, and each only once.",
                 topic.text()
             )
         }
         ChangeRefusal::InternalTopic { topic, .. } => {
-            format!("{} belongs to Kafka itself. Consumer groups and transactions depend on it.", topic.text())
+            text!("{} belongs to Kafka itself. Consumer groups and transactions depend on it.", topic.text())
         }
-        ChangeRefusal::OwnedByTool { topic, tool, patch } => {
+        ChangeRefusal::OwnedByTool { topic, tool, .. } => {
             let tool = match tool {
                 TopicOwner::Strimzi => "Strimzi",
                 TopicOwner::Terraform => "Terraform",
             };
             let topic = topic.text();
-            format!(
-                "{tool} manages {topic} (setting change.owners) and would undo the change. Change it there:\n\n{patch}"
-            )
+            text!("{tool} manages {topic} (setting change.owners) and would undo the change. Change it there:")
         }
-        ChangeRefusal::NotDrained { broker } => format!(
-            "Tanist has not drained {broker}, so it does not know which replicas to move back. To use the broker again: \
-             tanist change balance --replicas"
+        ChangeRefusal::NotDrained { broker } => text!(
+            "Tanist has not drained {broker}, so it does not know which replicas to move back. To use the broker again: {}",
+            actions::balance(BalanceGoal::Replicas)
         ),
         ChangeRefusal::NotDemoted { broker } => {
-            format!("{broker} is not demoted. To spread the leaders evenly: tanist change balance")
+            text!("{broker} is not demoted. To spread the leaders evenly: {}", actions::balance_leaders())
         }
-        ChangeRefusal::InMaintenance { broker } => format!(
-            "{broker} is in maintenance, so it gets no leadership. To end that: tanist maintenance end --broker {}",
-            broker.0
+        ChangeRefusal::InMaintenance { broker } => text!(
+            "{broker} is in maintenance, so it gets no leadership. To end that: {}",
+            actions::end_maintenance(*broker)
         ),
-        ChangeRefusal::CannotUndo { change } => format!(
+        ChangeRefusal::CannotUndo { change } => text!(
             "{change} cannot be undone: it has created partitions. Kafka cannot remove partitions, and Tanist deletes no \
              topics."
         ),
         ChangeRefusal::OnlyForAdmins => {
-            "Only an admin can do this: tanist change setting NAME=VALUE, or tanist people role NAME ROLE".to_owned()
+            text!(
+                "Only an admin can do this: {}, or {}",
+                actions::command("tanist change setting NAME=VALUE"),
+                actions::command("tanist people role NAME ROLE")
+            )
         }
-        ChangeRefusal::Unhealthy { partitions } => format!(
+        ChangeRefusal::Unhealthy { partitions } => text!(
             "{} cannot change now, because replicas are missing or Kafka is moving them. Try again when they are healthy: \
-             see `tanist risks`.",
-            named_partitions(partitions)
+             see `{}`.",
+            named_partitions(partitions),
+            actions::risks()
         ),
-        ChangeRefusal::ReplicaDown { broker, partitions, .. } => format!(
+        ChangeRefusal::ReplicaDown { broker, partitions, .. } => text!(
             "{broker} is down and has a replica of {}. Kafka could not finish this change until {broker} returns. Bring \
              {broker} back, or replace its replicas first.",
             named_partitions(partitions)
         ),
         ChangeRefusal::ChangedSince(since) => {
-            format!("There is nothing to undo, because somebody has changed this since: {}.", changed_since(since))
+            text!("There is nothing to undo, because somebody has changed this since: {}.", changed_since(since))
         }
         ChangeRefusal::NotEnded { change } => {
-            format!("{change} has not ended yet. End it first: tanist reject {change} --reason TEXT")
+            text!("{change} has not ended yet. End it first: {}", actions::reject_change(*change))
         }
-        ChangeRefusal::SingleNode => super::sentences::SINGLE_NODE.to_owned(),
-        ChangeRefusal::ChangeIsRunning { change } => format!(
-            "{change} is not complete, and Tanist could not end it in mode observe. Pause or reject it first: tanist change \
-             pause {change} --reason TEXT"
+        ChangeRefusal::SingleNode => super::sentences::SINGLE_NODE.into(),
+        ChangeRefusal::ChangeIsRunning { change } => text!(
+            "{change} is not complete, and Tanist could not end it in mode observe. Pause or reject it first: {}",
+            actions::pause_change(*change)
         ),
-        ChangeRefusal::ClusterChanged => "The cluster has changed meanwhile. Request the change again.".to_owned(),
+        ChangeRefusal::ClusterChanged => "The cluster has changed meanwhile. Request the change again.".into(),
         ChangeRefusal::BrokerDown { broker } => {
-            format!("{broker} has been down for too long to get replicas. Request the change again.")
+            text!("{broker} has been down for too long to get replicas. Request the change again.")
         }
-        ChangeRefusal::TooManyOpenChanges => "Too many changes are open. End some: tanist change list".to_owned(),
+        ChangeRefusal::TooManyOpenChanges => text!("Too many changes are open. End some: {}", actions::list_changes()),
         ChangeRefusal::TooManySuggestions => {
-            "Assistants have suggested 20 changes within an hour. Wait, or ask a person to request this one.".to_owned()
+            "Assistants have suggested 20 changes within an hour. Wait, or ask a person to request this one.".into()
         }
-        ChangeRefusal::ClusterUnknown => "Tanist does not know the cluster yet: see `tanist status`.".to_owned(),
+        ChangeRefusal::ClusterUnknown => text!("Tanist does not know the cluster yet: see `{}`.", actions::status()),
     }
 }
 
@@ -666,6 +643,7 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
+    use tanist_model::change::PartitionCount;
     use tanist_model::fixture::ORDERS;
     use tanist_model::ids::IncidentId;
     use tanist_model::operator::TopicName;
@@ -678,6 +656,7 @@ mod tests {
     fn text(plan: &ChangePlan, id: Option<ChangeId>) -> String {
         let topic = Topic { name: "orders".to_owned(), internal: false, min_isr: Some(2) };
         plan_text(plan, id, &Topology { topics: [(ORDERS, topic)].into(), ..Topology::default() }, Style::plain(100))
+            .plain()
     }
 
     fn ids(brokers: &[i32]) -> Vec<BrokerId> {
@@ -878,6 +857,6 @@ mod tests {
             There is nothing to undo, because somebody has changed this since: retention.ms of orders.
             b2 is down and has a replica of orders-0. Kafka could not finish this change until b2 returns. Bring b2 back, or replace its replicas first.
             You can run: tanist change drain 2
-            orders-0, orders-2, orders-4, orders-6, orders-8, orders-10, orders-12, orders-14 and 4 more cannot change now, because replicas are missing or Kafka is moving them. Try again when they are healthy: see `tanist risks`."#]].assert_eq(&refusals.iter().map(refusal_text).collect::<Vec<_>>().join("\n"));
+            orders-0, orders-2, orders-4, orders-6, orders-8, orders-10, orders-12, orders-14 and 4 more cannot change now, because replicas are missing or Kafka is moving them. Try again when they are healthy: see `tanist risks`."#]].assert_eq(&Text::join(refusals.iter().map(refusal_text), "\n").plain());
     }
 }

@@ -4,41 +4,47 @@ use tanist_model::ids::BrokerId;
 use tanist_model::operator::view::{Mode, StatusView};
 
 use super::formatting::{count_text, escape, utc_minute_text};
+use crate::{Text, actions, text};
 
 /// Returns one line for each demoted broker, and for each broker in maintenance that still leads.
-pub(super) fn demotion_lines(view: &StatusView) -> Vec<String> {
+pub(super) fn demotion_lines(view: &StatusView) -> Vec<Text> {
     view.brokers.iter().filter_map(|broker| demotion_text(view, broker.id)).collect()
 }
 
 /// Says what becomes of the leadership of a broker that is demoted or in maintenance.
-pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<String> {
+pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
     let led = view.brokers.iter().find(|known| known.id == broker).map_or(0, |known| known.partitions_led);
-    let (in_maintenance, id) = (view.maintenance.contains_key(&broker), broker.0);
+    let in_maintenance = view.maintenance.contains_key(&broker);
     let Some(demotion) = view.demotions.get(&broker) else {
-        let why = match view.mode {
-            Mode::Observe => ", because Tanist only observes",
-            Mode::Approve | Mode::Auto => ". Its demotion may wait for an approval: tanist change list",
+        let why: Text = match view.mode {
+            Mode::Observe => ", because Tanist only observes".into(),
+            Mode::Approve | Mode::Auto => text!(". Its demotion may wait for an approval: {}", actions::list_changes()),
         };
         return (in_maintenance && 0 < led)
-            .then(|| format!("{broker} still leads {}{why}", count_text(led, "partition")));
+            .then(|| text!("{broker} still leads {}{}", count_text(led, "partition"), why));
     };
-    let end = match demotion.until_wall_ms {
-        None => format!("To give its leadership back: tanist promote {id}"),
+    let end: Text = match demotion.until_wall_ms {
+        None => text!("To give its leadership back: {}", actions::promote(broker)),
         Some(ms) if view.now_wall_ms < ms => {
-            format!(
-                "It gets its leadership back at {} UTC. To do that earlier: tanist promote {id}",
-                utc_minute_text(ms)
+            text!(
+                "It gets its leadership back at {} UTC. To do that earlier: {}",
+                utc_minute_text(ms),
+                actions::promote(broker)
             )
         }
         Some(_) if view.restart.as_ref().is_some_and(|restart| restart.works_on(broker)) => {
-            "It gets its leadership back after its restart".to_owned()
+            "It gets its leadership back after its restart".into()
         }
-        Some(_) if in_maintenance => "It gets its leadership back after the maintenance".to_owned(),
-        Some(_) => "It gets its leadership back when it is healthy and in sync".to_owned(),
+        Some(_) if in_maintenance => "It gets its leadership back after the maintenance".into(),
+        Some(_) => "It gets its leadership back when it is healthy and in sync".into(),
     };
-    let leads = match led {
-        0 => String::new(),
-        _ => format!(", but leads {} (to move them: tanist demote {id})", count_text(led, "partition")),
+    let leads: Text = match led {
+        0 => Text::default(),
+        _ => text!(
+            ", but leads {} (to move them: {})",
+            count_text(led, "partition"),
+            actions::command(format!("tanist demote {}", broker.0))
+        ),
     };
-    Some(format!("{broker} was demoted by {}{leads}. {end}", escape(&demotion.by.0)))
+    Some(text!("{broker} was demoted by {}{}. {}", escape(&demotion.by.0), leads, end))
 }

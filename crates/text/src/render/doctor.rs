@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use super::formatting::{count_text, escape, join_and, table, table_text, wrap};
 use super::{Style, fast_failover};
+use crate::{Text, ToText, text};
 use tanist_model::checkup::{Ability, Access, BrokerFailure, Checkup, Improvement, ModeSource, Outage};
 use tanist_model::operator::view::Mode;
 
-pub fn checkup(checkup: &Checkup, style: Style) -> String {
+pub fn checkup(checkup: &Checkup, style: Style) -> Text {
     let mode_source = match checkup.settings.mode_source {
         ModeSource::Default => "by default",
         ModeSource::SettingsFile => "in the settings file",
@@ -15,7 +16,7 @@ pub fn checkup(checkup: &Checkup, style: Style) -> String {
     };
     let mode = format!("act.mode is \"{}\" {mode_source}", checkup.settings.mode);
     let mut text = wrap(&format!("{} ({mode}).", checkup_verdict(checkup)), style);
-    text.push_str(&wrap(
+    text.push(&wrap(
         &format!(
             "Kafka cluster {}: {}, {} that this user may see. Tanist asked {} and changed nothing.",
             escape(&checkup.cluster),
@@ -25,11 +26,11 @@ pub fn checkup(checkup: &Checkup, style: Style) -> String {
         ),
         style,
     ));
-    text.push_str("\nIf a broker fails, clients wait\n");
-    text.push_str(&outlooks(checkup, style));
-    text.push_str(&improvements(checkup, style));
-    text.push_str("\nWhat Tanist can do on this cluster\n");
-    text.push_str(&abilities(checkup, style));
+    text.push("\nIf a broker fails, clients wait\n");
+    text.push(&outlooks(checkup, style));
+    text.push(&improvements(checkup, style));
+    text.push("\nWhat Tanist can do on this cluster\n");
+    text.push(&abilities(checkup, style));
     let unneeded = [(&checkup.unneeded_rights, "the cluster"), (&checkup.unneeded_topic_rights, "topics")];
     let unneeded = unneeded.into_iter().filter(|(operations, _)| !operations.is_empty());
     let unneeded: Vec<String> =
@@ -40,7 +41,7 @@ pub fn checkup(checkup: &Checkup, style: Style) -> String {
              only the rights in `tanist doctor --acls`.",
             unneeded.join("; ")
         );
-        text.push_str(&format!("\n{}", wrap(&line, style)));
+        text.push(&text!("\n{}", wrap(&line, style)));
     }
     text
 }
@@ -67,7 +68,7 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
     }
 }
 
-fn outlooks(checkup: &Checkup, style: Style) -> String {
+fn outlooks(checkup: &Checkup, style: Style) -> Text {
     let mut rows = table(style, &["failure", "without Tanist", "with Tanist: acks=all writes", "other requests"]);
     for outlook in checkup.outlooks() {
         let failure = match outlook.failure {
@@ -93,7 +94,7 @@ fn outlooks(checkup: &Checkup, style: Style) -> String {
     );
     let connected = "New connections work after these times. Producers that were connected to a broker that hangs first wait \
                      for their own timeout: 30 s in Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms).";
-    let mut text = table_text(&rows) + &wrap(&basis, style) + &wrap(connected, style);
+    let mut text = table_text(&rows).to_text() + &wrap(&basis, style) + &wrap(connected, style);
     if let Some(Access::Refused(why)) = checkup.access.get(&Ability::RemoveFromIsr) {
         let fallback = format!(
             "This cluster does not let Tanist take a failed broker out of the ISR ({}). Tanist then only elects new \
@@ -101,21 +102,21 @@ fn outlooks(checkup: &Checkup, style: Style) -> String {
              removes the broker.",
             escape(why.trim_end_matches('.'))
         );
-        text.push_str(&wrap(&fallback, style));
+        text.push(&wrap(&fallback, style));
     } else {
-        text.push_str(&format!("\n{}", fast_failovers(checkup, style)));
+        text.push(&text!("\n{}", fast_failovers(checkup, style)));
     }
     text
 }
 
 /// Says what a fast failover is, and whether Tanist uses it on this cluster.
-fn fast_failovers(checkup: &Checkup, style: Style) -> String {
+fn fast_failovers(checkup: &Checkup, style: Style) -> Text {
     let (setting, release) = (checkup.settings.fast_failover, checkup.release);
     let untested = [release].into_iter().filter(|release| !release.is_tested()).collect();
     let here =
         fast_failover::untested_releases(&untested, setting).unwrap_or_else(|| match checkup.no_fast_failover() {
-            Some(why) => format!("Tanist does not use it here, because {}.", fast_failover::reason(why)),
-            None => format!("It is tested on {release}, which this broker runs. {}", fast_failover::SWITCH_OFF),
+            Some(why) => text!("Tanist does not use it here, because {}.", fast_failover::reason(why)),
+            None => text!("It is tested on {release}, which this broker runs. {}", fast_failover::switch_off()),
         });
     wrap(fast_failover::EXPLANATION, style) + &wrap(&here, style)
 }
@@ -127,10 +128,10 @@ fn outage_text(outage: Outage) -> String {
     }
 }
 
-fn improvements(checkup: &Checkup, style: Style) -> String {
+fn improvements(checkup: &Checkup, style: Style) -> Text {
     let found = checkup.improvements();
     if found.is_empty() {
-        return String::new();
+        return Text::default();
     }
     let mut grants: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     let mut lines = Vec::new();
@@ -150,10 +151,10 @@ fn improvements(checkup: &Checkup, style: Style) -> String {
     if !grants.is_empty() {
         lines.push("`tanist doctor --acls` prints the commands that grant missing rights.");
     }
-    let mut text = "\nWhat would help\n".to_owned();
+    let mut text = text!("\nWhat would help\n");
     for ((operation, resource), purposes) in grants {
         let line = format!("  Grant {operation} on {resource}, so that Tanist can {}.", join_and(purposes));
-        text.push_str(&wrap(&line, style));
+        text.push(&wrap(&line, style));
     }
     text.extend(lines.into_iter().map(|line| wrap(&format!("  {line}"), style)));
     text
@@ -227,7 +228,7 @@ mod tests {
                 timeout: Duration::from_secs(3),
             },
         };
-        checkup(&view, Style::plain(110))
+        checkup(&view, Style::plain(110)).plain()
     }
 
     #[test]

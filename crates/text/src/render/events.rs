@@ -10,13 +10,14 @@ use tanist_model::topology::{BrokerState, PartitionRange};
 
 use super::Style;
 use super::formatting::{count_text, escape, join_and, join_commas, table, table_text, time_text, utc_seconds, wrap};
+use crate::{Text, actions, text};
 
 /// A line names at most this many ranges of partitions and counts the rest.
 const RANGES_MAX: usize = 6;
 
-pub(super) fn events(view: &EventsView, style: Style) -> String {
+pub(super) fn events(view: &EventsView, style: Style) -> Text {
     let Some(recorded_since) = view.recorded_since_wall_ms else {
-        return wrap("This node has not recorded any change yet: see `tanist status`.", style);
+        return wrap(&text!("This node has not recorded any change yet: see `{}`.", actions::status()), style);
     };
     if view.events.is_empty() {
         let since = utc_seconds(recorded_since);
@@ -27,13 +28,13 @@ pub(super) fn events(view: &EventsView, style: Style) -> String {
         table.add_row([time, what]);
     }
     let left_out = match view.left_out {
-        0 => String::new(),
+        0 => Text::default(),
         number => {
             let earlier = count_text(number, "earlier change");
             wrap(&format!("{earlier} are not shown: add --topic, --partition or --broker, or a shorter --since"), style)
         }
     };
-    format!("{left_out}{}\nNow it is {}.\n", table_text(&table), time_text(view.now_wall_ms, view.now_wall_ms))
+    text!("{}{}\nNow it is {}.\n", left_out, table_text(&table), time_text(view.now_wall_ms, view.now_wall_ms))
 }
 
 /// Returns the time and the description of each change, oldest first.
@@ -267,16 +268,16 @@ mod tests {
 
             Now it is 03:11:00 UTC.
         "#]]
-        .assert_eq(&events(&view, Style::plain(110)));
+        .assert_eq(&events(&view, Style::plain(110)).plain());
         let none = EventsView { events: Vec::new(), left_out: 0, ..view };
         expect![[r#"
             No such change. This node has recorded changes since 2026-11-22 03:10:00 UTC.
         "#]]
-        .assert_eq(&events(&none, Style::plain(110)));
+        .assert_eq(&events(&none, Style::plain(110)).plain());
         expect![[r#"
             This node has not recorded any change yet: see `tanist status`.
         "#]]
-        .assert_eq(&events(&EventsView { recorded_since_wall_ms: None, ..none }, Style::plain(110)));
+        .assert_eq(&events(&EventsView { recorded_since_wall_ms: None, ..none }, Style::plain(110)).plain());
     }
 
     #[test]

@@ -8,6 +8,7 @@ use tanist_model::operator::view::{IncidentState, IncidentView};
 use tanist_model::record::{Inaction, NoPlan};
 
 use super::formatting::{count_text, join_and, join_commas};
+use crate::{Text, actions, text};
 
 /// What it is, what it gains, and what can go wrong. The README says the same.
 pub(super) const EXPLANATION: &str = "\
@@ -15,7 +16,9 @@ A fast failover takes a failed broker out of the ISRs with a request that Kafka 
 continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late, a partition can lose its replica \
 on the failed broker: Tanist then alerts you, and adds it again when that broker is healthy.";
 
-pub(super) const SWITCH_OFF: &str = "To send only documented requests: tanist change setting act.fast_failover=never";
+pub(super) fn switch_off() -> Text {
+    text!("To send only documented requests: {}", actions::set(FAST_FAILOVER, Some("never")))
+}
 
 /// Completes "..., because".
 pub(super) fn reason(why: NoFastFailover) -> &'static str {
@@ -44,18 +47,18 @@ pub(super) fn left_in_isr(left: &[LeftInIsr]) -> String {
 }
 
 /// Says what the setting means on releases that the project has not tested.
-pub(super) fn untested_releases(releases: &BTreeSet<KafkaRelease>, setting: FastFailover) -> Option<String> {
-    let consequence = match setting {
+pub(super) fn untested_releases(releases: &BTreeSet<KafkaRelease>, setting: FastFailover) -> Option<Text> {
+    let consequence: Text = match setting {
         _ if releases.is_empty() => return None,
         FastFailover::Never => return None,
-        FastFailover::Tested => format!(
-            "So after a failure, acks=all writes wait until Kafka fences the broker. To use them anyway: tanist change \
-             setting {FAST_FAILOVER}=always"
+        FastFailover::Tested => text!(
+            "So after a failure, acks=all writes wait until Kafka fences the broker. To use them anyway: {}",
+            actions::set(FAST_FAILOVER, Some("always"))
         ),
-        FastFailover::Always => format!("Tanist uses them anyway, because {FAST_FAILOVER} is \"always\"."),
+        FastFailover::Always => text!("Tanist uses them anyway, because {FAST_FAILOVER} is \"always\"."),
     };
     let tested = join_commas(KafkaRelease::TESTED.map(|(_, name)| name));
-    Some(format!("Fast failovers are not tested on {} (tested: {tested}). {consequence}", join_and(releases)))
+    Some(text!("Fast failovers are not tested on {} (tested: {tested}). {}", join_and(releases), consequence))
 }
 
 /// Says what the failovers of an incident have cost, can still cost, or have left undone.

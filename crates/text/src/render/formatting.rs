@@ -14,6 +14,7 @@ use tanist_model::record::{Body, Record};
 use tanist_model::topology::{PartitionSet, Topology};
 
 use super::Style;
+use crate::{Part, Text, ToText};
 
 /// One line names at most this many ranges of partitions and counts the rest.
 const PARTITION_RANGES_MAX: usize = 8;
@@ -48,6 +49,11 @@ pub fn shell_word(text: &str) -> String {
 /// Turns a part of a sentence into a sentence.
 pub fn full_sentence(text: &str) -> String {
     if text.is_empty() { String::new() } else { capitalized(text) + "." }
+}
+
+/// Like [`full_sentence`], for a text with actions.
+pub fn as_sentence(text: &Text) -> Text {
+    if text.is_empty() { Text::default() } else { text.map_start(capitalized) + "." }
 }
 
 /// Begins a sentence with a capital letter. Names such as b3 and n1 stay as they are.
@@ -157,6 +163,11 @@ pub(super) fn similar_text(names: &[String]) -> String {
 /// Joins whole sentences with semicolons.
 pub(super) fn join_sentences(items: impl IntoIterator<Item = String>) -> String {
     items.into_iter().collect::<Vec<_>>().join("; ")
+}
+
+/// Returns lines that have no actions.
+pub(super) fn texts(lines: impl IntoIterator<Item = String>) -> Vec<Text> {
+    lines.into_iter().map(Text::from).collect()
 }
 
 /// Topic names by ID. They are escaped when they are read. The default has none, and only counts partitions.
@@ -284,56 +295,47 @@ pub(super) fn table_text(table: &Table) -> String {
 
 /// Breaks a line at spaces so that it fits, but never within a command, because a part of it would run when it is pasted.
 /// The following lines are indented by two more spaces.
-pub(super) fn wrap(line: &str, style: Style) -> String {
-    let indent: String = line.chars().take_while(|letter| *letter == ' ').collect();
+pub(super) fn wrap(line: &(impl ToText + ?Sized), style: Style) -> Text {
+    let line = line.to_text();
+    let indent: String = line.plain().chars().take_while(|letter| *letter == ' ').collect();
     let width = usize::from(style.width.max(20));
-    let mut text = String::new();
-    let mut current = indent.clone();
-    let mut empty = true;
-    for word in unbroken_parts(line) {
-        if !empty && width < current.chars().count() + 1 + word.chars().count() {
-            text.push_str(&current);
-            text.push('\n');
-            current = format!("{indent}  ");
-            empty = true;
+    let (mut text, mut column) = (indent.to_text(), indent.len());
+    for (index, word) in unbroken_parts(&line).iter().enumerate() {
+        let length = word.plain().chars().count();
+        if 0 < index && width < column + 1 + length {
+            text += &format!("\n{indent}  ");
+            column = indent.len() + 2;
+        } else if 0 < index {
+            text += " ";
+            column += 1;
         }
-        if !empty {
-            current.push(' ');
-        }
-        current.push_str(&word);
-        empty = false;
+        text += word;
+        column += length;
     }
-    text.push_str(&current);
-    text.push('\n');
-    text
+    text + "\n"
 }
 
-/// Returns where a command ends in a sentence. `text` begins with the command or with a part of it.
-pub fn end_of_command(text: &str) -> usize {
-    let marks = ["\n", "`", ")", " (", ";", ", ", ". ", "  "];
-    let end = marks.iter().filter_map(|mark| text.find(mark)).min().unwrap_or(text.len());
-    let command = text.get(..end).unwrap_or_default();
-    command.trim_end_matches('.').len()
-}
-
-/// Returns the words of a line. A command is one word: from one backtick to the next, or from a colon to the next
-/// punctuation mark.
-fn unbroken_parts(line: &str) -> Vec<String> {
-    let mut parts: Vec<String> = Vec::new();
-    let (mut is_quoted, mut is_command) = (false, false);
-    for word in line.split(' ').filter(|word| !word.is_empty()) {
-        let begins = word == "tanist" || word.starts_with("kafka-") && word.ends_with(".sh");
-        match parts.last_mut() {
-            Some(last) if is_quoted || is_command && !word.starts_with('(') => *last = format!("{last} {word}"),
-            last => {
-                is_command = begins && last.is_some_and(|last| last.ends_with([':', ';']));
-                parts.push(word.to_owned());
+/// Returns the words of a line. An action is one word, and so is everything from one backtick to the next.
+fn unbroken_parts(line: &Text) -> Vec<Text> {
+    let (mut words, mut word, mut is_quoted) = (Vec::new(), Text::default(), false);
+    for part in line.parts() {
+        let Part::Words(plain) = part else {
+            word.push_part(part.clone());
+            continue;
+        };
+        for (index, piece) in plain.split(' ').enumerate() {
+            if 0 < index && is_quoted {
+                word += " ";
+            } else if 0 < index {
+                words.push(std::mem::take(&mut word));
             }
+            word += piece;
+            is_quoted ^= piece.matches('`').count() % 2 == 1;
         }
-        is_quoted ^= word.matches('`').count() % 2 == 1;
-        is_command &= !word.ends_with(['.', ',', ';', ')']);
     }
-    parts
+    words.push(word);
+    words.retain(|word| !word.is_empty());
+    words
 }
 
 #[cfg(test)]
@@ -366,15 +368,15 @@ mod tests {
 
     #[test]
     fn lines_never_break_within_a_command() {
-        let wrapped = |line: &str| wrap(line, Style::plain(30));
+        let wrapped = |line: &str| wrap(line, Style::plain(30)).plain();
         assert_eq!(
             wrapped("  Words break at spaces if they do not fit."),
             "  Words break at spaces if\n    they do not fit.\n"
         );
         let quoted = "See `tanist change show chg-31 --watch` for more.";
         assert_eq!(wrapped(quoted), "See\n  `tanist change show chg-31 --watch`\n  for more.\n");
-        let command = "Add them now: tanist change replicas orders 3 --server n1:7403";
-        assert_eq!(wrapped(command), "Add them now:\n  tanist change replicas orders 3 --server n1:7403\n");
+        let line = crate::text!("Add them now: {}.", crate::actions::command("tanist change replicas orders 3"));
+        assert_eq!(wrap(&line, Style::plain(30)).plain(), "Add them now:\n  tanist change replicas orders 3.\n");
     }
 
     #[test]
@@ -399,7 +401,7 @@ mod tests {
 
     #[test]
     fn long_line_breaks_at_spaces_and_keeps_its_indent() {
-        let text = wrap("  one two three four five six", Style::plain(20));
+        let text = wrap("  one two three four five six", Style::plain(20)).plain();
         assert_eq!(text, "  one two three four\n    five six\n");
     }
 }

@@ -13,6 +13,7 @@ use super::formatting::{
     count_text, duration_text, escape, full_sentence, join_and, join_commas, precise_duration_text, quoted, shell_word,
     similar_text, table, table_text, time_text, wrap,
 };
+use crate::{Text, actions, text};
 
 /// The key of the alert about groups that no longer commit.
 pub const GROUPS_STOPPED: &str = "groups-stopped";
@@ -32,8 +33,8 @@ const NOTABLE_LAG: Duration = Duration::from_secs(20);
 /// The headings of [`progress_cells`].
 pub const PROGRESS_COLUMNS: [&str; 4] = ["Lag", "Records", "Behind since", "Pace"];
 
-pub(super) fn groups(view: &GroupsView, style: Style) -> String {
-    let lines = |lines: Vec<String>| lines.iter().map(|line| wrap(line, style)).collect::<String>();
+pub(super) fn groups(view: &GroupsView, style: Style) -> Text {
+    let lines = |lines: Vec<Text>| lines.iter().map(|line| wrap(line, style)).collect::<Text>();
     let now = view.read_wall_ms;
     let progress_table = |first: &[&str], rows: Vec<(Vec<String>, Progress)>| {
         if rows.is_empty() {
@@ -51,22 +52,37 @@ pub(super) fn groups(view: &GroupsView, style: Style) -> String {
         });
         let partitions =
             group.partitions.iter().map(|row| (vec![row.partition.to_string(), reader(row)], row.progress));
-        return lines([verdict(group, now)].into_iter().chain(explanation(group, now)).collect())
+        return lines([verdict(group, now).into()].into_iter().chain(explanation(group, now)).collect())
             + &progress_table(&["member", "host", "partitions"], members.collect())
             + &progress_table(&["partition", "member"], partitions.collect())
-            + &lines(left_out(group.partition_count, group.partitions.len(), "partition").into_iter().collect());
+            + &lines(
+                left_out(group.partition_count, group.partitions.len(), "partition")
+                    .into_iter()
+                    .map(Text::from)
+                    .collect(),
+            );
     }
     let in_trouble = view.groups.iter().filter(|group| group.diagnosis.is_some()).take(EXPLAINED_MAX);
     let explained = in_trouble.map(|group| {
-        format!("  {} {} Details: {}", verdict(group, now), explanation(group, now).join(" "), command(group))
+        text!(
+            "  {} {} Details: {}",
+            verdict(group, now),
+            Text::join(explanation(group, now), " "),
+            actions::group(&group.name)
+        )
     });
     let rows = view
         .groups
         .iter()
         .map(|group| (vec![escape(&group.name), members_text(group), join_commas(&group.topics)], group.progress));
-    lines([headline(view)].into_iter().chain(explained).chain(blind_spots(view)).collect())
-        + &progress_table(&["group", "members", "topics"], rows.collect())
-        + &lines(left_out(view.count, view.groups.len(), "group").into_iter().collect())
+    lines(
+        [headline(view).into()]
+            .into_iter()
+            .chain(explained)
+            .chain(blind_spots(view).into_iter().map(Text::from))
+            .collect(),
+    ) + &progress_table(&["group", "members", "topics"], rows.collect())
+        + &lines(left_out(view.count, view.groups.len(), "group").into_iter().map(Text::from).collect())
 }
 
 /// Says in one sentence how many groups do not keep up.
@@ -128,29 +144,29 @@ pub fn verdict(group: &GroupView, now_wall_ms: u64) -> String {
 }
 
 /// Returns the cause with its evidence, what to do, and whether records get lost.
-pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<String> {
-    let mut sentences = Vec::new();
+pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<Text> {
+    let mut sentences: Vec<Text> = Vec::new();
     if let Some(diagnosis) = &group.diagnosis {
         let (cause, advice) = cause_text(diagnosis, now_wall_ms);
         let time = diagnosis.kafka_answers_in.map(precise_duration_text);
         sentences.push(match (diagnosis.cause, time) {
-            (LagCause::SlowBroker(broker), Some(time)) => format!("{broker} answers in {time}; {cause}."),
+            (LagCause::SlowBroker(broker), Some(time)) => text!("{broker} answers in {time}; {cause}."),
             (LagCause::NoCoordinator(_) | LagCause::NoLeader(_) | LagCause::CommitsRefused, _) | (_, None) => {
-                full_sentence(&cause)
+                full_sentence(&cause).into()
             }
-            (_, Some(time)) => format!("Kafka answers in {time}; {cause}."),
+            (_, Some(time)) => text!("Kafka answers in {time}; {cause}."),
         });
-        sentences.extend(advice.map(str::to_owned));
+        sentences.extend(advice);
     }
     sentences.extend(group.retention.as_ref().map(|risk| match risk.lost_records {
-        0 => format!("Kafka will soon delete records of {} that the group has not read.", risk.topic),
-        lost => format!("Kafka has deleted at least {lost} records of {} that the group had not read.", risk.topic),
+        0 => text!("Kafka will soon delete records of {} that the group has not read.", risk.topic),
+        lost => text!("Kafka has deleted at least {lost} records of {} that the group had not read.", risk.topic),
     }));
     sentences
 }
 
 /// Returns a part of a sentence with the cause, and a sentence that says what to do.
-fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<&'static str>) {
+fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<Text>) {
     let Diagnosis { cause, partition, member, rates, .. } = diagnosis;
     let time = |wall_ms| time_text(wall_ms, now_wall_ms);
     let member =
@@ -164,8 +180,8 @@ fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<&'stat
     let rate_text = |per_min| rate_in_unit_of(lowest_per_min, per_min);
     let (read, written) = (rate_text(read_per_min), rate_text(written_per_min));
     let speeds = format!("reads {read} from {partition}, and the producers write {written}");
-    let see_status = "See `tanist status`.";
-    let (text, advice) = match *cause {
+    let see_status = text!("See `{}`.", actions::status());
+    let (text, advice): (String, Text) = match *cause {
         LagCause::NoCoordinator(Some(broker)) => (format!("its coordinator {broker} does not answer"), see_status),
         LagCause::NoCoordinator(None) => ("its partition of __consumer_offsets has no leader".to_owned(), see_status),
         LagCause::CommitsRefused => {
@@ -173,51 +189,54 @@ fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<&'stat
         }
         LagCause::NoLeader(Some(broker)) => (format!("{broker} leads {partition} and does not answer"), see_status),
         LagCause::NoLeader(None) => (format!("its partition {partition} has no leader"), see_status),
-        LagCause::SlowBroker(_) => {
-            ("only the partitions of this broker are behind".to_owned(), "Check the broker's CPU, disks and network.")
-        }
+        LagCause::SlowBroker(_) => (
+            "only the partitions of this broker are behind".to_owned(),
+            "Check the broker's CPU, disks and network.".into(),
+        ),
         LagCause::OpenTransaction => (
             format!("the group waits for a producer's open transaction in {partition}"),
-            "Kafka's tool kafka-transactions.sh finds the producer.",
+            text!("Kafka's tool {} finds the producer.", actions::command("kafka-transactions.sh")),
         ),
         LagCause::NoMembers { since_wall_ms: Some(since) } => {
-            (format!("the group has had no members since {}", time(since)), "Start its consumers.")
+            (format!("the group has had no members since {}", time(since)), "Start its consumers.".into())
         }
         LagCause::NoMembers { since_wall_ms: None } => (
             "the group has no members".to_owned(),
-            "Check whether its consumers run. Those that assign partitions themselves, as in Flink, are never members.",
+            "Check whether its consumers run. Those that assign partitions themselves, as in Flink, are never members."
+                .into(),
         ),
         LagCause::Rebalances => (
             "the group keeps rebalancing".to_owned(),
-            "Check whether its consumers restart, or need longer than max.poll.interval.ms.",
+            "Check whether its consumers restart, or need longer than max.poll.interval.ms.".into(),
         ),
         LagCause::StuckMember { since_wall_ms } => {
-            (format!("{member} has not committed since {}", time(since_wall_ms)), "Read the consumer's log.")
+            (format!("{member} has not committed since {}", time(since_wall_ms)), "Read the consumer's log.".into())
         }
         LagCause::StuckPartition { since_wall_ms } => (
             format!("{member} commits for other partitions, but not for {partition} since {}", time(since_wall_ms)),
-            "Check whether the consumer has paused the partition, or fails on a record.",
+            "Check whether the consumer has paused the partition, or fails on a record.".into(),
         ),
         LagCause::HotPartition => (
             format!(
                 "{partition} receives far more than the other partitions: {written}, of which {member} reads {read}"
             ),
-            "Check the keys that the producers use.",
+            "Check the keys that the producers use.".into(),
         ),
         LagCause::MoreTraffic { before_per_min } => (
             format!(
                 "the producers write {written} to {partition} instead of {}, and {member} reads {read}",
                 rate_text(before_per_min)
             ),
-            "If this lasts, add consumers.",
+            "If this lasts, add consumers.".into(),
         ),
         LagCause::SlowMember => (
             format!("the other members keep up, but {member} {speeds}"),
-            "Check this consumer's host, its log and its quota.",
+            "Check this consumer's host, its log and its quota.".into(),
         ),
-        LagCause::SlowConsumers => {
-            (format!("the group {speeds}"), "Check what the consumers wait for and their quota, or add consumers.")
-        }
+        LagCause::SlowConsumers => (
+            format!("the group {speeds}"),
+            "Check what the consumers wait for and their quota, or add consumers.".into(),
+        ),
         LagCause::OffsetsReset { at_wall_ms } => {
             return (format!("the group's offsets went back at {}, so it reads records again", time(at_wall_ms)), None);
         }
@@ -281,16 +300,8 @@ pub fn reader(row: &GroupPartition) -> String {
         .map_or_else(|| if row.is_subscribed { "-" } else { "no longer subscribed" }.to_owned(), escape)
 }
 
-/// Returns the command that shows a group. Other names than plain ones could contain a command of their own.
-fn command(group: &GroupView) -> String {
-    if shell_word(&group.name) == group.name && !group.name.starts_with('-') {
-        format!("tanist groups {}", group.name)
-    } else {
-        "tanist groups".to_owned()
-    }
-}
-
-/// Returns a name that any client of Kafka can choose, so that no page or chat takes a part of it for a command or a link.
+/// Returns a name that any client of Kafka can choose, so that no reader or chat program takes a part of it for Tanist's
+/// own words or for a link.
 fn chosen_name(name: &str) -> String {
     if shell_word(name) == name { name.to_owned() } else { quoted(&name.replace('[', "(").replace(']', ")")) }
 }
@@ -317,9 +328,9 @@ pub fn groups_stopped(groups: &[&GroupView], now_wall_ms: u64) -> Option<AlertTe
             }
             _ => "a partition has unread records, but no commits".to_owned(),
         };
-        format!("{}: {cause}. Details: {}", chosen_name(&group.name), command(group))
+        text!("{}: {cause}. Details: {}", chosen_name(&group.name), actions::group(&group.name))
     };
-    Some(AlertText { title, details: groups.iter().take(EXPLAINED_MAX).map(detail).collect() })
+    Some(AlertText::new(title, groups.iter().take(EXPLAINED_MAX).map(detail).collect()))
 }
 
 /// Describes the groups whose unread records Kafka deletes, if there are any.
@@ -333,9 +344,12 @@ pub fn groups_lose_records(groups: &[&GroupView]) -> Option<AlertText> {
     };
     let detail = |group: &&GroupView| {
         let (name, topic) = (chosen_name(&group.name), &group.retention.as_ref()?.topic);
-        Some(format!("Raise the retention of {topic} until {name} has caught up. Details: {}", command(group)))
+        Some(text!(
+            "Raise the retention of {topic} until {name} has caught up. Details: {}",
+            actions::group(&group.name)
+        ))
     };
-    Some(AlertText { title, details: groups.iter().take(EXPLAINED_MAX).filter_map(detail).collect() })
+    Some(AlertText::new(title, groups.iter().take(EXPLAINED_MAX).filter_map(detail).collect()))
 }
 
 #[cfg(test)]

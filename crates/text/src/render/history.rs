@@ -14,16 +14,18 @@ use super::alerts::{alert_text, level_name};
 use super::change_status::change_record;
 use super::fast_failover;
 use super::formatting::{
-    TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, table, table_text, utc_text, wrap,
+    TopicNames, count_text, duration_text, escape, join_and, join_commas, quoted, table, table_text, texts, utc_text,
+    wrap,
 };
 use super::plans::{plan_lines, ruling_lines};
 use super::review::{outcome, question_lines, review_lines};
 use super::sentences;
+use crate::{Text, actions, text};
 
 /// Returns one line for each record.
-pub(super) fn records(entries: &[AuditEntry], style: Style) -> String {
+pub(super) fn records(entries: &[AuditEntry], style: Style) -> Text {
     if entries.is_empty() {
-        return "no matching records\n".to_owned();
+        return "no matching records\n".into();
     }
     let names = TopicNames::from_records(entries.iter().map(|entry| &entry.record));
     let mut table = table(style, &["record", "time (UTC)", "about", "what happened"]);
@@ -33,10 +35,10 @@ pub(super) fn records(entries: &[AuditEntry], style: Style) -> String {
             index.to_string(),
             utc_text(record.wall_ms),
             record.incident.and_then(|id| subjects.get(&id).cloned()).unwrap_or_else(|| "-".to_owned()),
-            summary(record, &names),
+            summary(record, &names).plain(),
         ]);
     }
-    format!("{}\nDetails of a record: tanist audit show NUMBER\n", table_text(&table))
+    text!("{}\nDetails of a record: {}\n", table_text(&table), actions::command("tanist audit show NUMBER"))
 }
 
 /// Returns the names of the incidents and changes that records belong to, such as `inc-17` and `chg-31`.
@@ -61,29 +63,29 @@ pub(super) fn subjects(entries: &[AuditEntry]) -> BTreeMap<IncidentId, String> {
 }
 
 /// Says in one sentence what happened.
-pub(super) fn summary(record: &Record, names: &TopicNames) -> String {
+pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
     match &record.body {
-        Body::Initialized { cluster } => format!("Tanist now belongs to cluster {}", escape(&cluster.0)),
-        Body::LeaderElected => format!("{} became Tanist's leader (term {})", record.written_by, record.term),
+        Body::Initialized { cluster } => text!("Tanist now belongs to cluster {}", escape(&cluster.0)),
+        Body::LeaderElected => text!("{} became Tanist's leader (term {})", record.written_by, record.term),
         Body::LeadershipTransferred { to, why, .. } => {
-            format!("{} passed Tanist's leadership to {to}: {}", record.written_by, sentences::unfit_to_lead(*why))
+            text!("{} passed Tanist's leadership to {to}: {}", record.written_by, sentences::unfit_to_lead(*why))
         }
         Body::PolicyChanged { settings } => {
             let mode = settings.get("mode").map(|mode| format!(", mode {}", escape(mode.trim_matches('"'))));
-            format!("new settings are in force (policy {}{})", record.policy.short(), mode.unwrap_or_default())
+            text!("new settings are in force (policy {}{})", record.policy.short(), mode.unwrap_or_default())
         }
-        Body::IncidentOpened(finding) => sentences::finding(finding),
-        Body::FailedAgain(finding) => format!("once more: {}", sentences::finding(finding)),
-        Body::IncidentReclassified { to, .. } => format!("new diagnosis: {}", sentences::finding(to)),
+        Body::IncidentOpened(finding) => sentences::finding(finding).into(),
+        Body::FailedAgain(finding) => text!("once more: {}", sentences::finding(finding)),
+        Body::IncidentReclassified { to, .. } => text!("new diagnosis: {}", sentences::finding(to)),
         Body::Decided(decision) => decision_text(decision, names),
         Body::InactionRepeated { why, duration, .. } if duration.as_secs() == 0 => {
-            format!("Tanist does not act: {}", sentences::inaction(why, names))
+            text!("Tanist does not act: {}", sentences::inaction(why, names))
         }
         Body::InactionRepeated { why, duration, .. } => {
-            format!("Tanist has not acted for {}: {}", duration_text(*duration), sentences::inaction(why, names))
+            text!("Tanist has not acted for {}: {}", duration_text(*duration), sentences::inaction(why, names))
         }
         Body::IntentExtended { plan, steps, valid_for } => {
-            format!(
+            text!(
                 "{} continues after {}, for at most {}",
                 plan_name(plan),
                 count_text(steps.len(), "step"),
@@ -95,21 +97,21 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> String {
             let open = open.map(|request| {
                 format!("; {}", fast_failover::open_request(request.partitions.len(), &request.held_by))
             });
-            format!("{}: {}{}", plan_name(&outcome.plan), sentences::outcome(outcome.status), open.collect::<String>())
+            text!("{}: {}{}", plan_name(&outcome.plan), sentences::outcome(outcome.status), open.collect::<String>())
         }
-        Body::RequestEnded { request, why } => fast_failover::request_end(request.partitions.len(), *why),
-        Body::Review(review) => review_lines(review).join(" "),
-        Body::Approved { plan, by, .. } => format!("{} approved {}", escape(&by.0), plan_name(plan)),
+        Body::RequestEnded { request, why } => fast_failover::request_end(request.partitions.len(), *why).into(),
+        Body::Review(review) => review_lines(review).join(" ").into(),
+        Body::Approved { plan, by, .. } => text!("{} approved {}", escape(&by.0), plan_name(plan)),
         Body::Rejected { plan, by, reason, .. } => {
-            format!("{} rejected {}: {}", escape(&by.0), plan_name(plan), quoted(reason))
+            text!("{} rejected {}: {}", escape(&by.0), plan_name(plan), quoted(reason))
         }
         Body::Withdrawn { plan, why } => {
-            format!("Tanist withdrew {}: {}", plan_name(plan), sentences::withdrawal(why))
+            text!("Tanist withdrew {}: {}", plan_name(plan), sentences::withdrawal(why))
         }
-        Body::Paused { by, reason, .. } => format!("{} paused Tanist: {}", escape(&by.0), quoted(reason)),
-        Body::PauseFileChanged { node, file } => sentences::pause_file(*node, *file),
-        Body::Resumed { by, .. } => format!("{} resumed Tanist", escape(&by.0)),
-        Body::MaintenanceBegan { brokers, lasts, by, reason, .. } => format!(
+        Body::Paused { by, reason, .. } => text!("{} paused Tanist: {}", escape(&by.0), quoted(reason)),
+        Body::PauseFileChanged { node, file } => sentences::pause_file(*node, *file).into(),
+        Body::Resumed { by, .. } => text!("{} resumed Tanist", escape(&by.0)),
+        Body::MaintenanceBegan { brokers, lasts, by, reason, .. } => text!(
             "{} began maintenance of {} for {}: {}",
             escape(&by.0),
             join_and(brokers),
@@ -117,49 +119,49 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> String {
             quoted(reason)
         ),
         Body::MaintenanceEnded { brokers, by, .. } => {
-            format!("{} ended the maintenance of {}", escape(&by.0), join_and(brokers))
+            text!("{} ended the maintenance of {}", escape(&by.0), join_and(brokers))
         }
-        Body::Alert { alert } => format!("{}: {}", level_name(alert.level), alert_text(alert)),
-        Body::AlertEnded { key } => format!("alert {key} has ended"),
-        Body::AuditLogRebuilt { node } => format!("the audit log of {node} was damaged, and Tanist rebuilt it"),
-        Body::IncidentClosed { resolution } => format!("incident closed: {}", sentences::resolution(*resolution)),
+        Body::Alert { alert } => text!("{}: {}", level_name(alert.level), alert_text(alert)),
+        Body::AlertEnded { key } => text!("alert {key} has ended"),
+        Body::AuditLogRebuilt { node } => text!("the audit log of {node} was damaged, and Tanist rebuilt it"),
+        Body::IncidentClosed { resolution } => text!("incident closed: {}", sentences::resolution(*resolution)),
         Body::Change(change) => change_record(change),
         Body::Restart { event, by, .. } => super::restart_record(event, by),
     }
 }
 
 /// Says in one sentence what Tanist decided.
-pub(super) fn decision_text(decision: &Decision, names: &TopicNames) -> String {
+pub(super) fn decision_text(decision: &Decision, names: &TopicNames) -> Text {
     let plan = decision.plan_digest.as_ref().map_or_else(|| "a plan".to_owned(), plan_name);
     let steps = decision.plan.iter().flat_map(|plan| &plan.steps);
     let steps = join_commas(steps.map(|step| sentences::action(&step.action)));
     match &decision.verdict {
-        DecisionVerdict::Act { .. } => format!("Tanist starts {plan}: {steps}"),
-        DecisionVerdict::WouldAct => format!("Tanist would start {plan}, but the mode is observe: {steps}"),
+        DecisionVerdict::Act { .. } => text!("Tanist starts {plan}: {steps}"),
+        DecisionVerdict::WouldAct => text!("Tanist would start {plan}, but the mode is observe: {steps}"),
         DecisionVerdict::AwaitApproval { approvals_needed, .. } => {
-            format!("{plan} waits for the approval of {}: {steps}", sentences::people(*approvals_needed))
+            text!("{plan} waits for the approval of {}: {steps}", sentences::people(*approvals_needed))
         }
-        DecisionVerdict::DoNothing(why) => format!("Tanist does not act: {}", sentences::inaction(why, names)),
+        DecisionVerdict::DoNothing(why) => text!("Tanist does not act: {}", sentences::inaction(why, names)),
     }
 }
 
 /// Returns a complete record. Its JSON has the remaining numbers.
-pub(super) fn record(entry: &AuditEntry, style: Style) -> String {
+pub(super) fn record(entry: &AuditEntry, style: Style) -> Text {
     let AuditEntry { index, hash, record } = entry;
     let names = TopicNames::from_records([record]);
     let mut lines = vec![summary(record, &names)];
-    lines.extend(finding_of(&record.body).map(|finding| format!("  {}", sentences::evidence(finding))));
+    lines.extend(finding_of(&record.body).map(|finding| text!("  {}", sentences::evidence(finding))));
     match &record.body {
-        Body::Decided(decision) => lines.extend(decision_lines(decision, &names)),
-        Body::Outcome(outcome) => lines.extend(outcome_lines(outcome, &names)),
-        Body::Review(review) => lines.extend(question_lines(review)),
+        Body::Decided(decision) => lines.extend(texts(decision_lines(decision, &names))),
+        Body::Outcome(outcome) => lines.extend(texts(outcome_lines(outcome, &names))),
+        Body::Review(review) => lines.extend(texts(question_lines(review))),
         Body::PolicyChanged { settings } => {
-            lines.extend(settings.iter().map(|(key, value)| format!("  {} = {}", escape(key), escape(value))));
+            lines.extend(settings.iter().map(|(key, value)| text!("  {} = {}", escape(key), escape(value))));
         }
         _ => {}
     }
     let incident = record.incident.map(|incident| format!(" of {incident}")).unwrap_or_default();
-    lines.extend([
+    lines.extend(texts([
         String::new(),
         format!(
             "record {index}{incident} ({}), {} UTC, log time {}",
@@ -168,8 +170,8 @@ pub(super) fn record(entry: &AuditEntry, style: Style) -> String {
             record.at
         ),
         format!("written by {} in term {} under policy {}", record.written_by, record.term, record.policy.short()),
-    ]);
-    lines.extend(hash.map(|hash| format!("hash {hash}")));
+    ]));
+    lines.extend(hash.map(|hash| text!("hash {hash}")));
     lines.iter().map(|line| wrap(line, style)).collect()
 }
 
@@ -180,7 +182,7 @@ fn decision_lines(decision: &Decision, names: &TopicNames) -> Vec<String> {
         lines.push(format!("  {}", sentences::evidence(finding)));
     }
     lines.extend(decision.ruling.iter().flat_map(|ruling| ruling_lines(ruling, names)));
-    lines.extend(decision.review.map(outcome));
+    lines.extend(decision.review.map(|review| format!("Review: {}", outcome(review))));
     lines.extend(decision.plan.iter().flat_map(|plan| plan_lines(plan, names)));
     lines
 }
@@ -196,7 +198,7 @@ pub(super) fn outcome_lines(outcome: &Outcome, names: &TopicNames) -> Vec<String
 }
 
 /// Says whether the audit log of a node is complete and unchanged.
-pub(super) fn verification(found: &AuditVerification, style: Style) -> String {
+pub(super) fn verification(found: &AuditVerification, style: Style) -> Text {
     let mut lines = vec![match found.faults.len() {
         0 => format!(
             "the audit log of {} is complete and unchanged ({})",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use tanist_model::change::BalanceGoal;
 use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
 use tanist_model::operator::leadership::LeadershipView;
 use tanist_model::operator::{AnswerFound, Explanation};
@@ -10,15 +11,16 @@ use super::Style;
 use super::formatting::{count_text, full_sentence, join_and, time_text, wrap};
 use super::risks::{have, partitions, refuse, total};
 use super::sentences::start_or_restart;
+use crate::{Text, actions, text};
 
 /// Returns "4 partitions of orders refuse writes with acks=all since 02:46:44 UTC, because b2 is down. Start b2."
-pub fn impact_text(impact: &Impact, now_wall_ms: u64) -> String {
+pub fn impact_text(impact: &Impact, now_wall_ms: u64) -> Text {
     let (reason, next) = reason_and_next(impact, now_wall_ms);
-    format!("{} {}{reason}.{next}", partitions(&impact.topics), what(impact))
+    text!("{} {}{reason}.{}", partitions(&impact.topics), what(impact), next)
 }
 
 /// Like [`impact_text`], but does not say since when.
-pub(super) fn impact_without_time(impact: &Impact) -> String {
+pub(super) fn impact_without_time(impact: &Impact) -> Text {
     impact_text(&Impact { since_wall_ms: None, ..impact.clone() }, 0)
 }
 
@@ -57,10 +59,15 @@ pub(super) fn impacts_reason(impacts: &[Impact], now_wall_ms: u64) -> String {
 }
 
 /// Returns only "Start b2."
-pub(super) fn impact_advice(impact: &Impact) -> String {
-    let advice = reason_and_next(impact, 0).1.trim_start().to_owned();
+pub(super) fn impact_advice(impact: &Impact) -> Text {
     // The reason, which names the followers, is elsewhere.
-    advice.replace("their disks", &format!("the disks of {}", join_and(&impact.followers)))
+    if impact.down.is_empty() && !impact.followers.is_empty() && !impact.leaders.is_empty() {
+        return text!(
+            "If this lasts, check the disks of {} and the network between them.",
+            join_and(&impact.followers)
+        );
+    }
+    reason_and_next(impact, 0).1.map_start(|start| start.trim_start().to_owned())
 }
 
 fn what(Impact { effect, topics, .. }: &Impact) -> String {
@@ -73,84 +80,89 @@ fn what(Impact { effect, topics, .. }: &Impact) -> String {
 }
 
 /// Says since when and why, and what to do.
-fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, String) {
+fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
     let Impact { down, hung, trouble, followers, leaders, since_wall_ms, .. } = impact;
     let since = since_wall_ms.map(|since| format!(" since {}", time_text(since, now_wall_ms))).unwrap_or_default();
     let is = |count: usize| if count == 1 { "is" } else { "are" };
-    let (cause, next) = match (down.len(), followers.len()) {
+    let (cause, next): (String, Text) = match (down.len(), followers.len()) {
         (0, 0) if impact.effect == Availability::RefusesWrites && !leaders.is_empty() => {
             let brokers = join_and(leaders);
-            let next = leaders.iter().map(|broker| format!(" If this lasts: tanist restart-check {broker}")).collect();
+            let next =
+                leaders.iter().map(|broker| text!(" If this lasts: {}", actions::restart_check(*broker))).collect();
             (format!(", because other brokers do not copy from {brokers}"), next)
         }
-        (0, 0) => (String::new(), String::new()),
+        (0, 0) => (String::new(), Text::default()),
         (0, count) if leaders.is_empty() => {
             let (does, brokers) = (if count == 1 { "does" } else { "do" }, join_and(followers));
             (
                 format!(", because {brokers} {does} not copy from other brokers"),
-                format!(" If this lasts, check the disk and the network of {brokers}."),
+                text!(" If this lasts, check the disk and the network of {brokers}."),
             )
         }
         (0, count) => (
             format!(", because {} {} not in sync with {}", join_and(followers), is(count), join_and(leaders)),
-            " If this lasts, check their disks and the network between them.".to_owned(),
+            " If this lasts, check their disks and the network between them.".into(),
         ),
         (_, _) if *trouble == BrokerTrouble::CutOff => {
             let brokers = join_and(down);
             (
                 format!(", because clients cannot reach {brokers}"),
-                format!(" Check the client listener and the network of {brokers}."),
+                text!(" Check the client listener and the network of {brokers}."),
             )
         }
         (count, _) if *trouble == BrokerTrouble::DiskHangs => {
             let disk = if count == 1 { "the disk of" } else { "the disks of" };
-            let next = down.iter().map(|broker| format!(" If this lasts: tanist restart-check {broker}")).collect();
+            let next = down.iter().map(|broker| text!(" If this lasts: {}", actions::restart_check(*broker))).collect();
             (format!(", because {disk} {} {}", join_and(down), if count == 1 { "hangs" } else { "hang" }), next)
         }
         (count, _) if *trouble == BrokerTrouble::Unresponsive => {
             let (does, brokers) = (if count == 1 { "does" } else { "do" }, join_and(down));
-            (format!(", because {brokers} {does} not respond"), format!(" Check the host and the disk of {brokers}."))
+            (format!(", because {brokers} {does} not respond"), text!(" Check the host and the disk of {brokers}."))
         }
         (count, _) => {
-            (format!(", because {} {} down", join_and(down), is(count)), format!(" {}.", start_or_restart(down, hung)))
+            (format!(", because {} {} down", join_and(down), is(count)), text!(" {}.", start_or_restart(down, hung)))
         }
     };
     (since + &cause, next)
 }
 
 /// Says why a broker leads more or fewer partitions than the others, and what to do.
-pub fn leadership_text(view: &LeadershipView) -> String {
+pub fn leadership_text(view: &LeadershipView) -> Text {
     let LeadershipView { broker, led, mean, preferred, leads_for, led_by } = view;
     let lent: u32 = led_by.values().sum();
     let borrowed: u32 = leads_for.values().sum();
-    let why = if led < mean && 0 < lent {
+    let why: Text = if led < mean && 0 < lent {
         let lead = if led_by.len() == 1 { "leads" } else { "lead" };
-        format!(
+        text!(
             "{lent} others belong to it, and {} {lead} them: they return to it when it has been healthy for a while.",
             join_and(led_by.keys())
         )
     } else if mean < led && led.saturating_sub(borrowed) <= mean + mean / 4 + 1 {
         let it = if leads_for.len() == 1 { "it" } else { "them" };
-        format!(
+        text!(
             "For {borrowed} of them, {} should lead: they return to {it} when it has been healthy for a while.",
             join_and(leads_for.keys())
         )
     } else {
-        format!("It is the first replica of {preferred}. To spread the leaders: tanist change balance --leaders")
+        text!(
+            "It is the first replica of {preferred}. To spread the leaders: {}",
+            actions::balance(BalanceGoal::Leaders)
+        )
     };
-    format!("{broker} leads {}, and the mean is {mean}. {why}", count_text(*led, "partition"))
+    text!("{broker} leads {}, and the mean is {mean}. {}", count_text(*led, "partition"), why)
 }
 
 /// Begins an answer about a broker with why it leads more or fewer partitions than the others.
 pub fn add_leadership(explanation: &mut Explanation, view: &LeadershipView) {
-    if explanation.found == AnswerFound::No {
-        explanation.lines.clear();
+    let mut lines = vec![leadership_text(view)];
+    if explanation.found == AnswerFound::Yes {
+        lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
     }
-    explanation.lines.insert(0, leadership_text(view));
+    (explanation.lines, explanation.actions) = Text::to_lines(&lines);
     explanation.found = AnswerFound::Yes;
 }
 
 /// Returns the sentences, each with a word in front that readers find at once.
-pub(super) fn impact_lines(impacts: &[Impact], now_wall_ms: u64, style: Style) -> String {
-    impacts.iter().map(|impact| wrap(&format!("NOW: {}", impact_text(impact, now_wall_ms)), style)).collect()
+pub(super) fn impact_lines(impacts: &[Impact], now_wall_ms: u64, style: Style) -> Text {
+    impacts.iter().map(|impact| wrap(&text!("NOW: {}", impact_text(impact, now_wall_ms)), style)).collect()
 }

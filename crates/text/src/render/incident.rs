@@ -18,13 +18,14 @@ use tanist_model::record::{Body, Decision, FailoverStage, Inaction, Outcome, Rec
 
 use super::Style;
 use super::formatting::{
-    TopicNames, capitalized, count_text, duration_text, escape, full_sentence, join_and, join_commas,
+    TopicNames, as_sentence, capitalized, count_text, duration_text, escape, full_sentence, join_and, join_commas,
     precise_duration_text, table, table_text, time_text, utc_minute_text, utc_seconds, utc_text, wrap,
 };
 use super::history::{record as record_text, subjects, summary};
 use super::review::{outcome as review_outcome, review_lines};
 use super::sentences;
 use super::why::{passed_over_text, winner_text};
+use crate::{Text, actions, text};
 
 /// An incident with everything that its records say about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,8 +35,10 @@ pub struct IncidentStory {
     pub session_timeout: Duration,
     /// What happened and for how long clients waited, in one sentence.
     pub headline: String,
+    /// Only what happened: "b1 has crashed".
+    pub problem: String,
     /// Why Tanist did not act. Empty if it did.
-    pub reason: String,
+    pub reason: Text,
     /// The stages of the failover. Empty if there was none.
     pub stages: Vec<Stage>,
     pub votes: Vec<VoteText>,
@@ -126,6 +129,7 @@ pub fn incident_story(entries: &[AuditEntry], now_wall_ms: u64, session_timeout:
     let choices = decision.and_then(|decision| decision.plan.as_ref()).map(|plan| &plan.choices);
     Some(IncidentStory {
         headline: headline(&report),
+        problem: capitalized(&sentences::problem(report.kind, report.broker)),
         reason: reason(&report),
         stages: outcome
             .map(|outcome| stages(outcome, finding, report.broker, decision.map(silence_before)))
@@ -156,16 +160,14 @@ fn headline(report: &IncidentReport) -> String {
     full_sentence(&format!("{}, and {result}", sentences::problem(report.kind, report.broker)))
 }
 
-fn reason(report: &IncidentReport) -> String {
+fn reason(report: &IncidentReport) -> Text {
     match &report.response {
         IncidentResponse::MovedLeadership { .. } | IncidentResponse::AwaitedApproval | IncidentResponse::Unfinished => {
-            String::new()
+            Text::default()
         }
-        IncidentResponse::WouldHaveActed => {
-            "In mode auto, it would have moved the leadership to other brokers.".to_owned()
-        }
-        IncidentResponse::NoAction(why) => full_sentence(&sentences::inaction(why, &TopicNames::default())),
-        IncidentResponse::Failed(status) => format!("Result: {}.", sentences::outcome(*status)),
+        IncidentResponse::WouldHaveActed => "In mode auto, it would have moved the leadership to other brokers.".into(),
+        IncidentResponse::NoAction(why) => as_sentence(&sentences::inaction(why, &TopicNames::default())),
+        IncidentResponse::Failed(status) => text!("Result: {}.", sentences::outcome(*status)),
     }
 }
 
@@ -184,7 +186,9 @@ pub fn response_text(report: &IncidentReport) -> String {
         IncidentResponse::NoAction(Inaction::Held(objections)) => {
             format!("held: {}", join_and(sentences::objections(objections, &TopicNames::default())))
         }
-        IncidentResponse::NoAction(why) => format!("no action: {}", sentences::inaction(why, &TopicNames::default())),
+        IncidentResponse::NoAction(why) => {
+            format!("no action: {}", sentences::inaction(why, &TopicNames::default()).plain())
+        }
         IncidentResponse::Failed(status) => sentences::outcome(*status).to_owned(),
         IncidentResponse::Unfinished => "not finished".to_owned(),
     }
@@ -279,13 +283,14 @@ fn plan_facts(decision: &Decision, entries: &[AuditEntry], names: &TopicNames) -
             }
         },
     );
-    let without_prefix = |text: String| text.strip_prefix("Review: ").map(full_sentence).unwrap_or(text);
     Some(PlanFacts {
         digest,
         steps: plan.steps.iter().map(|step| sentences::action(&step.action)).collect(),
         risk: sentences::risk(plan.risk).to_owned(),
         guard,
-        review: review.unwrap_or_else(|| decision.review.map(review_outcome).map(without_prefix).into_iter().collect()),
+        review: review.unwrap_or_else(|| {
+            decision.review.map(|outcome| full_sentence(&review_outcome(outcome))).into_iter().collect()
+        }),
     })
 }
 
@@ -320,8 +325,8 @@ pub fn record_texts(entries: &[AuditEntry], now_wall_ms: u64) -> Vec<RecordText>
         index: entry.index,
         at: exact_time(entry.record.wall_ms, now_wall_ms),
         about: entry.record.incident.and_then(|id| subjects.get(&id).cloned()),
-        summary: capitalized(&summary(&entry.record, &names)),
-        details: record_text(entry, Style::plain(u16::MAX)),
+        summary: capitalized(&summary(&entry.record, &names).plain()),
+        details: record_text(entry, Style::plain(u16::MAX)).plain(),
     };
     entries.iter().map(text).collect()
 }
@@ -337,10 +342,10 @@ fn exact_time(wall_ms: u64, now_wall_ms: u64) -> String {
 }
 
 /// Returns the answer to `tanist report`: first how long clients waited with and without Tanist, then each incident.
-pub(super) fn incidents(view: &IncidentsView, style: Style) -> String {
+pub(super) fn incidents(view: &IncidentsView, style: Style) -> Text {
     let now = view.now_wall_ms;
     let mut text = wrap(&totals(view), style);
-    text.push_str(&pages(view, style));
+    text.push(&pages(view, style));
     if view.incidents.is_empty() {
         return text;
     }
@@ -357,21 +362,21 @@ pub(super) fn incidents(view: &IncidentsView, style: Style) -> String {
             response_text(one),
         ]);
     }
-    text.push_str(&format!("\n{}\n", table_text(&table)));
+    text.push(&format!("\n{}\n", table_text(&table)));
     if view.has_more {
-        text.push_str(&wrap("There are more incidents: choose a shorter time.", style));
+        text.push(&wrap("There are more incidents: choose a shorter time.", style));
     }
-    let basis = format!(
-        "\"Kafka alone\" is calculated for broker.session.timeout.ms = {}, unless it was measured. Details: tanist why \
-         inc-NUMBER",
-        view.session_timeout.as_millis()
+    let basis = text!(
+        "\"Kafka alone\" is calculated for broker.session.timeout.ms = {}, unless it was measured. Details: {}",
+        view.session_timeout.as_millis(),
+        actions::command("tanist why inc-NUMBER")
     );
-    text.push_str(&wrap(&basis, style));
+    text.push(&wrap(&basis, style));
     let has_moved = |report: &&IncidentReport| {
         report.end.is_none() && matches!(report.response, IncidentResponse::MovedLeadership { .. })
     };
     if let Some(IncidentReport { id, broker, .. }) = view.incidents.iter().find(has_moved) {
-        text.push_str(&wrap(&format!("To undo the last failover once {broker} works: tanist undo {id}"), style));
+        text.push(&wrap(&text!("To undo the last failover once {broker} works: {}", actions::undo(*id)), style));
     }
     text
 }
@@ -471,7 +476,7 @@ pub fn incident_markdown(story: &IncidentStory, now_wall_ms: u64) -> String {
     let report = &story.report;
     let mut text = format!("# {}: {}\n\n{}", report.id, sentences::problem(report.kind, report.broker), story.headline);
     if !story.reason.is_empty() {
-        text.push_str(&format!(" {}", story.reason));
+        text.push_str(&format!(" {}", story.reason.plain()));
     }
     let end = report.end.map_or_else(
         || "still open".to_owned(),

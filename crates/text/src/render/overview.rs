@@ -11,13 +11,14 @@ use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::MissingData;
 
-use super::alerts::LOST_RECORDS;
+use super::alerts::{AlertText, LOST_RECORDS};
 use super::change_status::open_change;
 use super::formatting::{TopicNames, capitalized, count_text, duration_text, join_and, time_text};
 use super::impact::{impact_advice, impact_headline, impacts_reason};
 use super::restart::open_restart;
 use super::risks::{have, partitions, refuse, total};
 use super::sentences;
+use crate::{Text, text};
 
 /// How urgent the first line is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +40,7 @@ pub struct Overview {
     pub more: String,
     pub incidents: Vec<IncidentAnswers>,
     /// What a person should do apart from the incidents.
-    pub to_do: Vec<String>,
+    pub to_do: Vec<Text>,
     /// The keys and the titles of the other alerts that need a person.
     pub alerts: Vec<(String, String)>,
 }
@@ -50,8 +51,9 @@ pub struct IncidentAnswers {
     pub id: IncidentId,
     pub broker: BrokerId,
     pub happened: String,
-    pub done: String,
-    pub to_do: String,
+    pub done: Text,
+    /// `None` if people need to do nothing.
+    pub to_do: Option<String>,
     /// The plan that waits for an approval.
     pub plan: Option<PlanDigest>,
 }
@@ -62,7 +64,7 @@ pub fn overview(view: &StatusView, partition_count: Option<u32>, failures: &[Fai
     let incidents = view.incidents.iter().map(|incident| answers(incident, view)).collect();
     let urgent = view.alerts.iter().filter(|alert| alert.level != AlertLevel::Information && alert.incident.is_none());
     let (first, others): (Vec<_>, Vec<_>) = urgent.partition(|alert| Some(*alert) == headline_alert(view));
-    let steps = first.iter().flat_map(|alert| &alert.details).filter(|line| !line.starts_with("Details: ")).cloned();
+    let steps = first.iter().flat_map(|alert| AlertText::of(alert).details);
     let alerts = others.iter().map(|alert| (alert.key.clone(), format!("{}.", alert.title))).collect();
     let waiting = view.changes.iter().filter(|change| matches!(change.status, ChangeStatus::AwaitingApproval { .. }));
     // An incident says what to do about its broker.
@@ -71,8 +73,9 @@ pub fn overview(view: &StatusView, partition_count: Option<u32>, failures: &[Fai
     let advice = view.impacts.iter().filter(is_new).map(impact_advice);
     let advice = advice.filter(|advice| !advice.is_empty());
     let work = waiting.map(open_change).chain(open_restart(view.restart.as_ref()));
-    let mut to_do: Vec<String> = Vec::new();
-    for line in cannot_act(view).chain(advice).chain(steps).chain(work).chain(view.problems.clone()) {
+    let mut to_do: Vec<Text> = Vec::new();
+    let hindrances = super::status::hindrances(view, str::to_owned).into_iter();
+    for line in hindrances.chain(advice).chain(steps).chain(work).chain(view.problems.iter().map(Text::from)) {
         if !to_do.contains(&line) {
             to_do.push(line);
         }
@@ -84,19 +87,6 @@ pub fn overview(view: &StatusView, partition_count: Option<u32>, failures: &[Fai
 fn headline_alert(view: &StatusView) -> Option<&Notification> {
     let is_outage = |alert: &&Notification| alert.level == AlertLevel::Page && alert.key != LOST_RECORDS;
     if view.impacts.is_empty() { view.alerts.iter().find(is_outage) } else { None }
-}
-
-/// Says why Tanist would not help if a broker failed now. In mode `observe`, people want that.
-fn cannot_act(view: &StatusView) -> impl Iterator<Item = String> {
-    let is_wanted = |line: &str| [sentences::OBSERVE_ONLY, sentences::SINGLE_NODE].contains(&line);
-    let lines = super::status::cannot_act(view).into_iter().filter(move |line| !is_wanted(line));
-    // The capitals are for terminals without colours.
-    let quiet = [
-        ("TANIST CANNOT ACT HERE", "Tanist cannot act here"),
-        ("TANIST CANNOT ACT", "Tanist cannot act"),
-        ("PAUSED", "Paused"),
-    ];
-    lines.map(move |line| quiet.iter().fold(line, |line, (loud, quiet)| line.replacen(loud, quiet, 1)))
 }
 
 fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureForecast]) -> (Urgency, String, String) {
@@ -167,47 +157,47 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
     let IncidentView { id, kind, broker, open_for, state, failed_over, failback, .. } = incident;
     let open_ms = u64::try_from(open_for.as_millis()).unwrap_or_default();
     let noticed_at = time_text(view.now_wall_ms.saturating_sub(open_ms), view.now_wall_ms);
-    let done = match (state, failback) {
-        (Some(IncidentState::PendingApproval(_)), _) => "Tanist made a plan, which waits for approval.".to_owned(),
+    let done: Text = match (state, failback) {
+        (Some(IncidentState::PendingApproval(_)), _) => "Tanist made a plan, which waits for approval.".into(),
         (Some(IncidentState::WouldAct(_)), _) => {
-            "Nothing, because the mode is observe. Otherwise, it would have moved the leadership.".to_owned()
+            "Nothing, because the mode is observe. Otherwise, it would have moved the leadership.".into()
         }
-        (Some(IncidentState::InFlight(_)), Some(_)) => format!("Tanist is returning the leadership to {broker}."),
-        (Some(IncidentState::InFlight(_)), None) => "Tanist is moving the leadership to other brokers.".to_owned(),
+        (Some(IncidentState::InFlight(_)), Some(_)) => text!("Tanist is returning the leadership to {broker}."),
+        (Some(IncidentState::InFlight(_)), None) => "Tanist is moving the leadership to other brokers.".into(),
         (_, Some(failback)) => {
-            format!("Tanist returns the leadership to {broker} {}.", super::status::failback_time(failback))
+            text!("Tanist returns the leadership to {broker} {}.", super::status::failback_time(failback))
         }
         (Some(IncidentState::NoAction(why @ Inaction::Held(_))), None) => {
-            format!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
+            text!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
         }
-        _ if *failed_over => "Tanist has moved the leadership to other brokers.".to_owned(),
+        _ if *failed_over => "Tanist has moved the leadership to other brokers.".into(),
         (Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::NothingAffected | NoPlan::LeftInIsr(_)))), None) => {
-            "It leads no partitions now, so Tanist has nothing to move.".to_owned()
+            "It leads no partitions now, so Tanist has nothing to move.".into()
         }
         (Some(IncidentState::NoAction(why)), None) => {
-            format!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
+            text!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
         }
-        (Some(IncidentState::Executed { status, .. }), None) => format!("Its plan: {}.", sentences::outcome(*status)),
-        (None, None) => "Tanist has not decided yet.".to_owned(),
+        (Some(IncidentState::Executed { status, .. }), None) => text!("Its plan: {}.", sentences::outcome(*status)),
+        (None, None) => "Tanist has not decided yet.".into(),
     };
     let consequences = super::fast_failover::consequences(incident);
-    let done = consequences.iter().fold(done, |text, clause| format!("{text} But {clause}."));
+    let done = consequences.iter().fold(done, |text, clause| text!("{} But {clause}.", text));
     let answers_again = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
     let to_do = match state {
-        Some(IncidentState::PendingApproval(_)) => "Approve the plan, or reject it.".to_owned(),
+        Some(IncidentState::PendingApproval(_)) => Some("Approve the plan, or reject it.".to_owned()),
         _ if *kind == FindingKind::MetadataLagging && failback.is_none() => {
             let leads = view.brokers.iter().any(|listed| listed.id == *broker && 0 < listed.partitions_led);
             let help =
                 if leads { " If its disk hangs, stop it, so that other brokers lead its partitions." } else { "" };
-            format!("Check the disk of {broker}, and its connection to the controllers.{help}")
+            Some(format!("Check the disk of {broker}, and its connection to the controllers.{help}"))
         }
-        _ if answers_again || failback.is_some() => "Nothing.".to_owned(),
+        _ if answers_again || failback.is_some() => None,
         _ if *kind == FindingKind::ClientListenerUnreachable => {
-            format!("Check the client listener and the network of {broker}.")
+            Some(format!("Check the client listener and the network of {broker}."))
         }
-        _ if *kind == FindingKind::BrokerUnresponsive => format!("Restart {broker}, or check its host."),
-        _ if kind.has_stopped() => format!("Start {broker} again."),
-        _ => format!("Check {broker}."),
+        _ if *kind == FindingKind::BrokerUnresponsive => Some(format!("Restart {broker}, or check its host.")),
+        _ if kind.has_stopped() => Some(format!("Start {broker} again.")),
+        _ => Some(format!("Check {broker}.")),
     };
     let happened = if answers_again {
         format!("{}. Noticed at {noticed_at}. Now it answers.", sentences::past_problem(*kind, *broker))
@@ -230,7 +220,8 @@ mod tests {
     use tanist_model::restart::Restart;
 
     fn lines(overview: &Overview) -> String {
-        [&overview.headline, &overview.more].into_iter().chain(&overview.to_do).cloned().collect::<Vec<_>>().join("|")
+        let to_do = overview.to_do.iter().map(Text::plain);
+        [overview.headline.clone(), overview.more.clone()].into_iter().chain(to_do).collect::<Vec<_>>().join("|")
     }
 
     #[test]
@@ -267,12 +258,8 @@ mod tests {
     #[test]
     fn verdict_has_only_the_title_of_an_alert() {
         let alert = |key: &str, level| Notification {
-            key: key.to_owned(),
-            level,
-            title: format!("{key} fails"),
-            details: vec![format!("Check {key}."), "Details: tanist status".to_owned()],
-            incident: None,
-            since_wall_ms: 0,
+            details: vec![format!("Check {key}.")],
+            ..Notification::new(key, level, &format!("{key} fails"), 0)
         };
         let alerts = vec![alert("login", AlertLevel::Page), alert("n3", AlertLevel::Ticket)];
         let overview = overview(&StatusView { alerts, now_wall_ms: 1, ..StatusView::empty() }, Some(6), &[]);

@@ -11,11 +11,12 @@ use super::formatting::{
 };
 use super::history::plan_name;
 use super::sentences;
+use crate::{Text, actions, text};
 
 /// Returns one line for each open plan.
-pub(super) fn plans(plans: &[PlanView], style: Style) -> String {
+pub(super) fn plans(plans: &[PlanView], style: Style) -> Text {
     if plans.is_empty() {
-        return "no open plans\n".to_owned();
+        return "no open plans\n".into();
     }
     let mut table = table(style, &["plan", "incident", "reason", "state", "steps", "risk"]);
     for view in plans {
@@ -28,7 +29,7 @@ pub(super) fn plans(plans: &[PlanView], style: Style) -> String {
             view.plan.risk.to_string(),
         ]);
     }
-    format!("{}\nDetails of a plan: tanist plan show PLAN\n", table_text(&table))
+    text!("{}\nDetails of a plan: {}\n", table_text(&table), actions::command("tanist plan show PLAN"))
 }
 
 /// Says where a plan stands.
@@ -53,25 +54,36 @@ pub(super) fn plan_state(state: &PlanState) -> String {
 }
 
 /// Returns a complete plan.
-pub(super) fn plan(view: &PlanView, style: Style) -> String {
+pub(super) fn plan(view: &PlanView, style: Style) -> Text {
+    let next = match view.state {
+        PlanState::PendingApproval { .. } => vec![
+            text!("Approve it: {}", actions::approve_plan(&view.digest)),
+            text!("Reject it: {}", actions::reject_plan(&view.digest)),
+        ],
+        PlanState::Finished => vec![text!("What happened: {}", actions::why(view.incident))],
+        PlanState::InFlight | PlanState::WouldAct | PlanState::Held => Vec::new(),
+    };
+    plan_with(view, &next, style)
+}
+
+/// Returns a complete plan for a page that has buttons beside it.
+pub fn plan_without_actions(view: &PlanView, style: Style) -> String {
+    plan_with(view, &[], style).plain()
+}
+
+/// `next` says what people can do with the plan.
+fn plan_with(view: &PlanView, next: &[Text], style: Style) -> Text {
     let names = TopicNames::from_map(&view.topics);
-    let digest = view.digest.short();
-    let mut lines = vec![format!("{} {}", plan_name(&view.digest), plan_state(&view.state))];
-    match view.state {
-        PlanState::PendingApproval { .. } => {
-            lines.push(format!("Approve it: tanist approve {digest}"));
-            lines.push(format!("Reject it: tanist reject {digest} --reason TEXT"));
-        }
-        PlanState::Finished => lines.push(format!("What happened: tanist why {}", view.incident)),
-        PlanState::InFlight | PlanState::WouldAct | PlanState::Held => {}
-    }
-    lines.push(String::new());
+    let mut text = wrap(&format!("{} {}", plan_name(&view.digest), plan_state(&view.state)), style);
+    text.extend(next.iter().map(|line| wrap(line, style)));
+    let mut lines = vec![String::new()];
     lines.extend(view.ruling.iter().flat_map(|ruling| ruling_lines(ruling, &names)));
     lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)));
     lines.extend(plan_lines(&view.plan, &names));
     lines.push(String::new());
     lines.push(format!("{}, decided in record {}, digest {}", view.incident, view.decision_record, view.digest));
-    lines.iter().map(|line| wrap(line, style)).collect()
+    text.extend(lines.iter().map(|line| wrap(line, style)));
+    text
 }
 
 /// Returns the guard's ruling with every objection.

@@ -12,13 +12,14 @@ use super::Style;
 use super::formatting::{
     bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, wrap,
 };
+use crate::{Text, actions, text};
 
 /// Older metadata can be wrong, so the reader is warned.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(10);
 
-pub(super) fn brokers(view: &BrokersView, style: Style) -> String {
+pub(super) fn brokers(view: &BrokersView, style: Style) -> Text {
     let mut text = wrap(&brokers_summary(view), style);
-    text.push_str(&age_warning(view.metadata_age, style));
+    text.push(&age_warning(view.metadata_age, style));
     let head = ["broker", "rack", "state", "leads", "replicas", "not in sync", "size", "farthest behind"];
     let mut table = table(style, &head);
     for broker in &view.brokers {
@@ -33,7 +34,7 @@ pub(super) fn brokers(view: &BrokersView, style: Style) -> String {
             farthest_behind(broker),
         ]);
     }
-    text.push_str(&format!("\n{}", table_text(&table)));
+    text.push(&format!("\n{}", table_text(&table)));
     text
 }
 
@@ -69,21 +70,24 @@ pub(super) fn lag_text(lag: Lag) -> String {
     format!("{}, {}", count_text(lag.records, "record"), duration_text(lag.time))
 }
 
-fn age_warning(age: Duration, style: Style) -> String {
+fn age_warning(age: Duration, style: Style) -> Text {
     if age <= METADATA_AGE_MAX {
-        return String::new();
+        return Text::default();
     }
     let age = duration_text(Duration::from_secs(age.as_secs()));
-    wrap(&format!("THIS IS {age} OLD, because Tanist cannot read the cluster's metadata: see `tanist status`"), style)
+    wrap(
+        &text!("THIS IS {age} OLD, because Tanist cannot read the cluster's metadata: see `{}`", actions::status()),
+        style,
+    )
 }
 
-pub(super) fn partitions(view: &PartitionsView, style: Style) -> String {
+pub(super) fn partitions(view: &PartitionsView, style: Style) -> Text {
     let mut text = age_warning(view.metadata_age, style);
     if let (Some(problem), []) = (view.problem, view.partitions.as_slice()) {
-        text.push_str(&wrap(absence(problem), style));
+        text.push(&wrap(absence(problem), style));
         return text;
     }
-    text.push_str(&wrap(&partitions_summary(&view.counts), style));
+    text.push(&wrap(&partitions_summary(&view.counts), style));
     let mut table = table(style, &["partition", "problem", "leader", "in sync", "behind"]);
     for partition in &view.partitions {
         let in_sync = partition.replicas.iter().filter(|replica| replica.in_sync).map(|replica| replica.broker);
@@ -95,11 +99,11 @@ pub(super) fn partitions(view: &PartitionsView, style: Style) -> String {
             behind(partition),
         ]);
     }
-    text.push_str(&format!("\n{}", table_text(&table)));
+    text.push(&format!("\n{}", table_text(&table)));
     let shown = u32::try_from(view.partitions.len()).unwrap_or(u32::MAX);
     match view.counts.matching(view.problem).saturating_sub(shown) {
         0 => {}
-        more => text.push_str(&wrap(&format!("and {more} more: add --all to see them"), style)),
+        more => text.push(&wrap(&format!("and {more} more: add --all to see them"), style)),
     }
     text
 }

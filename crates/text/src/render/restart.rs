@@ -12,48 +12,49 @@ use super::Style;
 use super::change_status::open_change;
 use super::formatting::{duration_text, escape, full_sentence, join_and, utc_minute_text, wrap};
 use super::restart_check::restart_objections;
+use crate::{Text, actions, text};
 
 /// The nodes do not know the command.
 const RESUME: &str = "tanist restart resume --command COMMAND";
 
-pub(super) fn restart(view: &RestartView, style: Style) -> String {
+pub(super) fn restart(view: &RestartView, style: Style) -> Text {
     let mut lines = restart_lines(&view.restart, RESUME);
     lines.extend(view.next.as_ref().and_then(restart_next));
     lines.iter().map(|line| wrap(line, style)).collect()
 }
 
 /// Returns the lines of `tanist status` and the web page about a restart that has not ended.
-pub(super) fn open_restart(restart: Option<&Restart>) -> Vec<String> {
+pub(super) fn open_restart(restart: Option<&Restart>) -> Vec<Text> {
     restart.filter(|restart| !restart.has_ended()).map(|restart| restart_lines(restart, RESUME)).unwrap_or_default()
 }
 
 /// Says how far a restart is, and what to do next. `resume` is the command that goes on with it.
-pub fn restart_lines(restart: &Restart, resume: &str) -> Vec<String> {
-    let by = escape(&restart.by.0);
-    let mut lines = vec![match &restart.status {
+pub fn restart_lines(restart: &Restart, resume: &str) -> Vec<Text> {
+    let (by, resume) = (escape(&restart.by.0), actions::command(resume));
+    let mut lines: Vec<Text> = vec![match &restart.status {
         RestartStatus::Running => {
-            format!(
-                "{by} runs a restart. Its last progress was at {} UTC.",
-                utc_minute_text(restart.last_record_wall_ms)
-            )
+            text!("{by} runs a restart. Its last progress was at {} UTC.", utc_minute_text(restart.last_record_wall_ms))
         }
-        RestartStatus::Stopped(why) => format!("The restart has stopped: {}", stop_text(why)),
+        RestartStatus::Stopped(why) => text!("The restart has stopped: {}", stop_text(why)),
         RestartStatus::Done => {
             let took = Duration::from_millis(restart.last_record_wall_ms.saturating_sub(restart.began_wall_ms));
-            format!("The restart is done after {}. All replicas are in sync.", duration_text(took))
+            text!("The restart is done after {}. All replicas are in sync.", duration_text(took))
         }
-        RestartStatus::Cancelled => "The restart was cancelled.".to_owned(),
+        RestartStatus::Cancelled => "The restart was cancelled.".into(),
     }];
     let restarted = restart.in_phase(|phase| phase == RestartPhase::Restarted);
     let left = restart.in_phase(|phase| matches!(phase, RestartPhase::Waiting | RestartPhase::Chosen));
-    lines.extend((!restarted.is_empty()).then(|| format!("Restarted: {}", join_and(restarted))));
+    lines.extend((!restarted.is_empty()).then(|| text!("Restarted: {}", join_and(restarted))));
     let restarting = restart.processes.iter().filter(|(_, phase)| phase.is_restarting());
-    lines.extend(restarting.map(|(process, phase)| restart_phase(*process, *phase)));
-    lines.extend((!left.is_empty()).then(|| format!("Not restarted yet: {}", join_and(left))));
+    lines.extend(restarting.map(|(process, phase)| restart_phase(*process, *phase).into()));
+    lines.extend((!left.is_empty()).then(|| text!("Not restarted yet: {}", join_and(left))));
     match restart.status {
-        RestartStatus::Running => lines.push(format!("If the call of {by} has died, go on with: {resume}")),
+        RestartStatus::Running => lines.push(text!("If the call of {by} has died, go on with: {}", resume)),
         RestartStatus::Stopped(_) => {
-            lines.extend([format!("To go on: {resume}"), "To give up: tanist restart cancel".to_owned()]);
+            lines.extend([
+                text!("To go on: {}", resume),
+                text!("To give up: {}", actions::command("tanist restart cancel")),
+            ]);
         }
         RestartStatus::Done | RestartStatus::Cancelled => {}
     }
@@ -76,89 +77,97 @@ pub fn restart_phase(process: KafkaProcess, phase: RestartPhase) -> String {
 }
 
 /// Says what a restart waits for. Returns `None` if it can take a step.
-pub fn restart_next(next: &RestartNext) -> Option<String> {
-    let wait = match next {
+pub fn restart_next(next: &RestartNext) -> Option<Text> {
+    let wait: Text = match next {
         RestartNext::Step(_) => return None,
-        RestartNext::WaitForReturn(processes) => format!(" for {}.", join_and(processes)),
-        RestartNext::WaitForBrokers(brokers) => format!(" until all replicas on {} are in sync.", join_and(brokers)),
-        RestartNext::WaitForControllers(silent) if silent.is_empty() => " for an active controller.".to_owned(),
+        RestartNext::WaitForReturn(processes) => text!(" for {}.", join_and(processes)),
+        RestartNext::WaitForBrokers(brokers) => text!(" until all replicas on {} are in sync.", join_and(brokers)),
+        RestartNext::WaitForControllers(silent) if silent.is_empty() => " for an active controller.".into(),
         RestartNext::WaitForControllers(silent) => {
-            format!(" until the active controller hears from {}.", join_and(silent))
+            text!(" until the active controller hears from {}.", join_and(silent))
         }
-        RestartNext::WaitForChange(change) => format!(" for a change. {}", open_change(change)),
-        RestartNext::WaitForPromotion(broker) => format!(" until {broker} has its leadership back."),
+        RestartNext::WaitForChange(change) => text!(" for a change. {}", open_change(change)),
+        RestartNext::WaitForPromotion(broker) => text!(" until {broker} has its leadership back."),
         RestartNext::WaitForCheck(check) => {
-            format!(" until {} may be restarted. {}", check.broker, restart_objections(check))
+            text!(" until {} may be restarted. {}", check.broker, restart_objections(check))
         }
     };
-    Some(format!("The restart waits{wait}"))
+    Some(text!("The restart waits{}", wait))
 }
 
-pub(super) fn stop_text(why: &RestartStop) -> String {
+pub(super) fn stop_text(why: &RestartStop) -> Text {
     match why {
         RestartStop::CommandFailed { process, exit_status } => {
             let status = exit_status.map(|status| format!(" with exit status {status}")).unwrap_or_default();
-            format!("the command for {process} has failed{status}. If {process} is down now, start it.")
+            text!("the command for {process} has failed{status}. If {process} is down now, start it.")
         }
-        RestartStop::NotRestarted(process) => format!(
+        RestartStop::NotRestarted(process) => text!(
             "Tanist has not seen {process} go down. Check that the command restarts {process}, and that it no longer runs."
         ),
         RestartStop::OtherBrokerDown { broker, incident } => {
-            format!("{broker} went down although no command ran for it. Details: tanist why {incident}")
+            text!("{broker} went down although no command ran for it. Details: {}", actions::why(*incident))
         }
         RestartStop::NotDemoted(change) => {
-            format!("the leaders have not moved away. Details: tanist change show {change}")
+            text!("the leaders have not moved away. Details: {}", actions::show_change(*change))
         }
-        RestartStop::WouldInterrupt(KafkaProcess::Broker(broker)) => format!(
-            "Kafka cannot do without {broker} (details: tanist restart-check {broker}). To restart it anyway, add \
-             --accept-interruption."
+        RestartStop::WouldInterrupt(KafkaProcess::Broker(broker)) => text!(
+            "Kafka cannot do without {broker} (details: {}). To restart it anyway, add \
+             --accept-interruption.",
+            actions::restart_check(*broker)
         ),
-        RestartStop::WouldInterrupt(KafkaProcess::Controller(controller)) => format!(
+        RestartStop::WouldInterrupt(KafkaProcess::Controller(controller)) => text!(
             "the controllers have no majority without {controller}. To restart it anyway, add --accept-interruption."
         ),
-        RestartStop::MayNotAct => "Tanist was paused or set to mode observe.".to_owned(),
+        RestartStop::MayNotAct => "Tanist was paused or set to mode observe.".into(),
         RestartStop::TimedOut => {
-            "it made no progress in time (--timeout). See `tanist status` for the reason.".to_owned()
+            text!("it made no progress in time (--timeout). See `{}` for the reason.", actions::status())
         }
-        RestartStop::CallEnded => "`tanist restart` was interrupted or had an error.".to_owned(),
+        RestartStop::CallEnded => "`tanist restart` was interrupted or had an error.".into(),
     }
 }
 
 /// Says what a record tells about a restart.
-pub fn restart_record(event: &RestartEvent, by: &Person) -> String {
+pub fn restart_record(event: &RestartEvent, by: &Person) -> Text {
     let by = escape(&by.0);
     match event {
-        RestartEvent::Began { processes, .. } => format!("{by} began a restart of {}", join_and(processes)),
-        RestartEvent::Resumed { .. } => format!("{by} resumed the restart"),
-        RestartEvent::Cancelled => format!("{by} cancelled the restart"),
+        RestartEvent::Began { processes, .. } => text!("{by} began a restart of {}", join_and(processes)),
+        RestartEvent::Resumed { .. } => text!("{by} resumed the restart"),
+        RestartEvent::Cancelled => text!("{by} cancelled the restart"),
         RestartEvent::Step(step) => match step {
-            RestartStep::Choose(processes) => format!("the restart goes on with {}", join_and(processes)),
-            RestartStep::RunCommands(processes) => format!("{by} runs the command for {}", join_and(processes)),
-            RestartStep::CommandSkipped(process) => format!("{by} has not run the command for {process}"),
-            RestartStep::CommandSucceeded(process) => format!("the command for {process} has succeeded"),
-            RestartStep::WentDown(process) => format!("{process} went down for its restart"),
-            RestartStep::Returned(process) => restart_phase(*process, RestartPhase::Restarted),
-            RestartStep::Stop(why) => format!("the restart has stopped: {}", stop_text(why)),
-            RestartStep::Finish => "the restart is done".to_owned(),
+            RestartStep::Choose(processes) => text!("the restart goes on with {}", join_and(processes)),
+            RestartStep::RunCommands(processes) => text!("{by} runs the command for {}", join_and(processes)),
+            RestartStep::CommandSkipped(process) => text!("{by} has not run the command for {process}"),
+            RestartStep::CommandSucceeded(process) => text!("the command for {process} has succeeded"),
+            RestartStep::WentDown(process) => text!("{process} went down for its restart"),
+            RestartStep::Returned(process) => restart_phase(*process, RestartPhase::Restarted).into(),
+            RestartStep::Stop(why) => text!("the restart has stopped: {}", stop_text(why)),
+            RestartStep::Finish => "the restart is done".into(),
         },
     }
 }
 
-pub(super) fn restart_refusal(why: &RestartRefusal) -> String {
+pub(super) fn restart_refusal(why: &RestartRefusal) -> Text {
     match why {
-        RestartRefusal::NotBegun => "No restart is going on. To begin one: tanist restart --help".to_owned(),
-        RestartRefusal::NotEnded { by } => format!(
-            "The restart of {} has not ended, and only one runs at a time. To see how far it is: tanist restart status",
-            escape(&by.0)
+        RestartRefusal::NotBegun => {
+            text!("No restart is going on. To begin one: {}", actions::command("tanist restart --help"))
+        }
+        RestartRefusal::NotEnded { by } => text!(
+            "The restart of {} has not ended, and only one runs at a time. To see how far it is: {}",
+            escape(&by.0),
+            actions::command("tanist restart status")
         ),
-        RestartRefusal::CommandMayRun(process) => format!(
+        RestartRefusal::CommandMayRun(process) => text!(
             "The command of the cancelled restart may still stop {process}. Try again {} after it has ended, or after its --timeout.",
             duration_text(GOES_DOWN_WITHIN)
         ),
         RestartRefusal::UnknownProcess { process, known } => {
-            full_sentence(&format!("the cluster has no {process}, only {}", join_and(known)))
+            full_sentence(&format!("the cluster has no {process}, only {}", join_and(known))).into()
         }
-        RestartRefusal::Paused => "Tanist is paused, so it cannot move leaders. To end that: tanist resume".to_owned(),
-        RestartRefusal::OutOfDate => "The restart has changed meanwhile: see `tanist restart status`.".to_owned(),
+        RestartRefusal::Paused => {
+            text!("Tanist is paused, so it cannot move leaders. To end that: {}", actions::resume())
+        }
+        RestartRefusal::OutOfDate => {
+            text!("The restart has changed meanwhile: see `{}`.", actions::command("tanist restart status"))
+        }
     }
 }

@@ -7,76 +7,80 @@ use tanist_model::operator::restart_check::{NamedPartitions, RestartCheckView, R
 
 use super::Style;
 use super::formatting::{
-    count_text, duration_text, escape, full_sentence, join_and, join_commas, named_partitions, wrap,
+    as_sentence, count_text, duration_text, escape, join_and, join_commas, named_partitions, wrap,
 };
 use super::impact::impact_without_time;
 use super::replication::lag_text;
 use super::risks::{partitions, refuse};
+use crate::{Text, actions, text};
 
-pub(super) fn restart_check(view: &RestartCheckView, style: Style) -> String {
+pub(super) fn restart_check(view: &RestartCheckView, style: Style) -> Text {
     let broker = view.broker;
     if view.may_restart {
-        let why = match (view.is_down, view.relieved.is_empty()) {
-            (true, _) => ". It does not answer: start it, or restart it if it hangs.".to_owned(),
-            (false, true) if view.impacts.is_empty() => String::new(),
+        let why: Text = match (view.is_down, view.relieved.is_empty()) {
+            (true, _) => ". It does not answer: start it, or restart it if it hangs.".into(),
+            (false, true) if view.impacts.is_empty() => Text::default(),
             (false, true) => {
-                let first = view.impacts.iter().map(impact_without_time).collect::<Vec<_>>().join(" ");
-                format!(", but that does not help with what comes first: {first}")
+                let first = Text::join(view.impacts.iter().map(impact_without_time), " ");
+                text!(", but that does not help with what comes first: {}", first)
             }
-            (false, false) => format!(
+            (false, false) => text!(
                 ". {} {} writes because of it. Without it, writes work again.",
                 partitions(&view.relieved),
                 refuse(&view.relieved)
             ),
         };
-        return wrap(&format!("yes, {broker} may be restarted now{why}"), style);
+        return wrap(&text!("yes, {broker} may be restarted now{}", why), style);
     }
     let mut text = wrap(&format!("NO, do not restart {broker} now:"), style);
-    text.extend(view.reasons.iter().map(|reason| wrap(&format!("  {}", reason_text(reason, broker)), style)));
+    text.extend(view.reasons.iter().map(|reason| wrap(&text!("  {}", reason_text(reason, broker)), style)));
     text
 }
 
 /// Says as sentences why the broker must not be restarted now.
-pub fn restart_objections(view: &RestartCheckView) -> String {
-    let sentences = view.reasons.iter().map(|reason| full_sentence(&reason_text(reason, view.broker)));
-    sentences.collect::<Vec<_>>().join(" ")
+pub fn restart_objections(view: &RestartCheckView) -> Text {
+    let sentences = view.reasons.iter().map(|reason| as_sentence(&reason_text(reason, view.broker)));
+    Text::join(sentences, " ")
 }
 
-fn reason_text(reason: &RestartObjection, broker: BrokerId) -> String {
+fn reason_text(reason: &RestartObjection, broker: BrokerId) -> Text {
     match reason {
         RestartObjection::UnknownBroker { known } => {
-            format!("{broker} is not registered with Kafka; the brokers are {}", join_and(known))
+            text!("{broker} is not registered with Kafka; the brokers are {}", join_and(known))
         }
         RestartObjection::OldMetadata { age } => {
             let age = age.map_or_else(
                 || "Tanist has not read the cluster's metadata yet".to_owned(),
                 |age| format!("the cluster's metadata is {} old", duration_text(age)),
             );
-            format!("{age}, so Tanist cannot tell: see `tanist status`")
+            text!("{age}, so Tanist cannot tell: see `{}`", actions::status())
         }
         RestartObjection::MayHang { broker: other } => {
-            format!("{other} lags in the metadata log, so its disk may hang: see `tanist status`")
+            text!("{other} lags in the metadata log, so its disk may hang: see `{}`", actions::status())
         }
         RestartObjection::OtherDown { broker: other } => {
-            format!("{other} is down, and whatever has stopped it may stop this broker too: see `tanist why {other}`")
+            text!(
+                "{other} is down, and whatever has stopped it may stop this broker too: see `{}`",
+                actions::ask_why(&other.to_string())
+            )
         }
         RestartObjection::OpenIncident { broker: other, incident } => {
-            format!("the incident of {other} is still open: see `tanist why {incident}`")
+            text!("the incident of {other} is still open: see `{}`", actions::why(*incident))
         }
         RestartObjection::NoMajority => {
-            "Tanist has no majority, so it may not know which brokers work: see `tanist status`".to_owned()
+            text!("Tanist has no majority, so it may not know which brokers work: see `{}`", actions::status())
         }
         RestartObjection::UnknownMinIsr { topics } => {
             let topics = join_commas(topics.iter().map(|topic| escape(topic)));
-            format!("Tanist cannot read min.insync.replicas of {topics}: see `tanist status`")
+            text!("Tanist cannot read min.insync.replicas of {topics}: see `{}`", actions::status())
         }
         RestartObjection::Offline { partitions } => {
-            format!("{} would have no leader: {}", count(partitions), named_partitions(partitions))
+            text!("{} would have no leader: {}", count(partitions), named_partitions(partitions))
         }
         RestartObjection::UnderMinIsr { partitions } => {
-            format!("{} would refuse acks=all writes: {}", count(partitions), named_partitions(partitions))
+            text!("{} would refuse acks=all writes: {}", count(partitions), named_partitions(partitions))
         }
-        RestartObjection::NoSpareReplica { partitions } => format!(
+        RestartObjection::NoSpareReplica { partitions } => text!(
             "{} would stop, because every replica is needed: {}. Add a replica to these topics, or accept the \
              interruption with --accept-interruption",
             count(partitions),
@@ -84,7 +88,7 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> String {
         ),
         RestartObjection::NotInSync { broker: other, partitions, lag } => {
             let lag = lag.filter(|lag| 0 < lag.records).map(|lag| format!(" ({} behind)", lag_text(lag)));
-            format!(
+            text!(
                 "{other} is not in sync with {} that {broker} also has: {}{}",
                 count(partitions),
                 named_partitions(partitions),
@@ -92,9 +96,10 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> String {
             )
         }
         RestartObjection::FreshFailure { topics } => {
-            format!(
-                "{} stopped working a moment ago: wait until `tanist status` has named the cause for 30 s",
-                partitions(topics)
+            text!(
+                "{} stopped working a moment ago: wait until `{}` has named the cause for 30 s",
+                partitions(topics),
+                actions::status()
             )
         }
         RestartObjection::ControllerMajority { not_following } => {
@@ -102,18 +107,18 @@ fn reason_text(reason: &RestartObjection, broker: BrokerId) -> String {
                 0 => String::new(),
                 _ => format!(": the active controller has lost contact with {}", join_and(not_following)),
             };
-            format!("{broker} is also a controller, and the others would have no majority{silent}")
+            text!("{broker} is also a controller, and the others would have no majority{silent}")
         }
         RestartObjection::PlanRunning { plan } => {
-            format!("Tanist is changing the cluster (details: tanist plan show {})", plan.short())
+            text!("Tanist is changing the cluster (details: {})", actions::show_plan(plan))
         }
         RestartObjection::Copying { change, seconds_left } => {
             let left =
                 seconds_left.map(|left| format!(", for about {} more", duration_text(Duration::from_secs(left))));
-            format!(
-                "Tanist copies replicas for {change}{}. To restart a broker before that: tanist change pause {change} \
-                 --reason TEXT",
-                left.unwrap_or_default()
+            text!(
+                "Tanist copies replicas for {change}{}. To restart a broker before that: {}",
+                left.unwrap_or_default(),
+                actions::pause_change(*change)
             )
         }
     }

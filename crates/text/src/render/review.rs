@@ -52,24 +52,18 @@ pub(super) fn question_lines(review: &Review) -> Vec<String> {
     lines
 }
 
-/// Returns what followed from a review.
+/// Says what followed from a review. Completes "Review: ".
 pub(super) fn outcome(outcome: ReviewOutcome) -> String {
     match outcome {
-        ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview) => "Review: the plan did not wait for it".to_owned(),
+        ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview) => "the plan did not wait for it".to_owned(),
         ReviewOutcome::Proceed(ProceedReason::RequestedByPerson) => {
-            "Review: none of this step, because changes are reviewed as a whole".to_owned()
+            "none of this step, because changes are reviewed as a whole".to_owned()
         }
-        ReviewOutcome::Proceed(ProceedReason::Approved) => "Review: the language model approved".to_owned(),
-        ReviewOutcome::Proceed(ProceedReason::NoReviewer) => {
-            "Review: none, because no language model is configured".to_owned()
-        }
-        ReviewOutcome::Proceed(ProceedReason::NoAnswer(why)) => format!("Review: none. {}", no_review(why)),
-        ReviewOutcome::Hold(HoldReason::Vetoed) => {
-            "Review: the language model vetoed the plan; people decide".to_owned()
-        }
-        ReviewOutcome::Hold(HoldReason::Escalated) => {
-            "Review: the language model asked for a person; people decide".to_owned()
-        }
+        ReviewOutcome::Proceed(ProceedReason::Approved) => "the language model approved".to_owned(),
+        ReviewOutcome::Proceed(ProceedReason::NoReviewer) => "none, because no language model is configured".to_owned(),
+        ReviewOutcome::Proceed(ProceedReason::NoAnswer(why)) => format!("none. {}", no_review(why)),
+        ReviewOutcome::Hold(HoldReason::Vetoed) => "the language model vetoed the plan; people decide".to_owned(),
+        ReviewOutcome::Hold(HoldReason::Escalated) => "the language model asked for a person; people decide".to_owned(),
     }
 }
 

@@ -7,17 +7,17 @@ use comfy_table::Cell;
 
 use tanist_model::change::ChangeRequest;
 use tanist_model::operator::TopicName;
+use tanist_model::operator::replication::PartitionProblem;
 use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
 
 use super::Style;
-use super::changes::request_command;
 use super::formatting::{
-    bytes_text, count_text, duration_text, escape, join_and, join_commas, join_sentences, table, table_text,
-    utc_seconds, wrap,
+    bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, texts, utc_seconds, wrap,
 };
 use super::impact::impact_lines;
 use super::probe_errors::probe_error_lines;
 use super::status::sections;
+use crate::{Text, actions, text};
 
 /// A sentence names at most this many topics.
 const TOPICS_MAX: usize = 4;
@@ -28,7 +28,7 @@ const ROWS_MAX: usize = 20;
 /// Metadata is read every few seconds.
 const OLD_METADATA: Duration = Duration::from_secs(60);
 
-pub(super) fn risks(view: &RisksView, style: Style) -> String {
+pub(super) fn risks(view: &RisksView, style: Style) -> Text {
     let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
     text += &match view.risks.len() {
         // What has stopped is worse than every risk.
@@ -39,24 +39,27 @@ pub(super) fn risks(view: &RisksView, style: Style) -> String {
     };
     if OLD_METADATA < view.metadata_age {
         let age = duration_text(view.metadata_age);
-        let line =
-            format!("This answer is {age} old, because this node cannot read Kafka's metadata: see `tanist status`.");
+        let line = text!(
+            "This answer is {age} old, because this node cannot read Kafka's metadata: see `{}`.",
+            actions::status()
+        );
         text = wrap(&line, style) + &text;
     }
     for (number, risk) in (1..).zip(&view.risks) {
         let problem = wrap(&format!("    {}", problem(risk)), style);
-        let remedy = wrap(&format!("    {}", remedy(risk)), style);
-        text.push_str(&format!("\n{:<4}{}{remedy}", format!("{number}."), problem.trim_start()));
+        let remedy = wrap(&text!("    {}", remedy(risk)), style);
+        let numbered = problem.map_start(|start| format!("{:<4}{}", format!("{number}."), start.trim_start()));
+        text += &text!("\n{}{}", numbered, remedy);
     }
     if !view.failures.is_empty() {
-        text.push_str(&format!("\nWhat stops if one broker or rack fails now\n{}", failures(view, style)));
+        text.push(&text!("\nWhat stops if one broker or rack fails now\n{}", failures(view, style)));
     }
-    text + &sections([("This node cannot check", probe_error_lines(&view.unavailable_probes, None))], style)
+    text + &sections([("This node cannot check", texts(probe_error_lines(&view.unavailable_probes, None)))], style)
 }
 
 /// Returns a risk and its remedy as full sentences.
-pub fn risk_text(risk: &Risk) -> String {
-    format!("{} {}", problem(risk), remedy(risk))
+pub fn risk_text(risk: &Risk) -> Text {
+    text!("{} {}", problem(risk), remedy(risk))
 }
 
 fn problem(risk: &Risk) -> String {
@@ -144,71 +147,79 @@ fn problem(risk: &Risk) -> String {
 }
 
 /// Returns what to do about a risk.
-fn remedy(risk: &Risk) -> String {
-    let text = match risk {
-        Risk::ControllerMajority { silent, .. } if silent.is_empty() => "Run three controllers.",
-        Risk::ControllerMajority { silent, .. } => return format!("Start or restart {}.", join_and(silent)),
-        Risk::LogDirOffline { broker, .. } => return format!("Repair the disk, then restart {broker}."),
+fn remedy(risk: &Risk) -> Text {
+    match risk {
+        Risk::ControllerMajority { silent, .. } if silent.is_empty() => "Run three controllers.".into(),
+        Risk::ControllerMajority { silent, .. } => text!("Start or restart {}.", join_and(silent)),
+        Risk::LogDirOffline { broker, .. } => text!("Repair the disk, then restart {broker}."),
         Risk::VolumeFills { fastest: Some((topic, bytes_per_s)), within, .. } => {
-            return format!(
-                "{topic} grows fastest there, by {}/s. Limit it, or add disk space. To see what a limit frees: tanist change \
-                 config {topic} retention.ms={}m --dry-run",
+            // What arrives in half of the time that is left fits in any case.
+            let value = Some(format!("{}m", (within.as_secs() / 120).max(1)));
+            let limit = topic.parse().ok().map(|topic: TopicName| {
+                let internal = topic.looks_internal();
+                actions::preview(ChangeRequest::Setting { topic, name: "retention.ms".to_owned(), value, internal })
+            });
+            text!(
+                "{} grows fastest there, by {}/s. Limit it, or add disk space. To see what a limit frees: {}",
+                escape(topic),
                 bytes_text(*bytes_per_s),
-                // What arrives in half of the time that is left fits in any case.
-                (within.as_secs() / 120).max(1),
-                topic = escape(topic)
-            );
+                limit.unwrap_or_default()
+            )
         }
         Risk::VolumeFull { .. } | Risk::VolumeFills { .. } => {
-            "Shorten the retention of large topics, move replicas to other brokers, or enlarge the disk."
+            "Shorten the retention of large topics, move replicas to other brokers, or enlarge the disk.".into()
         }
-        Risk::CertificateExpires { .. } => "Renew it now.",
-        Risk::AtMinIsr { .. } => "Do not restart any other broker. Details: tanist partitions --at-min-isr",
+        Risk::CertificateExpires { .. } => "Renew it now.".into(),
+        Risk::AtMinIsr { .. } => {
+            text!("Do not restart any other broker. Details: {}", actions::partitions(Some(PartitionProblem::AtMinIsr)))
+        }
         Risk::InternalTopicOneReplica { topics } | Risk::OneReplica { topics } => {
-            return add_replicas(topics, |_| SAFE_REPLICAS);
+            add_replicas(topics, |_| SAFE_REPLICAS)
         }
-        Risk::FewReplicas { replicas_min, topics } => return add_replicas(topics, |_| *replicas_min),
+        Risk::FewReplicas { replicas_min, topics } => add_replicas(topics, |_| *replicas_min),
         Risk::NoSpareReplica { topics, replicas_needed } => {
             let add = add_replicas(topics, |name| replicas_needed.get(name).copied().unwrap_or(SAFE_REPLICAS));
-            return format!(
-                "A lower min.insync.replicas would help, but makes it more likely that records are lost. {add}"
-            );
+            text!("A lower min.insync.replicas would help, but makes it more likely that records are lost. {}", add)
         }
-        Risk::OneRack { .. } => "Tanist can move one replica of each to another rack: tanist advise",
-        Risk::UnevenRacks { .. } => "Tanist can spread the replicas over three racks: tanist advise",
+        Risk::OneRack { .. } => text!("Tanist can move one replica of each to another rack: {}", actions::advise()),
+        Risk::UnevenRacks { .. } => text!("Tanist can spread the replicas over three racks: {}", actions::advise()),
         Risk::StalledReassignment { .. } => {
-            "Check that the new brokers run and that the throttle is not too low, or choose other brokers: \
-             kafka-reassign-partitions.sh --bootstrap-server KAFKA:9092 --execute --additional \
-             --reassignment-json-file FILE"
+            text!(
+                "Check that the new brokers run and that the throttle is not too low, or choose other brokers: {}",
+                actions::reassign_by_hand()
+            )
         }
         Risk::ThrottleLeftBehind { topics } => {
-            return format!(
-                "Remove the throttle{}: kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics \
-                 --entity-name {} --delete-config leader.replication.throttled.replicas,follower.replication.throttled.replicas",
-                if topics.len() == 1 { "" } else { " of each topic like this" },
+            let command = actions::command(format!(
+                "kafka-configs.sh --bootstrap-server KAFKA:9092 --alter --entity-type topics --entity-name {} \
+                 --delete-config leader.replication.throttled.replicas,follower.replication.throttled.replicas",
                 topics.first().map(|name| escape(name)).unwrap_or_default()
-            );
+            ));
+            text!("Remove the throttle{}: {}", if topics.len() == 1 { "" } else { " of each topic like this" }, command)
         }
         Risk::UnevenLeaders { remedy: LeaderRemedy::ElectPreferredLeaders, .. } => {
-            "Kafka corrects this within 5 minutes. If not: kafka-leader-election.sh --bootstrap-server KAFKA:9092 \
-             --election-type preferred --all-topic-partitions"
+            text!(
+                "Kafka corrects this within 5 minutes. If not: {}",
+                actions::command(
+                    "kafka-leader-election.sh --bootstrap-server KAFKA:9092 --election-type preferred --all-topic-partitions"
+                )
+            )
         }
         Risk::UnevenLeaders { remedy: LeaderRemedy::ReassignReplicas, .. } => {
-            "Spread the leaders: tanist change balance"
+            text!("Spread the leaders: {}", actions::balance_leaders())
         }
-    };
-    text.to_owned()
+    }
 }
 
 /// Returns the commands that give the largest of these topics more replicas.
-fn add_replicas(topics: &TopicCounts, count: impl Fn(&str) -> u32) -> String {
+fn add_replicas(topics: &TopicCounts, count: impl Fn(&str) -> u32) -> Text {
     let command = |(name, _): (&String, &u32)| {
         let topic: TopicName = name.parse().ok()?;
         let (count, internal) = (u16::try_from(count(name)).ok()?, topic.looks_internal());
-        Some(request_command(&ChangeRequest::Replicas { topic, count, internal }))
+        Some(actions::change(&ChangeRequest::Replicas { topic, count, internal }))
     };
     let first = if TOPICS_MAX < topics.len() { ", first to the largest topics" } else { "" };
-    format!("Add replicas{first}: {}", join_sentences(largest_topics(topics).into_iter().filter_map(command)))
+    text!("Add replicas{first}: {}", Text::join(largest_topics(topics).into_iter().filter_map(command), "; "))
 }
 
 /// Returns the few topics with the most partitions.
@@ -253,7 +264,7 @@ fn names(topics: &BTreeSet<String>) -> String {
     }
 }
 
-fn failures(view: &RisksView, style: Style) -> String {
+fn failures(view: &RisksView, style: Style) -> Text {
     let mut table = table(style, &["fails", "without leader", "refuse acks=all", "topics"]);
     for failure in &view.failures {
         let affected = failure.offline.keys().chain(failure.under_min_isr.keys()).cloned().collect();
@@ -268,7 +279,7 @@ fn failures(view: &RisksView, style: Style) -> String {
         0 => String::new(),
         more => format!("and {more} more with fewer partitions\n"),
     };
-    format!("{}{more}Details: tanist risks --if-fails b1 (or rack:NAME)\n", table_text(&table))
+    text!("{}{more}Details: {} (or rack:NAME)\n", table_text(&table), actions::command("tanist risks --if-fails b1"))
 }
 
 fn target_text(target: &FailureTarget) -> String {
@@ -278,7 +289,7 @@ fn target_text(target: &FailureTarget) -> String {
     }
 }
 
-pub(super) fn failure_forecast(forecast: &FailureForecast, style: Style) -> String {
+pub(super) fn failure_forecast(forecast: &FailureForecast, style: Style) -> Text {
     let FailureForecast { failed, offline, under_min_isr, at_min_isr, relieved, down, .. } = forecast;
     let mut text = impact_lines(&forecast.impacts, forecast.now_wall_ms, style);
     if !down.is_empty() && forecast.remaining == 0 {
@@ -309,11 +320,11 @@ pub(super) fn failure_forecast(forecast: &FailureForecast, style: Style) -> Stri
     }
     if !at_min_isr.is_empty() {
         let next = format!("One more failure would then stop writes to {}.", partitions(at_min_isr));
-        text.push_str(&wrap(&next, style));
+        text.push(&wrap(&next, style));
     }
     let stopped: BTreeSet<&String> = offline.keys().chain(under_min_isr.keys()).collect();
     if 1 < stopped.len() {
-        text.push_str(&format!("\n{}", stopped_topics(forecast, &stopped, style)));
+        text.push(&format!("\n{}", stopped_topics(forecast, &stopped, style)));
     }
     text
 }

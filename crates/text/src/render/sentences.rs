@@ -22,10 +22,12 @@ use super::formatting::{
     TopicNames, capitalized, count_text, duration_text, escape, join_and, join_commas, join_sentences,
 };
 use super::probe_errors::probe_error_name;
+use crate::{Text, actions, text};
 
 /// In mode `auto`, Tanist would also act without asking, which a person who only wants a change does not expect.
-pub const OBSERVE_ONLY: &str =
-    "Tanist only observes. To let it carry out what you approve: tanist change setting act.mode=approve";
+pub fn observe_only() -> Text {
+    text!("Tanist only observes. To let it carry out what you approve: {}", actions::set("act.mode", Some("approve")))
+}
 
 pub(super) const SINGLE_NODE: &str =
     "A single node only observes. To act, Tanist needs three nodes, because two must see a failure (docs/install.md).";
@@ -169,52 +171,48 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
 }
 
 /// Says why Tanist does nothing.
-pub fn inaction(why: &Inaction, names: &TopicNames) -> String {
+pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
     match why {
-        Inaction::NothingToDo(FindingKind::BrokerRecovering) => "the broker is starting by itself".to_owned(),
+        Inaction::NothingToDo(FindingKind::BrokerRecovering) => "the broker is starting by itself".into(),
         Inaction::NothingToDo(FindingKind::BrokerShutDown) => {
-            "other brokers took over its leadership before it stopped".to_owned()
+            "other brokers took over its leadership before it stopped".into()
         }
         Inaction::NothingToDo(FindingKind::ConflictingViews) => {
-            "some nodes reach the broker and others do not: check the network between them".to_owned()
+            "some nodes reach the broker and others do not: check the network between them".into()
         }
         Inaction::NothingToDo(FindingKind::Unknown) => {
-            "too few nodes can judge the broker: see `tanist status` for the reason on each node".to_owned()
+            text!("too few nodes can judge the broker: see `{}` for the reason on each node", actions::status())
         }
         // The finding stays until the broker is healthy, but Tanist only acts while the broker is unreachable.
-        Inaction::NothingToDo(_) => "the broker answers again, and Tanist waits until it is healthy".to_owned(),
+        Inaction::NothingToDo(_) => "the broker answers again, and Tanist waits until it is healthy".into(),
         Inaction::WarningOnly(FindingKind::MetadataLagging) => {
-            "check the broker's disk and its connection to the controllers".to_owned()
+            "check the broker's disk and its connection to the controllers".into()
         }
-        Inaction::WarningOnly(FindingKind::UnregisteredButRunning) => "restart the broker".to_owned(),
-        Inaction::WarningOnly(_) => "Tanist only reports this kind of failure".to_owned(),
-        Inaction::Held(all) => join_sentences(objections(all, names)),
-        Inaction::NoPlan(NoPlan::NothingAffected) => {
-            "the broker leads no partitions, and no writes wait for it".to_owned()
-        }
+        Inaction::WarningOnly(FindingKind::UnregisteredButRunning) => "restart the broker".into(),
+        Inaction::WarningOnly(_) => "Tanist only reports this kind of failure".into(),
+        Inaction::Held(all) => join_sentences(objections(all, names)).into(),
+        Inaction::NoPlan(NoPlan::NothingAffected) => "the broker leads no partitions, and no writes wait for it".into(),
         Inaction::NoPlan(NoPlan::NoEligibleReplica(set)) => {
-            format!("no other replica can lead {}: bring the broker back", names.partitions(set))
+            text!("no other replica can lead {}: bring the broker back", names.partitions(set))
         }
-        Inaction::NoPlan(NoPlan::TopologyUnknown) => "Tanist does not have enough cluster metadata".to_owned(),
-        Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".to_owned(),
-        Inaction::NoPlan(NoPlan::NotStableYet) => {
-            "the broker has not been stable for long enough to lead again".to_owned()
-        }
+        Inaction::NoPlan(NoPlan::TopologyUnknown) => "Tanist does not have enough cluster metadata".into(),
+        Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".into(),
+        Inaction::NoPlan(NoPlan::NotStableYet) => "the broker has not been stable for long enough to lead again".into(),
         Inaction::NoPlan(NoPlan::NotCopied) => {
-            "the other brokers do not copy from the broker, so it must not lead: see the alert".to_owned()
+            "the other brokers do not copy from the broker, so it must not lead: see the alert".into()
         }
         Inaction::NoPlan(NoPlan::BrokerNeeded(set)) => {
-            format!("too few other replicas of {} are in sync: bring the broker back", names.partitions(set))
+            text!("too few other replicas of {} are in sync: bring the broker back", names.partitions(set))
         }
-        Inaction::NoPlan(NoPlan::LeftInIsr(left)) => fast_failover::left_in_isr(left),
+        Inaction::NoPlan(NoPlan::LeftInIsr(left)) => fast_failover::left_in_isr(left).into(),
         Inaction::ReplicasBehind => {
-            "other replicas have fallen behind, and copying could be the reason: see `tanist risks`".to_owned()
+            text!("other replicas have fallen behind, and copying could be the reason: see `{}`", actions::risks())
         }
         Inaction::BrokerDown(broker) => {
-            format!("{broker} is down, but gets new replicas: bring it back, or end the change with `tanist reject`")
+            text!("{broker} is down, but gets new replicas: bring it back, or end the change with `tanist reject`")
         }
         Inaction::RetriesExhausted => {
-            "Tanist has used all attempts for this incident, and the failure remains: repair the broker".to_owned()
+            "Tanist has used all attempts for this incident, and the failure remains: repair the broker".into()
         }
     }
 }

@@ -26,7 +26,7 @@ use super::demotions::demotion_lines;
 use super::fast_failover;
 use super::formatting::{
     TopicNames, count_text, duration_text, escape, join_and, join_commas, join_sentences, quoted, table, table_text,
-    time_text, utc_minute_text, utc_text, wrap,
+    texts, time_text, utc_minute_text, utc_text, wrap,
 };
 use super::impact::impact_lines;
 use super::plans::plan_state;
@@ -34,18 +34,24 @@ use super::probe_errors::{probe_error_lines, probe_error_name, probe_subject};
 use super::restart::open_restart;
 use super::sentences;
 use super::{Colour, Style};
+use crate::{Text, actions, text};
 
-pub(super) fn status(view: &StatusView, style: Style) -> String {
+pub(super) fn status(view: &StatusView, style: Style) -> Text {
     let mut text = impact_lines(&view.impacts, view.now_wall_ms, style);
     text += &wrap(&summary(view), style);
     text.extend(at_risk(view.at_risk).map(|line| wrap(&line, style)));
     text.extend(cannot_act(view).iter().map(|line| wrap(line, style)));
     let plans = view.plans.iter().map(|plan| {
         let digest = plan.digest.short();
-        format!("{digest} for {} {} (details: tanist plan show {digest})", plan.incident, plan_state(&plan.state))
+        text!(
+            "{digest} for {} {} (details: {})",
+            plan.incident,
+            plan_state(&plan.state),
+            actions::show_plan(&plan.digest)
+        )
     });
     let untested = fast_failover::untested_releases(&view.untested_releases, view.fast_failover);
-    text.push_str(&sections(
+    text.push(&sections(
         [
             ("Open incidents", view.incidents.iter().map(|incident| incident_text(incident, view)).collect()),
             ("Alerts", alerts(view).map(alert_line).collect()),
@@ -54,24 +60,24 @@ pub(super) fn status(view: &StatusView, style: Style) -> String {
             ("Planned work", maintenance_lines(&view.maintenance)),
             ("Rolling restart", open_restart(view.restart.as_ref())),
             ("Leadership", demotion_lines(view)),
-            ("Problems of this node", view.problems.iter().map(|problem| escape(problem)).collect()),
-            ("Disks", failed_log_dirs(view)),
-            ("Settings", changed_settings(&view.settings).chain(other_policies(view)).chain(untested).collect()),
+            ("Problems of this node", texts(view.problems.iter().map(|problem| escape(problem)))),
+            ("Disks", texts(failed_log_dirs(view))),
+            ("Settings", changed_settings(&view.settings).chain(texts(other_policies(view))).chain(untested).collect()),
         ],
         style,
     ));
-    text.push('\n');
+    text.push("\n");
     if !view.brokers.is_empty() {
-        text.push_str(&format!("{}\n", brokers(view, style)));
+        text.push(&format!("{}\n", brokers(view, style)));
     }
     if !view.nodes.iter().all(is_fine) {
-        text.push_str(&format!("{}\n", nodes(view, style)));
+        text.push(&format!("{}\n", nodes(view, style)));
     }
-    text.push_str(&wrap(&details(view), style));
-    text.push_str(&sections(
+    text.push(&wrap(&details(view), style));
+    text.push(&sections(
         [
-            ("This node cannot check", probe_error_lines(&view.unavailable_probes, view.cluster.as_ref())),
-            ("Data that this node lacks", missing(view)),
+            ("This node cannot check", texts(probe_error_lines(&view.unavailable_probes, view.cluster.as_ref()))),
+            ("Data that this node lacks", texts(missing(view))),
         ],
         style,
     ));
@@ -79,11 +85,11 @@ pub(super) fn status(view: &StatusView, style: Style) -> String {
 }
 
 /// Returns the sections that have lines.
-pub(super) fn sections<const N: usize>(sections: [(&str, Vec<String>); N], style: Style) -> String {
-    let mut text = String::new();
+pub(super) fn sections<const N: usize>(sections: [(&str, Vec<Text>); N], style: Style) -> Text {
+    let mut text = Text::default();
     for (title, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
-        text.push_str(&format!("\n{title}\n"));
-        text.extend(lines.iter().map(|line| wrap(&format!("  {line}"), style)));
+        text.push(&format!("\n{title}\n"));
+        text.extend(lines.iter().map(|line| wrap(&text!("  {}", line), style)));
     }
     text
 }
@@ -118,14 +124,14 @@ fn summary(view: &StatusView) -> String {
 }
 
 /// Says which partitions the next failure would stop, if there are any.
-fn at_risk(PartitionsAtRisk { no_copy_to_spare, one_replica }: PartitionsAtRisk) -> Option<String> {
+fn at_risk(PartitionsAtRisk { no_copy_to_spare, one_replica }: PartitionsAtRisk) -> Option<Text> {
     let have = |count| format!("{} {}", count_text(count, "partition"), if count == 1 { "has" } else { "have" });
     let parts = [
         (0 < no_copy_to_spare).then(|| format!("{} no copy to spare", have(no_copy_to_spare))),
         (0 < one_replica).then(|| format!("{} only one replica", have(one_replica))),
     ];
     let parts = join_and(parts.into_iter().flatten());
-    (!parts.is_empty()).then(|| format!("AT RISK: {parts}. To see what the next failure stops: tanist risks"))
+    (!parts.is_empty()).then(|| text!("AT RISK: {parts}. To see what the next failure stops: {}", actions::risks()))
 }
 
 /// Returns the alerts that need a person. The incidents already tell the rest.
@@ -141,70 +147,80 @@ pub(super) fn cut_off_from(view: &StatusView) -> Option<String> {
 }
 
 /// Says why Tanist cannot act now, and how to change that.
-pub(super) fn cannot_act(view: &StatusView) -> Vec<String> {
-    let mut lines = Vec::new();
-    if view.quorum == Quorum::Lost {
-        lines.push(match cut_off_from(view) {
-            Some(others) => format!(
-                "TANIST CANNOT ACT HERE: {} cannot reach {others}. Ask one of them. If they do not answer either, start \
-                 them, or check the network between the nodes.",
-                view.node
-            ),
-            None if view.is_single_node() => "This node is starting. If this lasts, check its disk.".to_owned(),
-            None => "TANIST CANNOT ACT: it has no leader, because two of its three nodes must reach each other. Start the \
-                     nodes that are down and check the network between them."
-                .to_owned(),
-        });
-    }
-    lines.extend(view.paused.as_ref().map(|paused| match paused {
-        PauseView::ByPerson { by, reason, since_wall_ms } => format!(
-            "PAUSED by {} since {} UTC: {}. To continue: tanist resume",
-            escape(&by.0),
-            utc_text(*since_wall_ms),
-            quoted(reason)
-        ),
-        PauseView::ByFile { node } => {
-            format!("PAUSED by the file PAUSE in the data directory of {node}. To continue, delete this file.")
-        }
-        PauseView::FileUnreadable { node } => format!(
-            "PAUSED because {node} cannot check whether the file PAUSE exists. Check the disk and the permissions of \
-             its data directory."
-        ),
-    }));
+fn cannot_act(view: &StatusView) -> Vec<Text> {
+    // The capitals are for terminals without colours.
+    let mut lines = hindrances(view, str::to_uppercase);
     if view.mode == Mode::Observe {
-        lines.push(if view.is_single_node() { sentences::SINGLE_NODE } else { sentences::OBSERVE_ONLY }.to_owned());
+        lines.push(if view.is_single_node() { sentences::SINGLE_NODE.into() } else { sentences::observe_only() });
     }
     lines
 }
 
+/// Says what keeps Tanist from acting, apart from its mode. `emphasize` changes the first words of each line.
+pub(super) fn hindrances(view: &StatusView, emphasize: fn(&str) -> String) -> Vec<Text> {
+    let [cannot_act_here, cannot_act, paused] =
+        ["Tanist cannot act here", "Tanist cannot act", "Paused"].map(emphasize);
+    let mut lines = Vec::new();
+    if view.quorum == Quorum::Lost {
+        lines.push(match cut_off_from(view) {
+            Some(others) => text!(
+                "{cannot_act_here}: {} cannot reach {others}. Ask one of them. If they do not answer either, start \
+                 them, or check the network between the nodes.",
+                view.node
+            ),
+            None if view.is_single_node() => "This node is starting. If this lasts, check its disk.".into(),
+            None => text!(
+                "{cannot_act}: it has no leader, because two of its three nodes must reach each other. Start the \
+                 nodes that are down and check the network between them."
+            ),
+        });
+    }
+    lines.extend(view.paused.as_ref().map(|pause| match pause {
+        PauseView::ByPerson { by, reason, since_wall_ms } => text!(
+            "{paused} by {} since {} UTC: {}. To continue: {}",
+            escape(&by.0),
+            utc_text(*since_wall_ms),
+            quoted(reason),
+            actions::resume()
+        ),
+        PauseView::ByFile { node } => {
+            text!("{paused} by the file PAUSE in the data directory of {node}. To continue, delete this file.")
+        }
+        PauseView::FileUnreadable { node } => text!(
+            "{paused} because {node} cannot check whether the file PAUSE exists. Check the disk and the permissions of \
+             its data directory."
+        ),
+    }));
+    lines
+}
+
 /// Says what is wrong, and what happens next or what the reader should do.
-fn incident_text(incident: &IncidentView, view: &StatusView) -> String {
+fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
     let IncidentView { id, kind, broker, open_for, state, failback, .. } = incident;
     let answers = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
-    let text = match (state, failback) {
+    let text: Text = match (state, failback) {
         (Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), None) if kind.has_stopped() && answers => {
-            format!("{broker} answers again; this incident ends when it has been healthy for a while")
+            text!("{broker} answers again; this incident ends when it has been healthy for a while")
         }
-        (Some(IncidentState::InFlight(_)), Some(_)) => format!("{broker} is back; Tanist is returning its leadership"),
+        (Some(IncidentState::InFlight(_)), Some(_)) => text!("{broker} is back; Tanist is returning its leadership"),
         // A plan that waits for people, or that the guard stops, says more than the time that is left.
-        (Some(IncidentState::PendingApproval(plan)), Some(_)) => format!(
-            "{broker} is back; the plan that returns its leadership waits for your approval: tanist plan show {}",
-            plan.short()
+        (Some(IncidentState::PendingApproval(plan)), Some(_)) => text!(
+            "{broker} is back; the plan that returns its leadership waits for your approval: {}",
+            actions::show_plan(plan)
         ),
         (Some(IncidentState::NoAction(why @ Inaction::Held(_))), Some(failback)) if failback.remaining.is_zero() => {
             let why = sentences::inaction(why, &TopicNames::default());
-            format!("{broker} is back; Tanist does not return its leadership yet: {why}")
+            text!("{broker} is back; Tanist does not return its leadership yet: {}", why)
         }
         (_, None) => {
-            let next = state
-                .as_ref()
-                .map_or_else(|| "Tanist has not decided yet".to_owned(), |state| next_text(incident, state));
-            format!("{}; {next}", sentences::problem(*kind, *broker))
+            let next =
+                state.as_ref().map_or_else(|| "Tanist has not decided yet".into(), |state| next_text(incident, state));
+            text!("{}; {}", sentences::problem(*kind, *broker), next)
         }
-        (_, Some(failback)) => format!("{broker} is back; Tanist returns its leadership {}", failback_time(failback)),
+        (_, Some(failback)) => text!("{broker} is back; Tanist returns its leadership {}", failback_time(failback)),
     };
-    let text = [text].into_iter().chain(fast_failover::consequences(incident)).collect::<Vec<_>>().join("; ");
-    format!("{id}: {text} (open for {}; details: tanist why {id})", duration_text(*open_for))
+    let text = Text::join([text].into_iter().chain(texts(fast_failover::consequences(incident))), "; ");
+    text!("{id}: {} (open for {}; details: {})", text, duration_text(*open_for), actions::why(*id))
 }
 
 /// Says when leadership returns to a broker, and why that takes longer than it first seemed.
@@ -221,16 +237,16 @@ pub(super) fn failback_time(failback: &FailbackView) -> String {
     }
 }
 
-fn next_text(incident: &IncidentView, state: &IncidentState) -> String {
+fn next_text(incident: &IncidentView, state: &IncidentState) -> Text {
     match state {
-        IncidentState::InFlight(_) => "Tanist is moving the leadership of its partitions".to_owned(),
+        IncidentState::InFlight(_) => "Tanist is moving the leadership of its partitions".into(),
         IncidentState::PendingApproval(plan) => {
-            format!("a plan waits for your approval: tanist plan show {}", plan.short())
+            text!("a plan waits for your approval: {}", actions::show_plan(plan))
         }
         IncidentState::WouldAct(plan) => {
-            format!("Tanist would act, but the mode is observe: tanist plan show {}", plan.short())
+            text!("Tanist would act, but the mode is observe: {}", actions::show_plan(plan))
         }
-        IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_))) => "it leads no partitions now".to_owned(),
+        IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_))) => "it leads no partitions now".into(),
         IncidentState::NoAction(Inaction::NoPlan(_) | Inaction::NothingToDo(_))
         | IncidentState::Executed { status: OutcomeStatus::Done, .. }
             if incident.failed_over =>
@@ -241,24 +257,24 @@ fn next_text(incident: &IncidentView, state: &IncidentState) -> String {
             } else {
                 format!("Check {broker}")
             };
-            format!("other brokers lead its partitions. {next}")
+            text!("other brokers lead its partitions. {next}")
         }
         IncidentState::NoAction(why) => {
-            format!("Tanist does not act: {}", sentences::inaction(why, &TopicNames::default()))
+            text!("Tanist does not act: {}", sentences::inaction(why, &TopicNames::default()))
         }
-        IncidentState::Executed { status, .. } => format!("Tanist's plan: {}", sentences::outcome(*status)),
+        IncidentState::Executed { status, .. } => text!("Tanist's plan: {}", sentences::outcome(*status)),
     }
 }
 
 /// Says which brokers Tanist ignores, until when, and how to end that.
-pub(super) fn maintenance_lines(all: &Maintenances) -> Vec<String> {
+pub(super) fn maintenance_lines(all: &Maintenances) -> Vec<Text> {
     let line = |(broker, maintenance): (&BrokerId, &Maintenance)| {
-        format!(
-            "{broker} is in maintenance until {} UTC ({}: {}). To end it earlier: tanist maintenance end --broker {}",
+        text!(
+            "{broker} is in maintenance until {} UTC ({}: {}). To end it earlier: {}",
             utc_minute_text(maintenance.until_wall_ms),
             escape(&maintenance.by.0),
             quoted(&maintenance.reason),
-            broker.0
+            actions::end_maintenance(*broker)
         )
     };
     all.iter().map(line).collect()
@@ -271,17 +287,18 @@ fn failed_log_dirs(view: &StatusView) -> Vec<String> {
 }
 
 /// Says which settings do not have the value of the settings files, and how to return to it.
-fn changed_settings(settings: &ChangedSettings) -> impl Iterator<Item = String> {
+fn changed_settings(settings: &ChangedSettings) -> impl Iterator<Item = Text> {
     // What people may do is no news: see `tanist people list`.
     let own = settings.iter().filter(|(name, _)| PersonSetting::from_name(name).is_none());
     own.map(|(name, changed)| {
         let reason = changed.reason.as_ref().map(|reason| format!(": {}", quoted(reason.text()))).unwrap_or_default();
-        format!(
-            "{name} is {} since {} UTC ({}{reason}). To use the settings files again: tanist change setting {name}=default",
+        text!(
+            "{} is {} since {} UTC ({}{reason}). To use the settings files again: {}",
+            escape(name),
             escape(&changed.value),
             utc_minute_text(changed.wall_ms),
             escape(&changed.by.0),
-            name = escape(name),
+            actions::set(name, None),
         )
     })
 }

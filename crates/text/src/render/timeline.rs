@@ -11,42 +11,43 @@ use super::formatting::{TopicNames, count_text, join_sentences, precise_duration
 use super::history::{outcome_lines, summary};
 use super::plans::choice_lines;
 use super::sentences;
+use crate::{Text, text};
 
 /// Lists the candidates for at most this many groups of partitions.
 const TIMELINE_CHOICES_MAX: usize = 4;
 
 /// Returns the life of an incident line by line, or nothing if no record belongs to it.
-pub(super) fn incident_timeline(incident: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<String> {
+pub(super) fn incident_timeline(incident: IncidentId, records: &[(RecordIndex, Record)]) -> Vec<Text> {
     let own: Vec<&(RecordIndex, Record)> =
         records.iter().filter(|(_, record)| record.incident == Some(incident)).collect();
     if own.is_empty() {
         return Vec::new();
     }
     let names = TopicNames::from_records(own.iter().map(|(_, record)| record));
-    let mut lines = vec![format!("{incident}: {}", result(&own, &names))];
+    let mut lines = vec![text!("{incident}: {}", result(&own, &names))];
     let mut decision: Option<&Decision> = None;
     let mut choices = Vec::new();
     for (index, record) in &own {
-        lines.push(format!("  {} {} (record {index})", utc_text(record.wall_ms), summary(record, &names)));
-        lines.extend(finding_of(&record.body).map(|finding| format!("    {}", sentences::evidence(finding))));
+        lines.push(text!("  {} {} (record {index})", utc_text(record.wall_ms), summary(record, &names)));
+        lines.extend(finding_of(&record.body).map(|finding| text!("    {}", sentences::evidence(finding))));
         match &record.body {
             Body::Decided(decided) => decision = Some(decided),
             Body::Outcome(outcome) => {
-                lines.extend(stage_lines(outcome, decision));
-                lines.extend(outcome_lines(outcome, &names).into_iter().map(|line| format!("  {line}")));
+                lines.extend(stage_lines(outcome, decision).into_iter().map(Text::from));
+                lines.extend(outcome_lines(outcome, &names).into_iter().map(|line| text!("  {line}")));
                 choices.extend(decision.iter().flat_map(|decision| &decision.plan).flat_map(|plan| &plan.choices));
             }
             _ => {}
         }
     }
     if !choices.is_empty() {
-        lines.push("  New leaders (lower scores are better)".to_owned());
+        lines.push("  New leaders (lower scores are better)".into());
         let shown = choices.iter().take(TIMELINE_CHOICES_MAX).flat_map(|choice| choice_lines(choice, &names));
-        lines.extend(shown.map(|line| format!("  {line}")));
+        lines.extend(shown.map(|line| text!("  {line}")));
     }
     if TIMELINE_CHOICES_MAX < choices.len() {
         let more = count_text(choices.len() - TIMELINE_CHOICES_MAX, "more group");
-        lines.push(format!("    and {more} of partitions: see `tanist audit show NUMBER` for the decision"));
+        lines.push(text!("    and {more} of partitions: see `tanist audit show NUMBER` for the decision"));
     }
     lines
 }
@@ -79,7 +80,7 @@ fn verdict_text(decision: &Decision, names: &TopicNames) -> String {
         DecisionVerdict::Act { .. } => "Tanist is acting".to_owned(),
         DecisionVerdict::WouldAct => "Tanist did not act because the mode is observe".to_owned(),
         DecisionVerdict::AwaitApproval { .. } => "Tanist's plan needed approval".to_owned(),
-        DecisionVerdict::DoNothing(why) => format!("Tanist did not act: {}", sentences::inaction(why, names)),
+        DecisionVerdict::DoNothing(why) => format!("Tanist did not act: {}", sentences::inaction(why, names).plain()),
     }
 }
 

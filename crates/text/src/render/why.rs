@@ -18,6 +18,7 @@ use tanist_model::operator::{AnswerFound, Explanation};
 use tanist_model::record::{Body, Record};
 
 use super::timeline::incident_timeline;
+use crate::{Text, actions, text};
 pub(super) use choice::{passed_over_text, winner_text};
 use story::story;
 
@@ -50,7 +51,7 @@ impl ReadFrom {
 /// The lines and sources of an answer.
 #[derive(Debug, Default)]
 struct ExplanationDraft {
-    lines: Vec<String>,
+    lines: Vec<Text>,
     cites: BTreeSet<RecordIndex>,
     detail: Detail,
     has_details: bool,
@@ -59,12 +60,12 @@ struct ExplanationDraft {
 }
 
 impl ExplanationDraft {
-    fn add_line(&mut self, line: impl Into<String>) {
+    fn add_line(&mut self, line: impl Into<Text>) {
         self.lines.push(line.into());
     }
 
     /// Adds a line that only the long answer has.
-    fn add_detail(&mut self, line: impl Into<String>) {
+    fn add_detail(&mut self, line: impl Into<Text>) {
         match self.detail {
             Detail::Full => self.lines.push(line.into()),
             Detail::Short => self.has_details = true,
@@ -72,8 +73,8 @@ impl ExplanationDraft {
     }
 
     /// Adds a line that ends with the number of its record, and makes this record a source.
-    fn add_cited(&mut self, index: RecordIndex, line: String) {
-        self.add_line(line + &format!(" (record {index})"));
+    fn add_cited(&mut self, index: RecordIndex, line: impl Into<Text>) {
+        self.add_line(line.into() + &format!(" (record {index})"));
         self.cite(index);
     }
 
@@ -115,7 +116,15 @@ pub fn why(
         reply.has_details = true;
     }
     let ExplanationDraft { lines, cites, has_details, .. } = reply;
-    Explanation { question: question.to_string(), found, lines, cites: cites.into_iter().collect(), has_details }
+    let (lines, actions) = Text::to_lines(&lines);
+    Explanation {
+        question: question.to_string(),
+        found,
+        lines,
+        actions,
+        cites: cites.into_iter().collect(),
+        has_details,
+    }
 }
 
 /// Answers a question about a partition, an incident or a broker.
@@ -170,7 +179,11 @@ fn explain_broker(broker: BrokerId, records: &[(RecordIndex, Record)], reply: &m
         }
     }
     if let Some(older) = incidents.len().checked_sub(SHOWN_INCIDENTS_MAX).filter(|older| 0 < *older) {
-        reply.add_detail(format!("{older} older incidents: see `tanist audit list`, then `tanist why inc-NUMBER`"));
+        reply.add_detail(text!(
+            "{older} older incidents: see `{}`, then `{}`",
+            actions::audit_list(),
+            actions::command("tanist why inc-NUMBER")
+        ));
     }
 }
 

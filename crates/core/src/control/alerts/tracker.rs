@@ -14,7 +14,7 @@ use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::operator::impact::BrokerTrouble;
 use tanist_model::operator::view::BrokerView;
 use tanist_model::time::Timestamp;
-use tanist_text::render::alerts::{AlertText, over};
+use tanist_text::render::alerts::over;
 use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED};
 
 /// A problem that was absent for less than this has lasted all the time.
@@ -122,8 +122,8 @@ impl AlertTracker {
                 (None, Some(level)) => {
                     self.alerts.insert(problem.key.clone(), AlertTimes { justified_at: now.at, changed_at: now.at });
                     let since_wall_ms = self.began_wall_ms(now, &problem, level);
-                    let AlertProblem { key, incident, text: AlertText { title, details }, .. } = problem;
-                    Some(Notification { key, level, title, details, incident, since_wall_ms })
+                    let alert = Notification::new(&problem.key, level, "", since_wall_ms);
+                    Some(problem.text.written_into(Notification { incident: problem.incident, ..alert }))
                 }
                 (Some(alert), level) => self.changed(now, alert, problem, level),
             };
@@ -200,8 +200,7 @@ impl AlertTracker {
         // If a level may soon be justified again, the alert keeps it.
         let soon = problem.levels.iter().filter(|(_, after)| *after <= END_AFTER).map(|(level, _)| *level).max();
         let level = level.max(soon.map(|soon| soon.min(alert.level))).unwrap_or(AlertLevel::Information);
-        let AlertText { title, details } = problem.text;
-        let new = Notification { level, title, details, since_wall_ms, ..alert.clone() };
+        let new = problem.text.written_into(Notification { level, since_wall_ms, ..alert.clone() });
         let times = self.times(now, &alert.key);
         if new == *alert || level <= alert.level && now.since(times.changed_at) < UPDATE_INTERVAL {
             return Some(alert.clone());

@@ -145,7 +145,7 @@ fn refused_logins_of_several_nodes_raise_one_ticket() {
 #[test]
 fn stopped_consumer_group_raises_a_ticket_until_it_reads_again() {
     let mut world = auto();
-    let text = AlertText { title: "the consumer group billing has stopped".to_owned(), details: Vec::new() };
+    let text = AlertText::new("the consumer group billing has stopped", Vec::new());
     world.event(Event::GroupAlerts([("groups-stopped", text)].into()));
     world.commit_for_seconds(2);
     assert_eq!(active(&world), ["Ticket groups-stopped: the consumer group billing has stopped"]);
@@ -157,7 +157,7 @@ fn stopped_consumer_group_raises_a_ticket_until_it_reads_again() {
 #[test]
 fn new_leader_keeps_the_ticket_about_a_group_until_it_can_judge() {
     let mut world = auto();
-    let text = AlertText { title: "billing has stopped".to_owned(), details: Vec::new() };
+    let text = AlertText::new("billing has stopped", Vec::new());
     world.event(Event::GroupAlerts([("groups-stopped", text)].into()));
     world.commit_for_seconds(2);
     world.event(Event::Role(NodeRole::Leaderless(Term(4))));

@@ -9,6 +9,7 @@ use super::*;
 use crate::decide::fixture::{partition, topic, topology_reading};
 use tanist_model::operator::group::{GroupQuery, GroupView, LagCause};
 use tanist_model::topology::Topic;
+use tanist_text::Text;
 use tanist_text::render::{Style, answer, groups as text};
 
 /// 14:00:00 UTC.
@@ -147,7 +148,9 @@ fn billing(report: &GroupReport) -> &GroupView {
 
 fn sentences(report: &GroupReport) -> String {
     let (group, now) = (billing(report), report.all.read_wall_ms);
-    format!("{} {}", text::verdict(group, now), text::explanation(group, now).join(" ")).trim_end().to_owned()
+    format!("{} {}", text::verdict(group, now), Text::join(text::explanation(group, now), " ").plain())
+        .trim_end()
+        .to_owned()
 }
 
 /// Returns the causes that Tanist has named one after the other.
@@ -290,8 +293,8 @@ fn stopped_group_raises_alerts_whose_texts_do_not_change() {
                 told,
                 "minute {}: {}. {}",
                 (wall_ms - START_WALL_MS) / 60_000,
-                alert.title,
-                alert.details.join(" ")
+                alert.title.plain(),
+                Text::join(alert.details.clone(), " ").plain()
             )
             .unwrap();
         }

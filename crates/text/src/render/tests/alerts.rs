@@ -40,9 +40,9 @@ fn check(brokers: &[FailedBroker], partitions: AffectedPartitions, response: Res
 }
 
 fn shows(text: &AlertText, expected: &Expect) {
-    let mut shown = format!("{}\n", text.title);
+    let mut shown = format!("{}\n", text.title.plain());
     for detail in &text.details {
-        writeln!(shown, "- {detail}").unwrap();
+        writeln!(shown, "- {}", detail.plain()).unwrap();
     }
     expected.assert_eq(&shown);
 }

@@ -15,6 +15,7 @@ use super::super::formatting::{TopicNames, duration_text, escape, join_commas, q
 use super::super::history::summary;
 use super::super::sentences;
 use super::{ExplanationDraft, MINUTE_MS, ReadFrom};
+use crate::text;
 
 /// The state of Tanist at a time, according to the records.
 #[derive(Default)]
@@ -199,7 +200,7 @@ fn explain_open_incident(
     });
     let Some((index, decided_at, decision)) = decision else {
         reply.add_line(format!("{minute}, Tanist had not decided yet about {incident}"));
-        return explain_finding(open.finding, reply);
+        return explain_finding(open.finding.0, open.finding.1, reply);
     };
     let no_action = format!("Tanist did not act on {incident}");
     let did = match &decision.verdict {
@@ -207,7 +208,7 @@ fn explain_open_incident(
         DecisionVerdict::WouldAct => format!("{no_action}, because the mode was observe"),
         DecisionVerdict::AwaitApproval { .. } => format!("{no_action}, because its plan waited for approval"),
         DecisionVerdict::DoNothing(Inaction::Held(_)) => format!("{no_action}, because the guard stopped its plan"),
-        DecisionVerdict::DoNothing(why) => format!("{no_action}: {}", sentences::inaction(why, names)),
+        DecisionVerdict::DoNothing(why) => format!("{no_action}: {}", sentences::inaction(why, names).plain()),
     };
     reply.add_line(format!("{minute}, {did} (record {index} from {})", utc_text(decided_at)));
     reply.cite(index);
@@ -216,10 +217,10 @@ fn explain_open_incident(
             reply.add_line(format!("    {}: {}", one.name(), sentences::objection(one, names)));
         }
     }
-    explain_finding(open.finding, reply);
+    explain_finding(open.finding.0, open.finding.1, reply);
 }
 
-fn explain_finding((index, record): (RecordIndex, &Record), reply: &mut ExplanationDraft) {
+fn explain_finding(index: RecordIndex, record: &Record, reply: &mut ExplanationDraft) {
     if let Body::IncidentOpened(finding) | Body::IncidentReclassified { to: finding, .. } = &record.body {
         reply.add_cited(index, format!("  {}", sentences::finding(finding)));
     }
@@ -235,7 +236,7 @@ fn explain_other_records(at: u64, records: &[(RecordIndex, Record)], names: &Top
     }
     for (index, record) in own {
         if !reply.cites.contains(index) {
-            reply.add_cited(*index, format!("  {} {}", utc_text(record.wall_ms), summary(record, names)));
+            reply.add_cited(*index, text!("  {} {}", utc_text(record.wall_ms), summary(record, names)));
         }
     }
 }
@@ -250,7 +251,7 @@ fn explain_still_held(at: u64, records: &[(RecordIndex, Record)], names: &TopicN
             let why = if let Inaction::Held(objections) = why {
                 join_commas(objections.iter().map(Objection::name))
             } else {
-                sentences::inaction(why, names)
+                sentences::inaction(why, names).plain()
             };
             let (from, to) = (utc_text(from), utc_text(record.wall_ms));
             reply.add_cited(*index, format!("  Tanist did not act{incident} from {from} to {to}: {why}"));

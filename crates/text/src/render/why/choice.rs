@@ -10,6 +10,7 @@ use super::super::history::decision_text;
 use super::super::plans::{choice_lines, ruling_lines};
 use super::super::sentences;
 use super::ExplanationDraft;
+use crate::text;
 
 /// A decision about the leader of a partition.
 struct RecordedChoice<'a> {
@@ -77,7 +78,7 @@ pub(super) fn explain_passed_over(broker: BrokerId, records: &[(RecordIndex, Rec
     };
     let names = TopicNames::from_topology(&decision.snapshot.topology);
     let incident = record.incident.map(|incident_id| format!(" in {incident_id}")).unwrap_or_default();
-    reply.add_cited(*index, format!("{} UTC{incident}: {}", utc_text(record.wall_ms), decision_text(decision, &names)));
+    reply.add_cited(*index, text!("{} UTC{incident}: {}", utc_text(record.wall_ms), decision_text(decision, &names)));
     for choice in passed {
         reply.add_line(format!("  {}: {}", names.partitions(&choice.partitions), passed_over_text(choice, broker)));
     }

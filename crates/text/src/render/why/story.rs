@@ -14,10 +14,11 @@ use super::super::formatting::{TopicNames, count_text, duration_text, escape, jo
 use super::super::incident::{kafka_alone_with_source, response_text};
 use super::super::requests::request_text;
 use super::super::sentences;
+use crate::{Text, actions, text};
 
 /// Returns the story of an incident or a change, or nothing if no record belongs to it. The first line is enough for a
 /// list.
-pub(super) fn story(id: IncidentId, records: &[(RecordIndex, Record)], session_timeout: Duration) -> Vec<String> {
+pub(super) fn story(id: IncidentId, records: &[(RecordIndex, Record)], session_timeout: Duration) -> Vec<Text> {
     let own: Vec<&Record> =
         records.iter().filter(|(_, record)| record.incident == Some(id)).map(|(_, record)| record).collect();
     let requested = own.iter().find_map(|record| match &record.body {
@@ -38,9 +39,9 @@ fn time(wall_ms: u64) -> String {
     format!("{} UTC", utc_seconds(wall_ms))
 }
 
-fn change_story(id: IncidentId, at: u64, plan: &ChangePlan, by: String, own: &[&Record]) -> Vec<String> {
+fn change_story(id: IncidentId, at: u64, plan: &ChangePlan, by: String, own: &[&Record]) -> Vec<Text> {
     let id = ChangeId(id);
-    let mut lines = vec![format!("{id}, requested by {by} at {}: {}", time(at), request_text(&plan.request))];
+    let mut lines = vec![text!("{id}, requested by {by} at {}: {}", time(at), request_text(&plan.request))];
     let mut approved = BTreeSet::new();
     let mut end = None;
     for record in own {
@@ -54,23 +55,23 @@ fn change_story(id: IncidentId, at: u64, plan: &ChangePlan, by: String, own: &[&
         }
     }
     if !approved.is_empty() {
-        lines.push(format!("  approved by {}", join_and(approved)));
+        lines.push(text!("  approved by {}", join_and(approved)));
     }
     lines.push(match end {
-        Some((at, ChangeStatus::Done)) => format!("  done at {}", time(at)),
+        Some((at, ChangeStatus::Done)) => text!("  done at {}", time(at)),
         Some((at, ChangeStatus::Rejected { by, reason })) => {
-            format!("  rejected by {} at {}: {}", escape(&by.0), time(at), quoted(reason))
+            text!("  rejected by {} at {}: {}", escape(&by.0), time(at), quoted(reason))
         }
-        None | Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => "  not ended yet".to_owned(),
-        Some((_, ChangeStatus::Paused { by, reason })) => format!("  paused by {}: {}", escape(&by.0), quoted(reason)),
-        Some((at, ChangeStatus::Expired)) => format!("  expired at {}, because too few people approved it", time(at)),
-        Some((at, status)) => format!("  stopped at {}: {}", time(at), why_stopped(status)),
+        None | Some((_, ChangeStatus::Running | ChangeStatus::AwaitingApproval { .. })) => "  not ended yet".into(),
+        Some((_, ChangeStatus::Paused { by, reason })) => text!("  paused by {}: {}", escape(&by.0), quoted(reason)),
+        Some((at, ChangeStatus::Expired)) => text!("  expired at {}, because too few people approved it", time(at)),
+        Some((at, status)) => text!("  stopped at {}: {}", time(at), why_stopped(status)),
     });
-    lines.push(format!("  all about it: tanist change show {id}"));
+    lines.push(text!("  all about it: {}", actions::show_change(id)));
     lines
 }
 
-fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) -> Vec<String> {
+fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) -> Vec<Text> {
     let names = TopicNames::from_records(own.iter().copied());
     let failures = failures_in(own).count();
     let Some(own) = failures_in(own).next_back() else { return Vec::new() };
@@ -83,23 +84,23 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
     let began = opened_ms.saturating_sub(u64::try_from(first.unreachable_for.as_millis()).unwrap_or_default());
     let report = IncidentReport::from_records(own, session_timeout);
     let kind = report.as_ref().map_or(last.kind, |report| report.kind);
-    let mut lines = vec![format!("{id}, since {}: {}", time(began), sentences::problem(kind, last.broker))];
+    let mut lines = vec![text!("{id}, since {}: {}", time(began), sentences::problem(kind, last.broker))];
     if 1 < failures {
-        lines.push(format!("  this is its last failure of {failures}: tanist why {id} --details"));
+        lines.push(text!("  this is its last failure of {failures}: {}", actions::more_details(&format!("why {id}"))));
     }
     let response = report.as_ref().map(|report| &report.response);
-    lines.extend(impact(first, response).map(|impact| format!("  impact: {impact}")));
+    lines.extend(impact(first, response).map(|impact| text!("  impact: {impact}")));
     if let Some(IncidentResponse::MovedLeadership { new_leaders, .. }) = response
         && !new_leaders.is_empty()
     {
-        lines.push(format!("  new leaders: {}", join_and(new_leaders)));
+        lines.push(text!("  new leaders: {}", join_and(new_leaders)));
     }
     if let Some(report) = &report {
         if report.in_mode_auto.is_some() {
-            lines.push(format!("  Tanist: {}", response_text(report)));
+            lines.push(text!("  Tanist: {}", response_text(report)));
         }
         if report.kafka_alone.is_some() {
-            lines.push(format!("  Kafka alone: {}", kafka_alone_with_source(report.kafka_alone)));
+            lines.push(text!("  Kafka alone: {}", kafka_alone_with_source(report.kafka_alone)));
         }
     }
     let closed = own.iter().rev().find_map(|record| match &record.body {
@@ -107,16 +108,16 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
         _ => None,
     });
     if let Some((at, resolution)) = closed {
-        lines.push(format!("  ended at {}: {}", time(at), sentences::resolution(resolution)));
+        lines.push(text!("  ended at {}: {}", time(at), sentences::resolution(resolution)));
         return lines;
     }
     let decision = own.iter().rev().find_map(|record| match &record.body {
         Body::Decided(decision) => Some(decision.as_ref()),
         _ => None,
     });
-    lines.extend(decision.and_then(|decision| now(decision, &names)).map(|now| format!("  now: {now}")));
+    lines.extend(decision.and_then(|decision| now(decision, &names)).map(|now| text!("  now: {}", now)));
     // The records do not show whether the broker answers at this moment.
-    lines.push(format!("  not ended yet; to see how {} is now: tanist status", last.broker));
+    lines.push(text!("  not ended yet; to see how {} is now: {}", last.broker, actions::status()));
     lines
 }
 
@@ -141,11 +142,11 @@ fn impact(first: &Finding, response: Option<&IncidentResponse>) -> Option<String
 }
 
 /// Says what Tanist last decided, if that still matters.
-fn now(decision: &Decision, names: &TopicNames) -> Option<String> {
+fn now(decision: &Decision, names: &TopicNames) -> Option<Text> {
     match &decision.verdict {
         DecisionVerdict::DoNothing(why) => Some(sentences::inaction(why, names)),
-        DecisionVerdict::WouldAct => Some("Tanist did not act, because the mode is observe".to_owned()),
-        DecisionVerdict::AwaitApproval { .. } => Some("a plan waits for approval: tanist plan list".to_owned()),
+        DecisionVerdict::WouldAct => Some("Tanist did not act, because the mode is observe".into()),
+        DecisionVerdict::AwaitApproval { .. } => Some(text!("a plan waits for approval: {}", actions::list_plans())),
         DecisionVerdict::Act { .. } => None,
     }
 }
