@@ -23,7 +23,7 @@ use super::leadership_transfer::LeadershipTransfer;
 use super::planning::NewPlan;
 use super::records::{IncidentRef, RecordWriter};
 use super::requests::changes::answer_repeated;
-use super::requests::operators::{RequestContext, needs_committed_records};
+use super::requests::operators::{Answered, RequestContext, needs_committed_records};
 use super::requests::restart::watch_restart;
 use crate::decide::evaluate::evaluate;
 use tanist_model::chain::ChainHead;
@@ -361,7 +361,7 @@ impl Leader {
             let (records, incidents) = (&mut self.records, &self.incidents);
             let answer =
                 RequestContext { step: context, records, incidents, ticket, request, plan: waiting.plan }.carry_out();
-            if let Some(answer) = answer {
+            if let Answered::Now(answer) = answer {
                 context.answer(ticket, answer);
             }
         }

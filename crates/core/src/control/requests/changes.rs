@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::operators::RequestContext;
+use super::operators::{Answered, RequestContext};
 use crate::control::changes::views::summary;
 use crate::control::context::StepContext;
 use crate::control::planning::{NewPlan, PlanningSubject};
@@ -185,18 +185,18 @@ fn lacks_space(new: &Result<Change, ChangeRefusal>) -> Option<ChangeRefusal> {
 }
 
 impl RequestContext<'_, '_> {
-    pub(super) fn carry_out_change(&mut self, command: &ChangeCommand) -> Option<OperatorResponse> {
+    pub(super) fn carry_out_change(&mut self, command: &ChangeCommand) -> Answered {
         let (by, request) = (self.request.by.clone(), self.request.id);
         let (id, status) = match command {
             ChangeCommand::Propose { request } => {
-                return self.plan(request, 0).and_then(|new| self.record_new_change(new));
+                return self.plan(request, 0).map_or(Answered::AfterPlanning, |new| self.record_new_change(new));
             }
             ChangeCommand::Suggest { request } => return self.suggest_change(request),
             ChangeCommand::Withdraw { change: id } => {
                 let waits = |change: &Change| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
                 let is_own = |change: &&Change| change.by_assistant && change.by == by && waits(change);
                 if self.step.state.changes.get(id).filter(is_own).is_none() {
-                    return Some(OperatorResponse::Refused(RequestRefusal::NotSuggested { change: *id }));
+                    return Answered::Now(OperatorResponse::Refused(RequestRefusal::NotSuggested { change: *id }));
                 }
                 (*id, ChangeStatus::Rejected { by: by.clone(), reason: "withdrawn by the assistant".to_owned() })
             }
@@ -211,13 +211,17 @@ impl RequestContext<'_, '_> {
             ChangeCommand::Preview { .. }
             | ChangeCommand::Advise
             | ChangeCommand::List
-            | ChangeCommand::Show { .. } => return answer_question(self.step, command),
+            | ChangeCommand::Show { .. } => {
+                let answer = answer_question(self.step, command);
+                debug_assert!(answer.is_some(), "each node answers {command:?} by itself");
+                return Answered::Now(answer.unwrap_or(OperatorResponse::Refused(RequestRefusal::Unanswered)));
+            }
         };
         let state = self.step.state;
-        let Some(change) = state.changes.get(&id) else { return Some(not_found(id)) };
+        let Some(change) = state.changes.get(&id) else { return Answered::Now(not_found(id)) };
         let is_resume = matches!(command, ChangeCommand::Resume { .. });
         if is_resume && self.step.options.policy.mode == Mode::Observe {
-            return Some(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
+            return Answered::Now(OperatorResponse::Refused(RequestRefusal::ObserveOnly));
         }
         let is_possible = match command {
             ChangeCommand::Pause { .. } => change.status == ChangeStatus::Running,
@@ -225,12 +229,12 @@ impl RequestContext<'_, '_> {
             _ => !change.has_ended(),
         };
         if !is_possible {
-            return Some(show(self.step, Some(id), change.clone()));
+            return Answered::Now(show(self.step, Some(id), change.clone()));
         }
         if is_resume {
-            let new = self.plan(&change.plan.request, 0)?;
+            let Some(new) = self.plan(&change.plan.request, 0) else { return Answered::AfterPlanning };
             if let Some(why) = lacks_space(&new) {
-                return Some(refused(why));
+                return Answered::Now(refused(why));
             }
             if needs_more_approvals(change, &new) {
                 return self.replace_change(id, new);
@@ -279,35 +283,35 @@ impl RequestContext<'_, '_> {
     }
 
     /// Records the suggestion of an assistant. If the same one waits already, returns that.
-    fn suggest_change(&mut self, request: &ChangeRequest) -> Option<OperatorResponse> {
+    fn suggest_change(&mut self, request: &ChangeRequest) -> Answered {
         let is_same = |change: &Change| {
             matches!(change.status, ChangeStatus::AwaitingApproval { .. }) && change.plan.request == *request
         };
         if let Some((id, change)) = self.step.state.changes.iter().find(|(_, change)| is_same(change)) {
-            return Some(show(self.step, Some(*id), change.clone()));
+            return Answered::Now(show(self.step, Some(*id), change.clone()));
         }
         if !self.step.state.may_suggest(self.step.log_time) {
-            return Some(refused(ChangeRefusal::TooManySuggestions));
+            return Answered::Now(refused(ChangeRefusal::TooManySuggestions));
         }
-        let new = self.plan(request, self.approvals_min(true))?;
+        let Some(new) = self.plan(request, self.approvals_min(true)) else { return Answered::AfterPlanning };
         // Any approver could start it, and so become an admin.
         let new =
             new.and_then(|new| if new.plan.is_about_person() { Err(ChangeRefusal::OnlyForAdmins) } else { Ok(new) });
         self.record_new_change(new.map(|new| Change { by_assistant: true, ..new }))
     }
 
-    fn record_new_change(&mut self, new: Result<Change, ChangeRefusal>) -> Option<OperatorResponse> {
+    fn record_new_change(&mut self, new: Result<Change, ChangeRefusal>) -> Answered {
         let change = match new {
             Ok(change) => change,
-            Err(why) => return Some(refused(why)),
+            Err(why) => return Answered::Now(refused(why)),
         };
         if let Some(why) = self.may_not_start(&change) {
-            return Some(OperatorResponse::Refused(why));
+            return Answered::Now(OperatorResponse::Refused(why));
         }
         let open = self.step.state.changes.values().filter(|other| !other.has_ended());
         let partitions: usize = open.map(|other| other.plan.partition_count()).sum();
         if 0 < partitions && OPEN_PARTITIONS_MAX < partitions.saturating_add(change.plan.partition_count()) {
-            return Some(refused(ChangeRefusal::TooManyOpenChanges));
+            return Answered::Now(refused(ChangeRefusal::TooManyOpenChanges));
         }
         let record = self.requested(&change);
         let answer = show(self.step, None, change);
@@ -334,7 +338,7 @@ impl RequestContext<'_, '_> {
     }
 
     /// Ends a change whose plan is out of date, and records the new plan for its request.
-    fn replace_change(&mut self, id: ChangeId, new: Result<Change, ChangeRefusal>) -> Option<OperatorResponse> {
+    fn replace_change(&mut self, id: ChangeId, new: Result<Change, ChangeRefusal>) -> Answered {
         let old = self.step.state.changes.get(&id);
         let status = match old.map(|old| &old.status) {
             Some(ChangeStatus::AwaitingApproval { expires_at }) if *expires_at <= self.step.log_time => {
@@ -351,24 +355,26 @@ impl RequestContext<'_, '_> {
         self.record_new_change(new)
     }
 
-    fn approve_change(&mut self, id: ChangeId) -> Option<OperatorResponse> {
+    fn approve_change(&mut self, id: ChangeId) -> Answered {
         let by = self.request.by.clone();
         let state = self.step.state;
-        let Some(change) = state.changes.get(&id) else { return Some(not_found(id)) };
+        let Some(change) = state.changes.get(&id) else { return Answered::Now(not_found(id)) };
         let ChangeStatus::AwaitingApproval { expires_at } = change.status else {
-            return Some(show(self.step, Some(id), change.clone()));
+            return Answered::Now(show(self.step, Some(id), change.clone()));
         };
         if change.approvals.contains(&by) {
-            return Some(OperatorResponse::Refused(RequestRefusal::AlreadyApproved { by }));
+            return Answered::Now(OperatorResponse::Refused(RequestRefusal::AlreadyApproved { by }));
         }
         if self.step.options.policy.approval.second_person && change.by == by && !change.by_assistant {
-            return Some(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
+            return Answered::Now(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
         }
         if let Some(why) = self.may_not_start(change) {
-            return Some(OperatorResponse::Refused(why));
+            return Answered::Now(OperatorResponse::Refused(why));
         }
         // A new plan waits for an approval, because no person has seen it.
-        let new = self.plan(&change.plan.request, self.approvals_min(change.by_assistant))?;
+        let Some(new) = self.plan(&change.plan.request, self.approvals_min(change.by_assistant)) else {
+            return Answered::AfterPlanning;
+        };
         if expires_at <= self.step.log_time
             || !is_up_to_date(&change.plan, self.step)
             || needs_more_approvals(change, &new)
@@ -377,7 +383,7 @@ impl RequestContext<'_, '_> {
         }
         // For example, a disk has filled up, or fewer replicas are in sync.
         if let Err(why) = new {
-            return Some(refused(why));
+            return Answered::Now(refused(why));
         }
         let mut approved = change.clone();
         approved.approvals.insert(by.clone());

@@ -49,13 +49,23 @@ pub(crate) fn needs_committed_records(body: &RequestBody) -> bool {
     )
 }
 
-fn refused(why: RequestRefusal) -> Option<OperatorResponse> {
-    Some(OperatorResponse::Refused(why))
+/// When the sender of a request gets the answer.
+#[derive(Debug)]
+pub(crate) enum Answered {
+    Now(OperatorResponse),
+    /// The [`RecordWriter`] sends it when the records of the request are committed.
+    AfterCommit,
+    /// Another thread makes a plan. The request is then carried out again, with that plan.
+    AfterPlanning,
+}
+
+fn refused(why: RequestRefusal) -> Answered {
+    Answered::Now(OperatorResponse::Refused(why))
 }
 
 impl<'b> RequestContext<'_, 'b> {
-    /// Carries out the request. Returns the answer if it does not depend on the commit of a record.
-    pub(crate) fn carry_out(&mut self) -> Option<OperatorResponse> {
+    /// Carries out the request.
+    pub(crate) fn carry_out(&mut self) -> Answered {
         let (by, request) = (self.request.by.clone(), self.request.id);
         match &self.request.body {
             RequestBody::Approve { digest } => self.approve(digest),
@@ -72,18 +82,20 @@ impl<'b> RequestContext<'_, 'b> {
             }
             RequestBody::EndMaintenance { brokers } => self.end_maintenance(brokers),
             RequestBody::Change(command) => self.carry_out_change(command),
-            RequestBody::Restart(command) => self.record_restart(command).err().map(OperatorResponse::Refused),
+            RequestBody::Restart(command) => {
+                self.record_restart(command).map_or_else(refused, |()| Answered::AfterCommit)
+            }
             // These change nothing, and other parts of Tanist answer them.
             other => {
                 let answered_by = other.rule().answered_by;
                 debug_assert_ne!(answered_by, AnsweredBy::LeadersController, "{other:?} is not carried out");
-                None
+                refused(RequestRefusal::Unanswered)
             }
         }
     }
 
     /// Writes a record, and answers "done" once it is committed.
-    fn record(&mut self, incident: IncidentRef, body: Body, plan: Option<PlanDigest>) -> Option<OperatorResponse> {
+    fn record(&mut self, incident: IncidentRef, body: Body, plan: Option<PlanDigest>) -> Answered {
         self.record_and_answer(incident, body, OperatorResponse::Done { record: None, plan, copying: None })
     }
 
@@ -92,36 +104,31 @@ impl<'b> RequestContext<'_, 'b> {
         incident: IncidentRef,
         body: Body,
         answer: OperatorResponse,
-    ) -> Option<OperatorResponse> {
+    ) -> Answered {
         self.records.write_for(self.ticket, incident, body, answer);
-        None
+        Answered::AfterCommit
     }
 
-    fn resume(&mut self) -> Option<OperatorResponse> {
+    fn resume(&mut self) -> Answered {
         if self.step.state.operator_pause.is_some() {
             let body = Body::Resumed { by: self.request.by.clone(), request: self.request.id };
             return self.record(IncidentRef::None, body, None);
         }
-        Some(match self.step.observations.paused_by_file(self.step.state) {
+        Answered::Now(match self.step.observations.paused_by_file(self.step.state) {
             Some((node, _)) => OperatorResponse::Refused(RequestRefusal::PausedByFile { node }),
             None => OperatorResponse::Done { record: None, plan: None, copying: None },
         })
     }
 
     /// Begins the maintenance of brokers and demotes them. Answers with all brokers that are then in maintenance.
-    fn begin_maintenance(
-        &mut self,
-        brokers: &BTreeSet<BrokerId>,
-        lasts: Duration,
-        reason: &str,
-    ) -> Option<OperatorResponse> {
+    fn begin_maintenance(&mut self, brokers: &BTreeSet<BrokerId>, lasts: Duration, reason: &str) -> Answered {
         let known = self.step.topology().map(|topology| topology.brokers.keys().copied().collect::<BTreeSet<_>>());
         // If the metadata is not known yet, trust the operator.
         let known = known.filter(|known| !known.is_empty()).unwrap_or_else(|| brokers.clone());
         if let Some(unknown) = brokers.difference(&known).next() {
             let (target, known) =
                 (FailureTarget::Broker(*unknown), known.into_iter().map(FailureTarget::Broker).collect());
-            return Some(OperatorResponse::NotFound(NotFound::FailureTarget { target, known }));
+            return Answered::Now(OperatorResponse::NotFound(NotFound::FailureTarget { target, known }));
         }
         let (by, reason, lasts) = (self.request.by.clone(), reason.to_owned(), lasts.min(MAINTENANCE_MAX));
         let new = new_maintenance(&by, &reason, lasts, self.step.log_time, self.step.now.wall_ms);
@@ -135,13 +142,13 @@ impl<'b> RequestContext<'_, 'b> {
         {
             self.records.write(IncidentRef::New, demotion);
         }
-        None
+        Answered::AfterCommit
     }
 
-    fn end_maintenance(&mut self, brokers: &BTreeSet<BrokerId>) -> Option<OperatorResponse> {
+    fn end_maintenance(&mut self, brokers: &BTreeSet<BrokerId>) -> Answered {
         let mut all = maintenance(self.step);
         if let Some(other) = brokers.iter().find(|broker| !all.contains_key(broker)) {
-            return Some(OperatorResponse::NotFound(NotFound::Maintenance(*other)));
+            return Answered::Now(OperatorResponse::NotFound(NotFound::Maintenance(*other)));
         }
         all.retain(|broker, _| !brokers.contains(broker));
         let (by, request) = (self.request.by.clone(), self.request.id);
@@ -149,10 +156,10 @@ impl<'b> RequestContext<'_, 'b> {
         self.record_and_answer(IncidentRef::None, body, OperatorResponse::Maintenance(all))
     }
 
-    fn reject(&mut self, prefix: &DigestPrefix, reason: &str) -> Option<OperatorResponse> {
+    fn reject(&mut self, prefix: &DigestPrefix, reason: &str) -> Answered {
         let (plan, pending) = match self.find_pending_approval(prefix) {
             Ok(found) => found,
-            Err(answer) => return Some(answer),
+            Err(answer) => return Answered::Now(answer),
         };
         let (by, request) = (self.request.by.clone(), self.request.id);
         let body = Body::Rejected { plan, by, reason: reason.to_owned(), request };
@@ -160,14 +167,14 @@ impl<'b> RequestContext<'_, 'b> {
     }
 
     /// Approves a plan. If enough people have approved it, records the intent to run it.
-    fn approve(&mut self, prefix: &DigestPrefix) -> Option<OperatorResponse> {
+    fn approve(&mut self, prefix: &DigestPrefix) -> Answered {
         let (policy, by) = (&self.step.options.policy, &self.request.by);
         if policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
         }
         let (plan, pending) = match self.find_pending_approval(prefix) {
             Ok(found) => found,
-            Err(answer) => return Some(answer),
+            Err(answer) => return Answered::Now(answer),
         };
         if pending.expires_at <= self.step.log_time {
             return refused(RequestRefusal::Expired { plan });
@@ -216,12 +223,7 @@ impl<'b> RequestContext<'_, 'b> {
         plan.ok().map(|plan| Proposal::restore(plan, snapshot, policy))
     }
 
-    fn answer_superseded(
-        &mut self,
-        plan: PlanDigest,
-        pending: &PendingApproval,
-        new: Option<&Proposal>,
-    ) -> Option<OperatorResponse> {
+    fn answer_superseded(&mut self, plan: PlanDigest, pending: &PendingApproval, new: Option<&Proposal>) -> Answered {
         let new = new.and_then(Proposal::plan);
         let by = new.map(|(_, digest)| digest);
         let difference = differences(&pending.plan, new.map(|(plan, _)| plan));
@@ -231,14 +233,14 @@ impl<'b> RequestContext<'_, 'b> {
     }
 
     /// Restores the replica orders from before an incident, after an approval if the guard asks for one.
-    fn undo(&mut self, id: IncidentId) -> Option<OperatorResponse> {
+    fn undo(&mut self, id: IncidentId) -> Answered {
         let policy = &self.step.options.policy;
         if policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
         }
         let original = self.step.state.original_orders_of(id);
         if original.is_empty() {
-            return Some(OperatorResponse::NotFound(NotFound::Incident(id)));
+            return Answered::Now(OperatorResponse::NotFound(NotFound::Incident(id)));
         }
         let snapshot = self.step.assemble();
         let proposal = match plan_undo(id, &self.request.by, &original, &snapshot, policy) {
@@ -246,7 +248,7 @@ impl<'b> RequestContext<'_, 'b> {
             Err(why) => return refused(RequestRefusal::NoPlan(why)),
         };
         let Ok((_, plan, ruling)) = proposal.executable_plan() else {
-            return Some(OperatorResponse::NotFound(NotFound::Incident(id)));
+            return Answered::Now(OperatorResponse::NotFound(NotFound::Incident(id)));
         };
         let (verdict, answer) = match *ruling {
             Ruling::Held(ref objections) => return refused(RequestRefusal::Held(objections.clone())),
