@@ -13,7 +13,7 @@ use tokio::time::MissedTickBehavior;
 
 use crate::ports::{Actuator, Ledger, LedgerEvent, Probe, Reviewer};
 use tanist_core::control::event::{CommittedRecord, Effect, Event, NodeRole, PauseFile, StepResult};
-use tanist_core::control::planning::PlanningJob;
+use tanist_core::control::planning::{PlanningJob, RequestSender};
 use tanist_core::control::requests::router::{Routed, Router};
 use tanist_core::control::state::State;
 use tanist_core::control::timing::{LocalTimings, TICK_INTERVAL};
@@ -387,9 +387,11 @@ impl<P: Probe, A: Actuator + 'static, L: Ledger, V: Reviewer + 'static> Driver<P
                 });
             }
             Effect::Plan(job) => {
-                let ticket = job.ticket;
+                let sender = job.sender;
                 let planner = if job.is_preview() { &self.outputs.preview_jobs } else { &self.outputs.planning_jobs };
-                if planner.try_send(job).is_err() {
+                if planner.try_send(job).is_err()
+                    && let RequestSender::Operator { ticket } = sender
+                {
                     self.answer(ticket, Box::new(OperatorResponse::Refused(RequestRefusal::Busy)));
                 }
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::event::{Effect, OperationId, PauseFile};
 use super::observations::Observations;
-use super::planning::{NewPlan, PlanningJob, PlanningSubject};
+use super::planning::{NewPlan, PlanningJob, PlanningSubject, RequestSender};
 use super::state::State;
 use crate::decide::assemble::{SnapshotInputs, assemble};
 use crate::decide::change::{plan_change, readings_after};
@@ -79,8 +79,8 @@ impl StepContext<'_> {
         *self.last_operation
     }
 
-    pub(super) fn answer(&mut self, ticket: u64, answer: OperatorResponse) {
-        self.effects.push(Effect::Answer { ticket, answer: Box::new(answer) });
+    pub(super) fn answer(&mut self, sender: RequestSender, answer: OperatorResponse) {
+        self.effects.extend(Effect::answer(sender, answer));
     }
 
     /// Returns this node and the nodes whose reports are recent.
@@ -136,9 +136,9 @@ impl StepContext<'_> {
     }
 
     /// Orders a plan. The request comes back with it.
-    pub(super) fn order_plan(&mut self, ticket: u64, request: &OperatorRequest, subject: PlanningSubject) {
+    pub(super) fn order_plan(&mut self, sender: RequestSender, request: &OperatorRequest, subject: PlanningSubject) {
         let job = PlanningJob {
-            ticket,
+            sender,
             request: request.clone(),
             subject,
             readings: self.observations.tracker.readings().clone(),

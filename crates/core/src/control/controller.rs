@@ -7,7 +7,7 @@ use super::context::{ControllerOptions, Now, StepContext};
 use super::event::{Changed, Effect, Event, NodeRole, OperationId, PeerMessage};
 use super::leader::{Backlog, Leader};
 use super::observations::Observations;
-use super::planning::Planned;
+use super::planning::{Planned, RequestSender};
 use super::requests::changes::{answer_question, answer_with_advice, answer_with_preview, order_preview};
 use super::requests::status::{maintenance, plans, show_plan, status};
 use super::state::{SkippedEntry, State};
@@ -224,8 +224,10 @@ impl Controller {
             Event::Reviewed { incident, plan, review } => {
                 self.lead(now, |leader, _| leader.receive_review(incident, plan, *review))
             }
-            Event::OperatorAsked { ticket, request } => self.receive_request(now, ticket, request),
-            Event::Planned { ticket, request, planned } => self.receive_plan(now, ticket, *request, *planned),
+            Event::OperatorAsked { ticket, request } => {
+                self.receive_request(now, RequestSender::Operator { ticket }, request)
+            }
+            Event::Planned { sender, request, planned } => self.receive_plan(now, sender, *request, *planned),
             Event::HistoryRebuilt => {
                 self.observations.history_rebuilt = true;
                 Changed::OwnView
@@ -354,13 +356,13 @@ impl Controller {
     /// term (invariant 2). Kafka may then have carried out only a part of the plan. The intent stays in the replicated
     /// state, so the next leader reads back what was done and decides again (invariant 10).
     fn stop_leading(&mut self) {
-        for ticket in self.leader.take().into_iter().flat_map(Leader::into_tickets) {
-            self.effects.push(Effect::Answer { ticket, answer: Box::new(OperatorResponse::OutcomeUnknown) });
+        for sender in self.leader.take().into_iter().flat_map(Leader::into_senders) {
+            self.effects.extend(Effect::answer(sender, OperatorResponse::OutcomeUnknown));
         }
     }
 
     /// Answers questions on every node, and leaves commands to the leader.
-    fn receive_request(&mut self, now: Now, ticket: u64, request: OperatorRequest) -> Changed {
+    fn receive_request(&mut self, now: Now, sender: RequestSender, request: OperatorRequest) -> Changed {
         let (role, since_record) = (self.role, now.at.since(self.last_record_seen_at));
         let (mut context, leader) = self.parts(now);
         let answer = match &request.body {
@@ -376,37 +378,37 @@ impl Controller {
             RequestBody::PlanShow { digest } => show_plan(&mut context, digest),
             RequestBody::Maintenance => OperatorResponse::Maintenance(maintenance(&context)),
             RequestBody::Change(ChangeCommand::Preview { .. } | ChangeCommand::Advise) => {
-                order_preview(&mut context, ticket, &request);
+                order_preview(&mut context, sender, &request);
                 return Changed::Nothing;
             }
             RequestBody::Change(command) => match (answer_question(&context, command), leader) {
                 (Some(answer), _) => answer,
-                (None, Some(leader)) => return leader.receive_request(ticket, request, None),
+                (None, Some(leader)) => return leader.receive_request(sender, request, None),
                 (None, None) => not_leading(&context, role),
             },
             body => match (body.rule().answered_by, leader) {
-                (AnsweredBy::LeadersController, Some(leader)) => return leader.receive_request(ticket, request, None),
+                (AnsweredBy::LeadersController, Some(leader)) => return leader.receive_request(sender, request, None),
                 (AnsweredBy::LeadersController, None) => not_leading(&context, role),
                 // These requests only arrive here if the part that answers them is not ready.
                 (AnsweredBy::AuditLog, _) => OperatorResponse::Refused(RequestRefusal::AuditRebuilding),
                 _ => OperatorResponse::Refused(RequestRefusal::NoMetadata),
             },
         };
-        context.answer(ticket, answer);
+        context.answer(sender, answer);
         Changed::Nothing
     }
 
     /// Answers questions with their plan, and leaves commands to the leader.
-    fn receive_plan(&mut self, now: Now, ticket: u64, request: OperatorRequest, planned: Planned) -> Changed {
+    fn receive_plan(&mut self, now: Now, sender: RequestSender, request: OperatorRequest, planned: Planned) -> Changed {
         let role = self.role;
         let (mut context, leader) = self.parts(now);
         let answer = match (planned, leader) {
             (Planned::Advice(advice), _) => answer_with_advice(advice),
             (Planned::Change(plan), _) if request.body.only_reads() => answer_with_preview(&context, &request.by, plan),
-            (Planned::Change(plan), Some(leader)) => return leader.receive_request(ticket, request, Some(plan)),
+            (Planned::Change(plan), Some(leader)) => return leader.receive_request(sender, request, Some(plan)),
             (Planned::Change(_), None) => not_leading(&context, role),
         };
-        context.answer(ticket, answer);
+        context.answer(sender, answer);
         Changed::Nothing
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::planning::{FinishedJob, Planned, PlanningJob};
+use super::planning::{FinishedJob, Planned, PlanningJob, RequestSender};
 use crate::kafka::{Applied, ApplyError};
 use tanist_model::chain::ChainHead;
 use tanist_model::fast_failover::OpenRequest;
@@ -54,7 +54,7 @@ pub enum Event {
     /// An operator has sent a request. The ticket identifies the operator's connection.
     OperatorAsked { ticket: u64, request: OperatorRequest },
     /// The result of a [`PlanningJob`], with the operator's request.
-    Planned { ticket: u64, request: Box<OperatorRequest>, planned: Box<Planned> },
+    Planned { sender: RequestSender, request: Box<OperatorRequest>, planned: Box<Planned> },
     /// The pause file of this node has changed.
     PauseFile(PauseFile),
     /// The audit log of this node was damaged and is being rebuilt.
@@ -66,8 +66,8 @@ pub enum Event {
 }
 
 impl From<FinishedJob> for Event {
-    fn from(FinishedJob { ticket, request, planned }: FinishedJob) -> Self {
-        Self::Planned { ticket, request: Box::new(request), planned: Box::new(planned) }
+    fn from(FinishedJob { sender, request, planned }: FinishedJob) -> Self {
+        Self::Planned { sender, request: Box::new(request), planned: Box::new(planned) }
     }
 }
 
@@ -212,4 +212,14 @@ pub struct CommittedRecord {
     /// Its canonical bytes.
     pub bytes: Vec<u8>,
     pub record: Record,
+}
+
+impl Effect {
+    /// Returns the effect that answers a request, unless Tanist has made it itself.
+    pub(super) fn answer(sender: RequestSender, answer: OperatorResponse) -> Option<Self> {
+        match sender {
+            RequestSender::Operator { ticket } => Some(Self::Answer { ticket, answer: Box::new(answer) }),
+            RequestSender::Tanist => None,
+        }
+    }
 }

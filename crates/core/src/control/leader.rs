@@ -20,7 +20,7 @@ use super::failover::open_requests::OpenRequests;
 use super::failover::probe_requests::ProbeRequests;
 use super::failover::review::{PlanContext, request_review_once};
 use super::leadership_transfer::LeadershipTransfer;
-use super::planning::NewPlan;
+use super::planning::{NewPlan, RequestSender};
 use super::records::{IncidentRef, RecordWriter};
 use super::requests::changes::answer_repeated;
 use super::requests::operators::{Answered, RequestContext, needs_committed_records};
@@ -79,8 +79,7 @@ pub(super) struct Leader {
 /// An operator's request that is not carried out yet.
 #[derive(Debug)]
 struct WaitingRequest {
-    /// Identifies the operator's connection.
-    ticket: u64,
+    sender: RequestSender,
     request: OperatorRequest,
     /// Only requests about changes need a plan.
     plan: Option<NewPlan>,
@@ -139,9 +138,9 @@ impl Leader {
         leader
     }
 
-    /// Returns the tickets of all operators who still wait for an answer.
-    pub(super) fn into_tickets(self) -> impl Iterator<Item = u64> {
-        self.requests.into_iter().map(|waiting| waiting.ticket).chain(self.records.into_tickets())
+    /// Returns who still waits for an answer.
+    pub(super) fn into_senders(self) -> impl Iterator<Item = RequestSender> {
+        self.requests.into_iter().map(|waiting| waiting.sender).chain(self.records.into_senders())
     }
 
     pub(super) fn backlog(&self) -> Backlog {
@@ -341,17 +340,22 @@ impl Leader {
         Changed::Decision
     }
 
-    pub(super) fn receive_request(&mut self, ticket: u64, request: OperatorRequest, plan: Option<NewPlan>) -> Changed {
-        self.requests.push(WaitingRequest { ticket, request, plan });
+    pub(super) fn receive_request(
+        &mut self,
+        sender: RequestSender,
+        request: OperatorRequest,
+        plan: Option<NewPlan>,
+    ) -> Changed {
+        self.requests.push(WaitingRequest { sender, request, plan });
         Changed::RunningPlan
     }
 
     /// Carries out operators' requests, except those that have to wait until all records are committed.
     pub(super) fn answer_operators(&mut self, context: &mut StepContext<'_>) {
         for waiting in std::mem::take(&mut self.requests) {
-            let (ticket, request) = (waiting.ticket, &waiting.request);
+            let (sender, request) = (waiting.sender, &waiting.request);
             if context.state.has_seen_request(&request.by, request.id) {
-                context.answer(ticket, answer_repeated(context, request));
+                context.answer(sender, answer_repeated(context, request));
                 continue;
             }
             if needs_committed_records(&request.body) && !self.records.has_committed_all() {
@@ -360,9 +364,9 @@ impl Leader {
             }
             let (records, incidents) = (&mut self.records, &self.incidents);
             let answer =
-                RequestContext { step: context, records, incidents, ticket, request, plan: waiting.plan }.carry_out();
+                RequestContext { step: context, records, incidents, sender, request, plan: waiting.plan }.carry_out();
             if let Answered::Now(answer) = answer {
-                context.answer(ticket, answer);
+                context.answer(sender, answer);
             }
         }
     }
@@ -409,8 +413,11 @@ impl Leader {
         promote_due_brokers(&mut round);
         watch_restart(&mut round);
         let request = self.lost_replicas.request(&round, &found);
-        // The request comes from Tanist itself, so the answer goes to no client.
-        self.requests.extend(request.map(|request| WaitingRequest { ticket: u64::MAX, request, plan: None }));
+        self.requests.extend(request.map(|request| WaitingRequest {
+            sender: RequestSender::Tanist,
+            request,
+            plan: None,
+        }));
         self.forget_ended(context, &found);
         self.write_alerts(context, snapshot);
     }

@@ -14,13 +14,21 @@ use tanist_model::change::advice::AdviceView;
 use tanist_model::change::{ChangeCommand, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
 use tanist_model::operator::{OperatorRequest, RequestBody};
 
+/// Who has made a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestSender {
+    /// The ticket identifies the operator's connection.
+    Operator { ticket: u64 },
+    /// Tanist requests lost replicas itself. It needs no answer, because it sees the result in its state.
+    Tanist,
+}
+
 /// An operator's request that needs a plan or advice, with everything that this depends on.
 ///
 /// Large parts are shared, so that creating a job takes about a millisecond.
 #[derive(Debug, Clone)]
 pub struct PlanningJob {
-    /// Identifies the operator's connection.
-    pub ticket: u64,
+    pub sender: RequestSender,
     pub(super) request: OperatorRequest,
     pub(super) subject: PlanningSubject,
     pub(super) readings: Readings,
@@ -52,7 +60,7 @@ pub enum Planned {
 /// The request of a [`PlanningJob`] comes back with its result.
 #[derive(Debug, Clone)]
 pub struct FinishedJob {
-    pub(super) ticket: u64,
+    pub(super) sender: RequestSender,
     pub(super) request: OperatorRequest,
     pub(super) planned: Planned,
 }
@@ -74,6 +82,6 @@ impl PlanningJob {
             }
             PlanningSubject::Advice => Planned::Advice(advise(&readings, past, work, policy, self.replicas_min)),
         };
-        FinishedJob { ticket: self.ticket, request: self.request, planned }
+        FinishedJob { sender: self.sender, request: self.request, planned }
     }
 }

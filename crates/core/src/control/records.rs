@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use super::context::StepContext;
 use super::event::Effect;
+use super::planning::RequestSender;
 use super::state::State;
 use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::chunk::to_entries;
@@ -66,14 +67,14 @@ struct RecordBatch {
 struct QueuedRecord {
     incident: IncidentRef,
     body: Body,
-    /// The request of the operator who waits for this record.
-    ticket: Option<u64>,
+    /// Who waits for this record.
+    sender: Option<RequestSender>,
 }
 
 /// An operator who gets an answer when a record is committed.
 #[derive(Debug)]
 struct WaitingOperator {
-    ticket: u64,
+    sender: RequestSender,
     /// The last record of the request and its index, once it is proposed. The index alone is not enough: a batch that
     /// the leader gave up can still be committed in its place.
     last_record: Option<(RecordIndex, Record)>,
@@ -126,15 +127,21 @@ impl RecordWriter {
 
     /// Adds a record to the next batch.
     pub(super) fn write(&mut self, incident: IncidentRef, body: Body) {
-        self.queue.push_back(QueuedRecord { incident, body, ticket: None });
+        self.queue.push_back(QueuedRecord { incident, body, sender: None });
     }
 
     /// Adds a record to the next batch. The operator gets the answer when the last record of the request is committed.
-    pub(super) fn write_for(&mut self, ticket: u64, incident: IncidentRef, body: Body, answer: OperatorResponse) {
-        if !self.waiting_operators.iter().any(|operator| operator.ticket == ticket) {
-            self.waiting_operators.push(WaitingOperator { ticket, last_record: None, answer });
+    pub(super) fn write_for(
+        &mut self,
+        sender: RequestSender,
+        incident: IncidentRef,
+        body: Body,
+        answer: OperatorResponse,
+    ) {
+        if !self.waiting_operators.iter().any(|operator| operator.sender == sender) {
+            self.waiting_operators.push(WaitingOperator { sender, last_record: None, answer });
         }
-        self.queue.push_back(QueuedRecord { incident, body, ticket: Some(ticket) });
+        self.queue.push_back(QueuedRecord { incident, body, sender: Some(sender) });
     }
 
     /// Adds a record about a requested change to the next batch.
@@ -164,7 +171,7 @@ impl RecordWriter {
         let is_written = |queued: &QueuedRecord| matches!(queued.body, Body::PolicyChanged { .. });
         if context.state.policy != Some(context.policy_digest) && !self.queue.iter().any(is_written) {
             let body = Body::PolicyChanged { settings: context.options.policy.settings() };
-            self.queue.push_front(QueuedRecord { incident: IncidentRef::None, body, ticket: None });
+            self.queue.push_front(QueuedRecord { incident: IncidentRef::None, body, sender: None });
         }
     }
 
@@ -187,7 +194,7 @@ impl RecordWriter {
                 // Only one plan runs at a time (invariant 9). The guard knows only committed intents, so it can allow
                 // two plans in one round, although each was checked without the effects of the other. The second intent
                 // is dropped. After the outcome of the first, the leader decides again from a new snapshot.
-                self.answer_unknown(context, |ticket| Some(ticket) == queued.ticket);
+                self.answer_unknown(context, |sender| Some(sender) == queued.sender);
                 continue;
             }
             let index = context.state.head.index.0.saturating_add(count).saturating_add(1);
@@ -213,7 +220,7 @@ impl RecordWriter {
                     entries.extend(chunks);
                     count = count.saturating_add(1);
                     for operator in &mut self.waiting_operators {
-                        if Some(operator.ticket) == queued.ticket {
+                        if Some(operator.sender) == queued.sender {
                             operator.last_record = Some((RecordIndex(index), record.clone()));
                         }
                     }
@@ -247,7 +254,7 @@ impl RecordWriter {
             .waiting_operators
             .extract_if(.., is_due)
             .partition(|operator| operator.last_record.as_ref().is_some_and(|(_, expected)| expected == record));
-        for WaitingOperator { ticket, mut answer, .. } in done {
+        for WaitingOperator { sender, mut answer, .. } in done {
             match &mut answer {
                 OperatorResponse::Done { record, .. } => *record = Some(index),
                 OperatorResponse::Change(view) if view.summary.id.is_none() => {
@@ -255,23 +262,27 @@ impl RecordWriter {
                 }
                 _ => {}
             }
-            context.answer(ticket, answer);
+            context.answer(sender, answer);
         }
         for operator in replaced {
-            context.answer(operator.ticket, OperatorResponse::OutcomeUnknown);
+            context.answer(operator.sender, OperatorResponse::OutcomeUnknown);
         }
     }
 
-    /// Tells waiting operators that their records may or may not be committed, by their tickets.
-    pub(super) fn answer_unknown(&mut self, context: &mut StepContext<'_>, is_affected: impl Fn(u64) -> bool) {
-        for operator in self.waiting_operators.extract_if(.., |operator| is_affected(operator.ticket)) {
-            context.answer(operator.ticket, OperatorResponse::OutcomeUnknown);
+    /// Tells the affected operators that their records may or may not be committed.
+    pub(super) fn answer_unknown(
+        &mut self,
+        context: &mut StepContext<'_>,
+        is_affected: impl Fn(RequestSender) -> bool,
+    ) {
+        for operator in self.waiting_operators.extract_if(.., |operator| is_affected(operator.sender)) {
+            context.answer(operator.sender, OperatorResponse::OutcomeUnknown);
         }
     }
 
-    /// Returns the tickets of the operators who still wait for an answer.
-    pub(super) fn into_tickets(self) -> impl Iterator<Item = u64> {
-        self.waiting_operators.into_iter().map(|operator| operator.ticket)
+    /// Returns who still waits for an answer.
+    pub(super) fn into_senders(self) -> impl Iterator<Item = RequestSender> {
+        self.waiting_operators.into_iter().map(|operator| operator.sender)
     }
 
     pub(super) fn commit_timed_out(&self, now: Timestamp) -> bool {

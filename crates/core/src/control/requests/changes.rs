@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::operators::{Answered, RequestContext};
 use crate::control::changes::views::summary;
 use crate::control::context::StepContext;
-use crate::control::planning::{NewPlan, PlanningSubject};
+use crate::control::planning::{NewPlan, PlanningSubject, RequestSender};
 use crate::control::records::IncidentRef;
 use crate::decide::change::{check_undo, expected_replicas};
 use crate::decide::guard::DATA_LOSS_APPROVERS;
@@ -29,18 +29,18 @@ use tanist_model::topology::{Topic, Topology};
 const OPEN_PARTITIONS_MAX: usize = 30_000;
 
 /// Orders the plan for a preview, or advice. Every node can do this. Tanist's own settings need no search.
-pub(crate) fn order_preview(context: &mut StepContext<'_>, ticket: u64, request: &OperatorRequest) {
+pub(crate) fn order_preview(context: &mut StepContext<'_>, sender: RequestSender, request: &OperatorRequest) {
     let subject = match &request.body {
         RequestBody::Change(ChangeCommand::Preview { request: change }) => {
             if let Some(plan) = plan_at_once(context, change) {
                 let answer = answer_with_preview(context, &request.by, plan.map(Arc::new));
-                return context.answer(ticket, answer);
+                return context.answer(sender, answer);
             }
             PlanningSubject::Change(change.clone())
         }
         _ => PlanningSubject::Advice,
     };
-    context.order_plan(ticket, request, subject);
+    context.order_plan(sender, request, subject);
 }
 
 /// Returns the plan, or why there is none, if this needs no search.
@@ -251,7 +251,7 @@ impl RequestContext<'_, '_> {
         // Tanist's own settings need no search, so a request to stop Tanist does not wait for other plans.
         let at_once = || plan_at_once(self.step, request);
         let Some(plan) = self.plan.take().or_else(|| Some(at_once()?.map(Arc::new))) else {
-            self.step.order_plan(self.ticket, self.request, PlanningSubject::Change(request.clone()));
+            self.step.order_plan(self.sender, self.request, PlanningSubject::Change(request.clone()));
             return None;
         };
         Some(plan.and_then(|plan| {

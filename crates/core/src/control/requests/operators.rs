@@ -11,7 +11,7 @@ use crate::control::context::StepContext;
 use crate::control::failover::decision::{Proposal, act_verdict, parent_plan};
 use crate::control::failover::incident::IncidentMemories;
 use crate::control::failover::review::{PlanContext, review_outcome};
-use crate::control::planning::NewPlan;
+use crate::control::planning::{NewPlan, RequestSender};
 use crate::control::records::{IncidentRef, RecordWriter};
 use crate::control::state::{PendingApproval, new_maintenance};
 use crate::decide::evaluate::evaluate_broker;
@@ -33,7 +33,7 @@ pub(crate) struct RequestContext<'a, 'b> {
     pub(crate) step: &'a mut StepContext<'b>,
     pub(crate) records: &'a mut RecordWriter,
     pub(crate) incidents: &'a IncidentMemories,
-    pub(crate) ticket: u64,
+    pub(crate) sender: RequestSender,
     pub(crate) request: &'a OperatorRequest,
     /// The plan of a requested change, once it is made.
     pub(crate) plan: Option<NewPlan>,
@@ -105,7 +105,7 @@ impl<'b> RequestContext<'_, 'b> {
         body: Body,
         answer: OperatorResponse,
     ) -> Answered {
-        self.records.write_for(self.ticket, incident, body, answer);
+        self.records.write_for(self.sender, incident, body, answer);
         Answered::AfterCommit
     }
 
@@ -135,7 +135,7 @@ impl<'b> RequestContext<'_, 'b> {
         let mut all = maintenance(self.step);
         all.extend(brokers.iter().map(|broker| (*broker, new.clone())));
         let body = Body::MaintenanceBegan { brokers: brokers.clone(), lasts, by, reason, request: self.request.id };
-        self.records.write_for(self.ticket, IncidentRef::None, body, OperatorResponse::Maintenance(all));
+        self.records.write_for(self.sender, IncidentRef::None, body, OperatorResponse::Maintenance(all));
         // The maintenance also begins if the leaders cannot move. The status then shows that the brokers are not demoted.
         if self.step.options.policy.mode != Mode::Observe
             && let Ok(demotion) = self.demotion_for_work(brokers.clone())

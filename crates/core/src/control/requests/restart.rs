@@ -37,7 +37,7 @@ impl RequestContext<'_, '_> {
         let demotion = demotion.transpose().map_err(RequestRefusal::Change)?;
         let body = Body::Restart { event, by: self.request.by.clone(), request: Some(self.request.id) };
         let done = OperatorResponse::Done { record: None, plan: None, copying: None };
-        self.records.write_for(self.ticket, IncidentRef::None, body, done);
+        self.records.write_for(self.sender, IncidentRef::None, body, done);
         if let Some(demotion) = demotion {
             self.records.write(IncidentRef::New, demotion);
         }
