@@ -11,6 +11,8 @@ LAB := $(TARGET)/release/tanist-lab
 # The program with optimised simulations, which run six times faster. It shares all dependencies with the debug build.
 SIMULATOR := $(TARGET)/simulator/debug/tanist
 OPTIMISE := $(foreach crate,model core sim,--config profile.dev.package.tanist-$(crate).opt-level=1)
+# Random worlds need the speed of a release build, and `debug_assert!`.
+ASSERT := $(foreach crate,model text core,--config profile.release.package.tanist-$(crate).debug-assertions=true)
 
 .PHONY: help setup test test-programs test-simulations check soak demo bless simulator scenarios simulate injected-bugs differential deny \
 	bench bench-failover bench-node bench-sim release dist dist-test clean
@@ -77,8 +79,9 @@ scenarios: simulator ## plays all scenarios and compares the output with the fil
 	find simulations -name '*.scn' -print0 | \
 		xargs -0 -P "$$(nproc)" -n 1 $(SIMULATOR) simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
 
-simulate: scenarios release ## plays all scenarios and random worlds (SEEDS=1000)
-	tests/setup/random_worlds.py $(TARGET)/release/tanist $(or $(SEEDS),1000)
+simulate: scenarios ## plays all scenarios and random worlds (SEEDS=1000)
+	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --release --target-dir $(TARGET)/checked $(ASSERT)
+	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist $(or $(SEEDS),1000)
 
 injected-bugs: release ## finds out which check reports which injected bug, and writes docs/injected-bugs.md
 	$(TARGET)/release/tanist simulate --injected-bugs simulations --seeds $(or $(SEEDS),40) --report docs/injected-bugs.md

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
+use super::exact::Minus;
 use super::ids::{Digest, RecordIndex};
 
 /// The hash before record 1.
@@ -182,7 +183,7 @@ pub fn compare_heads(
     hash_at: impl FnOnce(RecordIndex) -> Option<Digest>,
 ) -> HeadComparison {
     if own.index < other.index {
-        return HeadComparison::RecordsMissing { records: other.index.0.saturating_sub(own.index.0) };
+        return HeadComparison::RecordsMissing { records: other.index.0.minus(own.index.0) };
     }
     let own_hash = match other.index {
         RecordIndex(0) => Some(GENESIS_HASH),
@@ -190,7 +191,7 @@ pub fn compare_heads(
         index => hash_at(index),
     };
     if own_hash == Some(other.hash) {
-        HeadComparison::Contains { newer_records: own.index.0.saturating_sub(other.index.0) }
+        HeadComparison::Contains { newer_records: own.index.0.minus(other.index.0) }
     } else {
         HeadComparison::Differs { at: other.index }
     }

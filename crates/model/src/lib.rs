@@ -20,6 +20,7 @@ pub mod chain;
 pub mod change;
 pub mod checkup;
 pub mod demotion;
+pub mod exact;
 pub mod fast_failover;
 pub mod finding;
 pub mod fixture;

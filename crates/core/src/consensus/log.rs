@@ -11,6 +11,7 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use super::convert;
 use super::io::{HardState, LogPosition};
 use super::start::SnapshotData;
+use tanist_model::exact::Minus;
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
 /// The part of the log that is in memory.
@@ -55,7 +56,7 @@ impl MemLog {
     /// Appends entries and replaces those at the same or a higher index. raft-rs passes entries without gaps.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
-        let kept = first.index.saturating_sub(self.compacted_to.index.0.saturating_add(1));
+        let kept = first.index.minus(self.compacted_to.index.0.saturating_add(1));
         self.entries.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
         self.entries.extend(entries.iter().cloned());
     }
@@ -69,7 +70,7 @@ impl MemLog {
 
     /// Stores a snapshot that this node has created. Keeps older entries up to a total size of `bytes_max`.
     pub(super) fn set_snapshot(&mut self, snapshot: SnapshotData, bytes_max: u64) {
-        let covered = snapshot.index.0.saturating_sub(self.compacted_to.index.0);
+        let covered = snapshot.index.0.minus(self.compacted_to.index.0);
         let covered = usize::try_from(covered).unwrap_or(usize::MAX).min(self.entries.len());
         let mut kept_bytes = 0_u64;
         let mut kept = 0_usize;
@@ -80,7 +81,7 @@ impl MemLog {
             }
             kept = kept.saturating_add(1);
         }
-        for removed in self.entries.drain(..covered.saturating_sub(kept)) {
+        for removed in self.entries.drain(..covered.minus(kept)) {
             self.compacted_to = LogPosition { index: RaftIndex(removed.index), term: Term(removed.term) };
         }
         self.snapshot = snapshot;
@@ -130,7 +131,7 @@ impl Storage for MemLog {
         if high > self.newest_index().saturating_add(1) || low > high {
             return Err(StorageError::Unavailable.into());
         }
-        let offset = |index: u64| usize::try_from(index.saturating_sub(self.first())).unwrap_or(usize::MAX);
+        let offset = |index: u64| usize::try_from(index.minus(self.first())).unwrap_or(usize::MAX);
         let mut entries: Vec<Entry> = self.entries.range(offset(low)..offset(high)).cloned().collect();
         raft::util::limit_size(&mut entries, max_size.into());
         Ok(entries)

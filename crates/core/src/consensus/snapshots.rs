@@ -10,6 +10,7 @@ use super::convert;
 use super::io::{Output, Persist, SnapshotWrite};
 use super::peer::{LogGrowth, Peer};
 use super::start::SnapshotData;
+use tanist_model::exact::Minus;
 use tanist_model::ids::{NodeId, RaftIndex, Term};
 
 /// After this many election timeouts without progress, a snapshot counts as lost. raft-rs would wait forever.
@@ -33,7 +34,7 @@ impl Peer {
         let members = self.members_since.range(..=index).next_back().map_or(&newest.members, |(_, members)| members);
         let snapshot = SnapshotData { index, term: Term(term), members: members.clone(), state };
         self.members_since.retain(|since, _| index < *since);
-        self.log_growth = LogGrowth { entries: self.applied.0.saturating_sub(index.0), ..LogGrowth::default() };
+        self.log_growth = LogGrowth { entries: self.applied.0.minus(index.0), ..LogGrowth::default() };
         self.raw.mut_store().set_snapshot(snapshot.clone(), self.options.keep_bytes);
         // The snapshot proves that its index is committed, but the commit index on disk may be older.
         let hard_state = Some(convert::hard_state_from_raft(&self.raw.raft.hard_state()));

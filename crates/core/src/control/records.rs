@@ -14,6 +14,7 @@ use super::state::State;
 use tanist_model::canonical_json::{from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::chunk::to_entries;
 use tanist_model::change::{ChangeId, ChangeRecord, ChangeStatus};
+use tanist_model::exact::Minus;
 use tanist_model::ids::{IncidentId, RecordIndex, Term};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::plan::{Origin, PlanDigest};
@@ -240,7 +241,7 @@ impl RecordWriter {
     /// Notes that a record of this leader is committed.
     pub(super) fn committed(&mut self) {
         if let Some(batch) = self.batch.as_mut() {
-            batch.records_left = batch.records_left.saturating_sub(1);
+            batch.records_left = batch.records_left.minus(1);
         }
         self.batch.take_if(|batch| batch.records_left == 0);
     }

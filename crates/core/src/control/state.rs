@@ -19,6 +19,7 @@ use tanist_model::chain::ChainHead;
 use tanist_model::chain::chunk::Assembler;
 use tanist_model::change::{Change, ChangeId, ChangeStep};
 use tanist_model::demotion::{Demotions, ReplicaOrders};
+use tanist_model::exact::Minus;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex, RequestId};
 use tanist_model::maintenance::{Maintenance, Maintenances};
@@ -521,7 +522,7 @@ impl State {
             incident.last_plan = Some((outcome.plan, Some(outcome.status)));
             incident.has_plan_failed = outcome.status != OutcomeStatus::Done && !outcome.was_only_outdated();
             incident.note_fast_failovers(&intent.plan, outcome);
-            incident.attempts = incident.attempts.saturating_sub(u16::from(is_uncounted));
+            incident.attempts = incident.attempts.minus(u16::from(is_uncounted));
             let answers_failure = match intent.plan.origin {
                 // Otherwise, Kafka has given it partitions long after the failure began.
                 Origin::Finding { kind: FindingKind::ClientListenerUnreachable, .. } => {

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use super::policy::{Policy, PromotionRule};
 use super::votes;
+use tanist_model::exact::Minus;
 use tanist_model::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::observation::{LogEnd, Reachability};
 use tanist_model::plan::{Candidate, CandidateResult, FailedRack, Ineligible, Promotion, Score};
@@ -124,7 +125,7 @@ impl<'a> LeaderScorer<'a> {
             let end = ends.iter().find(|(owner, _)| owner == broker).map(|(_, end)| end);
             let result = match (self.ineligible(*broker, partition, end, reassigning), self.brokers.get(broker), end) {
                 (None, Some(candidate), Some(end)) => {
-                    let lag = comparable(end, partition).then(|| longest.saturating_sub(end.offset.0));
+                    let lag = comparable(end, partition).then(|| longest.minus(end.offset.0));
                     CandidateResult::Score(self.score(candidate, lag, load, position))
                 }
                 (ineligible, _, _) => CandidateResult::Ineligible(ineligible.unwrap_or(Ineligible::NotActive)),

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::policy::{Limits, Policy};
+use tanist_model::exact::Minus;
 use tanist_model::finding::{Ballot, CatchUpResult, Vote};
 use tanist_model::ids::{BrokerId, NodeId};
 use tanist_model::observation::{
@@ -213,7 +214,7 @@ pub(super) fn caught_up_since_failure(
         unreachable.map(|own| own.metadata_lag).filter(|metadata_lag| metadata_lag.state != MetadataLagState::Unknown);
     let mut records: Vec<u32> = lags.map(|metadata_lag| metadata_lag.records_since_unreachable).collect();
     records.sort_unstable_by(|a, b| b.cmp(a));
-    let last_needed = votes_needed(snapshot).saturating_sub(1);
+    let last_needed = votes_needed(snapshot).minus(1);
     let since = records.get(last_needed).or(records.last()).copied().unwrap_or(catch_up.records_since_unreachable);
     catch_up.state == MetadataLagState::CaughtUp && 0 < since
 }
@@ -237,7 +238,7 @@ pub fn slow_answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> O
 fn reached_by_majority<T: Ord + Copy>(values: impl Iterator<Item = T>, snapshot: &Snapshot) -> Option<T> {
     let mut seen: Vec<T> = values.collect();
     seen.sort_unstable_by(|a, b| b.cmp(a));
-    seen.get(votes_needed(snapshot).saturating_sub(1)).copied()
+    seen.get(votes_needed(snapshot).minus(1)).copied()
 }
 
 /// Returns why new connections to the broker fail, if a majority cannot open one.

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use tanist_model::exact::Minus;
 use tanist_model::time::Timestamp;
 
 /// The rate, and the size of the bucket.
@@ -45,7 +46,7 @@ impl RateLimiter {
     pub(super) fn try_take_routine(&mut self, now: Timestamp) -> bool {
         let is_allowed = self.has_room(now);
         if is_allowed {
-            self.saved_time = self.saved_time.saturating_sub(TOKEN);
+            self.saved_time = self.saved_time.minus(TOKEN);
         }
         is_allowed
     }

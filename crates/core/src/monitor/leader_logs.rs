@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::decide::readings::Readings;
+use tanist_model::exact::Minus;
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::observation::OffsetsReading;
 use tanist_model::operator::replication::Lag;
@@ -181,8 +182,8 @@ impl LeaderLog {
 /// Returns when the log reached `offset`, if it grew evenly between two readings.
 fn time_at(offset: Offset, before: LogPosition, after: LogPosition) -> Timestamp {
     let span = u128::from(after.first_at.0.saturating_sub(before.last_at.0));
-    let grown = u128::from(offset.0.saturating_sub(before.offset.0));
-    let all = u128::from(after.offset.0.saturating_sub(before.offset.0)).max(1);
+    let grown = u128::from(offset.0.minus(before.offset.0));
+    let all = u128::from(after.offset.0.minus(before.offset.0)).max(1);
     Timestamp(before.last_at.0.saturating_add(u64::try_from(span * grown / all).unwrap_or(u64::MAX)))
 }
 

@@ -9,6 +9,7 @@ use crate::decide::disk_growth::disk_outlooks;
 use crate::decide::forecast::{Forecast, racks, single_brokers};
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::{CurrentTopology, Readings};
+use tanist_model::exact::Minus;
 use tanist_model::ids::{BrokerId, PartitionId, Rack, TopicId};
 use tanist_model::login::CertificateExpiry;
 use tanist_model::operator::capacity::Traffic;
@@ -230,7 +231,7 @@ fn uneven_racks(topology: &Topology, fresh: &FreshFailures, by_rack: &BTreeMap<R
 
 fn controller_majority(readings: &Readings) -> Option<Risk> {
     let (voters, silent) = (&readings.voters, readings.silent_controllers());
-    let working = voters.len().saturating_sub(silent.len());
+    let working = voters.len().minus(silent.len());
     let majority = voters.len() / 2 + 1;
     let is_at_risk = !voters.is_empty() && working <= majority;
     is_at_risk.then(|| Risk::ControllerMajority { voters: u32::try_from(voters.len()).unwrap_or(u32::MAX), silent })

@@ -13,6 +13,7 @@ use crate::decide::detect::{
     answers, current_kind, detect_broker, has_paused, is_unreachable, keeps_pausing, new_connection_error, slow_answers,
 };
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
+use tanist_model::exact::Minus;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
 use tanist_model::notification::AlertLevel;
@@ -320,7 +321,7 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
         constraints.maintenance.contains(&broker) || constraints.incidents.contains_key(&broker)
     };
     let silent = readings.silent_controllers();
-    let working = readings.voters.len().saturating_sub(silent.len());
+    let working = readings.voters.len().minus(silent.len());
     let has_spare = readings.voters.len() / 2 + 1 < working;
     let down: Vec<ControllerId> = silent.into_iter().filter(|controller| !is_covered(controller)).collect();
     // After a loss of the majority, the alert stays until all controllers are back.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::decide::policy::{Mode, Policy};
+use tanist_model::exact::Minus;
 use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::observation::{BrokerObservation, ClientTraffic, MetadataLagState, Reachability, Report};
 use tanist_model::ruling::Objection;
@@ -122,7 +123,7 @@ impl GuardContext<'_> {
     fn unreachable_for(&self, broker: BrokerId) -> Option<Duration> {
         let mut durations = self.unreachable_durations(broker);
         durations.sort_unstable_by(|a, b| b.cmp(a));
-        durations.get(usize::from(self.votes_needed()).saturating_sub(1)).copied()
+        durations.get(usize::from(self.votes_needed()).minus(1)).copied()
     }
 
     /// Returns the brokers that may have failed together with this one.

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
 use crate::decide::policy::Policy;
+use tanist_model::exact::Minus;
 use tanist_model::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::record::NoPlan;
@@ -98,6 +99,7 @@ fn shared_isrs(broker: BrokerId, snapshot: &Snapshot) -> impl Iterator<Item = Pa
 fn turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<BrokerId> {
     let mut order = replicas.to_vec();
     order.rotate_left(places_to_turn(replicas, leader, failed));
+    debug_assert!(order.iter().zip(replicas).all(|(new, old)| new != old), "a replica keeps its place in {order:?}");
     order
 }
 
@@ -105,7 +107,7 @@ fn turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> Vec<Broker
 fn places_to_turn(replicas: &[BrokerId], leader: BrokerId, failed: BrokerId) -> usize {
     let count = replicas.len();
     let to_leader = replicas.iter().position(|replica| *replica == leader).unwrap_or(0);
-    let (to_second, to_last) = (1, count.saturating_sub(1));
+    let (to_second, to_last) = (1, count.minus(1));
     // With two replicas, the only possible turn may put the failed broker first.
     let mut fallback = None;
     for places in [to_leader, to_second, to_last] {

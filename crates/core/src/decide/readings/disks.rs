@@ -96,6 +96,7 @@ impl Disks {
     /// Removes a replica from the directory at this position.
     pub fn remove(&mut self, dir: usize, bytes: u64) {
         let Some(dir) = self.dirs.get_mut(dir) else { return };
+        // Replicas are counted only if the broker has several directories.
         dir.replicas = dir.replicas.saturating_sub(1);
         if let Some(volume) = dir.volume.and_then(|volume| self.volumes.get_mut(volume)) {
             volume.used = volume.used.saturating_sub(bytes);
