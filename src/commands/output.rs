@@ -38,7 +38,7 @@ impl OutputStyle {
 
     /// Returns how many rows of a list fit the terminal.
     pub(crate) fn rows(self) -> Option<u32> {
-        let lines = self.terminal_lines.filter(|_| self.format == OutputFormat::Table)?;
+        let (Some(lines), OutputFormat::Table) = (self.terminal_lines, self.format) else { return None };
         Some(u32::from(lines.saturating_sub(OTHER_LINES)).max(5))
     }
 

@@ -110,7 +110,7 @@ impl ReceiverTask {
     }
 
     fn needs_reminder(&self, alert: &SentAlert, known: Option<&Delivery>) -> bool {
-        let Some(known) = known.filter(|_| self.receiver.needs_reminders()) else { return false };
+        let (Some(known), true) = (known, self.receiver.needs_reminders()) else { return false };
         let ended = alert.ended_wall_ms.map(|ended| Duration::from_millis(clock::wall_ms().saturating_sub(ended)));
         known.open_as.is_some() || ended.is_some_and(|ended| ended < REMIND_OF_END_FOR)
     }

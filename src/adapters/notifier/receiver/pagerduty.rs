@@ -32,7 +32,9 @@ pub(super) async fn send(
             "event_action": action,
             "dedup_key": shorten(&dedup_key(&message, level), KEY_CHARS_MAX),
         });
-        if let Some(fields) = event.as_object_mut().filter(|_| action == "trigger") {
+        if action == "trigger"
+            && let Some(fields) = event.as_object_mut()
+        {
             fields.insert("client".to_owned(), "Tanist".into());
             fields.insert("payload".to_owned(), payload(&message, level));
             fields.extend(message.link().map(|link| ("client_url".to_owned(), link.into())));

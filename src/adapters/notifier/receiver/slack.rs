@@ -36,7 +36,7 @@ pub(super) async fn send_by_bot(
     ca: Option<&Path>,
 ) -> Result<String, DeliveryError> {
     let bot = Bot { api, token: read_secret(token_file).await?, ca };
-    let existing = message.known.message_id.as_deref().filter(|_| message.change != AlertUpdate::Opened);
+    let existing = if message.change == AlertUpdate::Opened { None } else { message.known.message_id.as_deref() };
     if let Some((channel_id, ts)) = existing.and_then(|id| id.split_once('/')) {
         match bot.call("chat.update", &content(&message, [("channel", channel_id), ("ts", ts)])).await? {
             Answer { ok: true, .. } => {

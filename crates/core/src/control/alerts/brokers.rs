@@ -144,9 +144,9 @@ fn stuck_reassignments(brokers: &[FailedBroker], situation: Situation<'_>) -> Pa
 
 /// Returns why nodes cannot judge the broker.
 pub(super) fn probe_errors(incident: &Incident) -> impl Iterator<Item = ProbeError> {
-    let votes = incident.finding.votes.values().filter(|_| incident.finding.kind == FindingKind::Unknown);
-    votes.filter_map(|vote| match vote.ballot {
-        Ballot::Unavailable(error) if error != ProbeError::NotTried => Some(error),
+    let is_unknown = incident.finding.kind == FindingKind::Unknown;
+    incident.finding.votes.values().filter_map(move |vote| match vote.ballot {
+        Ballot::Unavailable(error) if is_unknown && error != ProbeError::NotTried => Some(error),
         _ => None,
     })
 }

@@ -40,7 +40,7 @@ pub(super) fn measure_after(round: &mut DecisionContext<'_, '_>) {
     // An older change cannot be told apart from the last one.
     let last = state.changes.iter().filter_map(|(id, change)| Some((change.began.as_ref()?, *id, change)));
     let Some(((began_at, before), id, change)) = last.max_by_key(|((at, _), id, _)| (*at, *id)) else { return };
-    let Some(ended_at) = change.ended_at.filter(|_| change.status == ChangeStatus::Done) else { return };
+    let (Some(ended_at), ChangeStatus::Done) = (change.ended_at, &change.status) else { return };
     let (wait, ended_ago) = (policy.change.measure_after, now.since(ended_at));
     let is_due = change.effect.is_none() && wait <= ended_ago && ended_ago < wait.saturating_add(MEASURED_WITHIN);
     // Other brokers are meant to be busier after a demotion.

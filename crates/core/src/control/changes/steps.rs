@@ -147,7 +147,7 @@ fn reassign(
         |change: &ReplicaChange| change.added().find(|broker| !round.snapshot.topology.is_active(*broker));
     let (waiting, possible): (Vec<ReplicaChange>, _) =
         partitions.into_iter().partition(|change| broker_down(change).is_some());
-    let Some(broker) = waiting.first().and_then(broker_down).filter(|_| possible.is_empty()) else {
+    let (Some(broker), []) = (waiting.first().and_then(broker_down), possible.as_slice()) else {
         return send(round, id, change, stage, ChangeStep::Reassign { partitions: possible });
     };
     let mut down = failures(round.step.state).filter(|incident| incident.finding.broker == broker);
@@ -194,8 +194,10 @@ fn reordered(change: &Change, state: &State, topology: &Topology) -> Vec<Replica
         (is_reordered && !awaits_failback).then(restored)
     };
     // If Kafka refuses the old order, removing the throttle matters more.
-    let changes = change.plan.replica_changes().filter(|_| change.failed_attempts == 0);
-    changes.filter_map(restore).collect()
+    if 0 < change.failed_attempts {
+        return Vec::new();
+    }
+    change.plan.replica_changes().filter_map(restore).collect()
 }
 
 enum NextPart {
@@ -261,8 +263,8 @@ struct Copies {
 fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> Copies {
     let (now, topology) = (round.step.now.at, &round.snapshot.topology);
     let memory = round.incidents.entry(id.0).or_default();
-    let planned = change.plan.preview.throttle_bytes_per_s.filter(|_| change.has_begun());
-    let Some(planned) = planned.filter(|_| change.status == ChangeStatus::Running) else {
+    let copies_now = change.has_begun() && change.status == ChangeStatus::Running;
+    let (Some(planned), true) = (change.plan.preview.throttle_bytes_per_s, copies_now) else {
         memory.throttle = None;
         return Copies::default();
     };

@@ -169,7 +169,7 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
     let mut steps: Vec<StepOutcome> = Vec::new();
     for step in &plan.steps {
         // Before the plan, the order was the one that a later step restores.
-        let follows = steps.last().filter(|_| step.when == StepCondition::AfterPreviousStep);
+        let follows = if step.when == StepCondition::AfterPreviousStep { steps.last() } else { None };
         let status = match follows.map(|previous| &previous.status) {
             Some(StepStatus::NotSent(why)) => StepStatus::NotSent(*why),
             _ => observed_status(step, topology),

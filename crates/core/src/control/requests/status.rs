@@ -197,7 +197,11 @@ fn latest_action(context: &StepContext<'_>, id: IncidentId, incident: &Incident)
         // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do, which explains nothing.
         .or_else(|| {
             let leads_nothing = incident.inaction == Some(Inaction::NoPlan(NoPlan::NothingAffected));
-            incident.would_act.filter(|_| leads_nothing && incident.last_plan.is_none()).map(IncidentState::WouldAct)
+            if leads_nothing && incident.last_plan.is_none() {
+                incident.would_act.map(IncidentState::WouldAct)
+            } else {
+                None
+            }
         })
         // A decision to act removes the reason for not acting, so this reason is newer than the plans below.
         .or_else(|| incident.inaction.clone().map(IncidentState::NoAction))

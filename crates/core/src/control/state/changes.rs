@@ -136,7 +136,7 @@ impl State {
                         has_started = true;
                     }
                 });
-                if let Some(id) = record.incident.filter(|_| has_started) {
+                if has_started && let Some(id) = record.incident {
                     self.use_tanist_setting(ChangeId(id), record.wall_ms);
                 }
                 self.remember_request(by, *request);
