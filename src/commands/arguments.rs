@@ -393,8 +393,10 @@ impl FromStr for ApprovalId {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let plan = || text.parse().map(Self::Plan);
-        text.parse().map(Self::Change).or_else(|_| plan()).map_err(|_| {
+        let (plan, change) = (text.parse().map(Self::Plan), text.parse().map(Self::Change));
+        // One of 280 plan IDs has no letter. No change has a number of twelve digits.
+        let id = if text.len() < 12 { change.or(plan) } else { plan.or(change) };
+        id.map_err(|_| {
             "expected the ID of a plan or of a change, such as 50a4345521fd or chg-31: `tanist plan list` and `tanist \
              change list` show them"
                 .to_owned()
