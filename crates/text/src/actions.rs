@@ -269,6 +269,18 @@ mod tests {
         all.extend(changes.iter().map(change));
         let bytes =
             all.actions().map(|action| String::from_utf8(to_canonical_bytes(&action.request).unwrap()).unwrap());
-        expect![[""]].assert_eq(&bytes.collect::<Vec<_>>().join("\n"));
+        expect![[r#"
+            {"why":{"question":"why inc-17"}}
+            {"undo":{"incident":17}}
+            {"plan_show":{"digest":"0a0a0a0a0a0a"}}
+            "status"
+            "resume"
+            {"partitions":{"page":{"worst":{"limit":20}},"problem":null,"topic":null}}
+            {"groups":{"name":"billing","topics":[]}}
+            {"change":{"show":{"change":17}}}
+            {"change":{"propose":{"request":{"replicas":{"count":3,"internal":false,"topic":"orders"}}}}}
+            {"change":{"propose":{"request":{"return":{"broker":2}}}}}
+            {"change":{"propose":{"request":{"undo":{"change":17}}}}}"#]]
+        .assert_eq(&bytes.collect::<Vec<_>>().join("\n"));
     }
 }
