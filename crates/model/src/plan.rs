@@ -4,6 +4,8 @@
 
 mod choice;
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -101,7 +103,13 @@ pub enum StepCondition {
     Immediately,
     /// After the previous step was verified. Used for the batches of a failback.
     AfterPreviousStep,
+    /// [`HEAD_START`] after Kafka has answered the previous step, even if that is not verified yet.
+    AfterHeadStart,
 }
+
+/// How long the busiest partitions of a large failover are ahead of the others. Brokers apply a whole batch of changes before
+/// its first partition works, and need about half of this time for a hundred partitions.
+pub const HEAD_START: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]

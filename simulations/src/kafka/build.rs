@@ -147,9 +147,12 @@ impl Kafka {
             self.metadata_log_end.saturating_add(u64::try_from(lists.len()).unwrap_or(0)).saturating_add(1);
         let topic = Topic { name: spec.name.clone(), min_isr: spec.min_isr, ..Topic::default() };
         let indexes = self.add_topic(spec.id, topic, &lists);
-        for index in indexes {
+        let written = spec.written_partitions.and_then(|count| usize::try_from(count).ok()).unwrap_or(lists.len());
+        for (number, index) in indexes.into_iter().enumerate() {
             let Some(partition) = self.partitions.get_mut(index.0) else { continue };
-            partition.write_rate = spec.write_rate;
+            if lists.len().saturating_sub(written) <= number {
+                partition.write_rate = spec.write_rate;
+            }
             let state = Arc::clone(&partition.state);
             for id in &state.replicas {
                 self.add_replica(index, *id, &state);

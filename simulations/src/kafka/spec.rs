@@ -36,6 +36,8 @@ pub struct TopicSpec {
     pub min_isr: Option<u16>,
     /// Writes to each partition that are computed instead of simulated as single requests.
     pub write_rate: WriteRate,
+    /// Clients write only to this many partitions, the last ones. `None` means all.
+    pub written_partitions: Option<u32>,
 }
 
 /// How many records clients write to each partition of a topic. They stop while the leader does not accept records.
@@ -161,6 +163,7 @@ impl ClusterSpec {
             assignment: ReplicaAssignment::RoundRobin { partitions, factor },
             min_isr: None,
             write_rate: WriteRate::default(),
+            written_partitions: None,
         });
         self
     }

@@ -48,6 +48,8 @@ pub struct WorldSettings {
     pub writes: u32,
     /// acks=1 records per second for each partition.
     pub writes_acks_one: u32,
+    /// How many partitions get these records, the last ones. `None` means all.
+    pub busy: Option<u32>,
     pub consumers: bool,
     /// The leader of all partitions. `None` spreads them.
     pub leader: Option<BrokerId>,
@@ -76,6 +78,7 @@ impl Default for WorldSettings {
             cool_down: policy.cool_down(),
             writes: 0,
             writes_acks_one: 0,
+            busy: None,
             consumers: false,
             leader: None,
             operator_interval: None,
@@ -85,8 +88,8 @@ impl Default for WorldSettings {
 }
 
 pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, tuned, combined, elr, \
-                               fast-failover, reviewer, failback-after, cool-down, writes, writes-one, consumers, \
-                               leader, operator, injected-bug";
+                               fast-failover, reviewer, failback-after, cool-down, writes, writes-one, busy, \
+                               consumers, leader, operator, injected-bug";
 
 impl WorldSettings {
     pub fn world_setup(&self) -> WorldSetup {
@@ -104,6 +107,7 @@ impl WorldSettings {
                 topic.assignment = ReplicaAssignment::Explicit(self.replicas_led_by(leader));
             }
             topic.min_isr = self.min_isr;
+            topic.written_partitions = self.busy;
             topic.write_rate = WriteRate { acks_all_per_s: self.writes, acks_one_per_s: self.writes_acks_one };
         }
         let mut plan = WorldSetup::new(self.seed, kafka);
@@ -177,6 +181,7 @@ impl WorldSettings {
             "replication" => self.replication = within(value, 1, 9)?,
             "min-isr" => self.min_isr = Some(within(value, 1, 9)?),
             "writes" => self.writes = within(value, 0, 1_000_000)?,
+            "busy" => self.busy = Some(within(value, 1, 1_000_000)?),
             "writes-one" => self.writes_acks_one = within(value, 0, 1_000_000)?,
             "consumers" => self.consumers = switch(value)?,
             "mode" => {
@@ -286,6 +291,9 @@ impl fmt::Display for WorldSettings {
             if per_s != 0 {
                 write!(f, " {key}={per_s}")?;
             }
+        }
+        if let Some(busy) = self.busy {
+            write!(f, " busy={busy}")?;
         }
         if self.consumers != usual.consumers {
             write!(f, " consumers={}", on(self.consumers))?;

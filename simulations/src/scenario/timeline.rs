@@ -177,6 +177,7 @@ fn step_text(step: &Step) -> String {
     match step.when {
         StepCondition::Immediately => action,
         StepCondition::AfterPreviousStep => format!("{action} after the previous step"),
+        StepCondition::AfterHeadStart => format!("{action} a second later"),
     }
 }
 

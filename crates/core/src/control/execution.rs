@@ -16,7 +16,7 @@ use crate::decide::plan::is_written;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, IncidentId, Person, Term};
 use tanist_model::observation::ProbeRequest;
-use tanist_model::plan::{Action, Origin, Plan, PlanDigest, Step, StepCondition};
+use tanist_model::plan::{Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition};
 use tanist_model::record::{
     Body, FailoverStage, Inaction, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
     TimelineEntry,
@@ -81,6 +81,8 @@ enum ExecutionPhase {
     /// The next step can be sent.
     Next,
     AwaitingStep(OperationId),
+    /// The brokers apply the steps with the busiest partitions, until this time.
+    HeadStart(Timestamp),
     /// The result is read back from Kafka: now, if there is an operation, or else when it is due.
     Verifying {
         operation: Option<OperationId>,
@@ -152,7 +154,12 @@ impl PlanExecution {
                 None
             }
             ExecutionPhase::AwaitingCopies { .. } => self.check_copies(context),
+            // The time limit of the intent has passed by now, so the next step needs one of its own (decision 2). The steps
+            // before are not read back, because the brokers are busy. Kafka has answered them, and the next step changes
+            // other partitions. The read-back at the end covers them all.
+            ExecutionPhase::HeadStart(until) if until <= now => Some(self.extend()),
             ExecutionPhase::AwaitingStep(_)
+            | ExecutionPhase::HeadStart(_)
             | ExecutionPhase::Verifying { .. }
             | ExecutionPhase::AwaitingExtension
             | ExecutionPhase::RecordingOutcome => None,
@@ -260,7 +267,13 @@ impl PlanExecution {
         let Some(step) = self.next_step().cloned() else { return self.verify(context) };
         match step.when {
             StepCondition::AfterPreviousStep if self.phase != ExecutionPhase::Extended => self.verify(context),
-            StepCondition::Immediately | StepCondition::AfterPreviousStep => self.send_step(context, &step),
+            StepCondition::AfterHeadStart if self.phase != ExecutionPhase::Extended => {
+                self.phase = ExecutionPhase::HeadStart(context.now.at.plus(HEAD_START));
+                None
+            }
+            StepCondition::Immediately | StepCondition::AfterPreviousStep | StepCondition::AfterHeadStart => {
+                self.send_step(context, &step)
+            }
         }
     }
 

@@ -1,5 +1,6 @@
 //! Planning: turns a finding into the steps that restore service. The guard decides whether the plan may run.
 
+mod busiest;
 mod choose;
 mod remove;
 mod restore;
@@ -95,8 +96,16 @@ impl<'a> PlanBuilder<'a> {
         }
         let mut steps = self.steps();
         let action = |moves| Action::RemoveFromIsr { broker, moves };
-        steps.push_moves(StepCondition::Immediately, changes.iter(), &self.move_preconditions(), action);
-        steps.push_elections(StepCondition::Immediately, elections.iter(), &self.move_preconditions());
+        let busiest = busiest::busiest(changes.iter().chain(&elections), snapshot, self.policy);
+        for is_busy in [true, false] {
+            let is_due = |change: &&PartitionMove<'_>| busiest.contains(&change.id) == is_busy;
+            let preconditions = self.move_preconditions();
+            steps.push_moves(StepCondition::Immediately, changes.iter().filter(is_due), &preconditions, action);
+            steps.push_elections(StepCondition::Immediately, elections.iter().filter(is_due), &preconditions);
+            if is_busy && !busiest.is_empty() {
+                steps.give_head_start();
+            }
+        }
         changes.extend(elections);
         let preconditions = [Precondition::MovesStillValid, Precondition::NotReassigning];
         steps.push_elections(StepCondition::AfterPreviousStep, then.iter().flatten(), &preconditions);

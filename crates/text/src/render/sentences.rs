@@ -359,6 +359,7 @@ pub(super) fn when(when: StepCondition) -> &'static str {
     match when {
         StepCondition::Immediately => "immediately",
         StepCondition::AfterPreviousStep => "after the previous step",
+        StepCondition::AfterHeadStart => "1 s after the busiest partitions",
     }
 }
 

@@ -104,7 +104,7 @@ fn random_cluster(rng: &mut SimRng, brokers: u16) -> ClusterSpec {
         let assignment = ReplicaAssignment::Explicit((0..5).map(|_| replicas()).collect());
         let min_isr = Some(u16::try_from(1 + rng.below(3)).unwrap());
         let (id, name) = (TopicId([topic; 16]), format!("t{topic}"));
-        spec.topics.push(TopicSpec { id, name, assignment, min_isr, write_rate });
+        spec.topics.push(TopicSpec { id, name, assignment, min_isr, write_rate, written_partitions: None });
     }
     spec
 }

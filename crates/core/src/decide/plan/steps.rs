@@ -38,15 +38,24 @@ impl<'a> PartitionMove<'a> {
 pub(super) struct StepBuilder {
     steps: Vec<Step>,
     partitions_max: usize,
+    /// Whether the next step waits for a moment.
+    has_head_start: bool,
 }
 
 impl StepBuilder {
     pub(super) fn new(partitions_max: u32) -> Self {
-        Self { steps: Vec::new(), partitions_max: usize::try_from(partitions_max).unwrap_or(usize::MAX).max(1) }
+        let partitions_max = usize::try_from(partitions_max).unwrap_or(usize::MAX).max(1);
+        Self { steps: Vec::new(), partitions_max, has_head_start: false }
+    }
+
+    /// Lets the brokers apply the steps so far before they get the next one.
+    pub(super) fn give_head_start(&mut self) {
+        self.has_head_start = true;
     }
 
     pub(super) fn push(&mut self, when: StepCondition, action: Action, preconditions: Vec<Precondition>) {
         let number = u16::try_from(self.steps.len() + 1).unwrap_or(u16::MAX);
+        let when = if std::mem::take(&mut self.has_head_start) { StepCondition::AfterHeadStart } else { when };
         self.steps.push(Step { number, when, action, preconditions });
     }
 
