@@ -26,6 +26,7 @@ use tanist_core::control::state::State;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_model::chain::ChainHead;
 use tanist_model::change::ChangeId;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, Digest, IncidentId, NodeId, PartitionId, Person, RecordIndex, Term};
 use tanist_model::plan::{Plan, PlanDigest};
 use tanist_model::review;
@@ -34,12 +35,13 @@ use tanist_model::time::{LogTime, Timestamp};
 use super::consumers::Consumers;
 use super::inbox::Inbox;
 use super::kafka::Kafka;
+use super::kafka::fault::FaultKind;
 use super::net::Net;
 use super::node::Machine;
 use super::process_io::CheckEvent;
 pub use detection::DetectionStats;
 use detection::DetectionTracker;
-pub(crate) use expected_findings::{FindingDeadline, finding_deadlines};
+pub(crate) use expected_findings::{FindingDeadline, finding_deadlines, gray_deadlines};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
@@ -96,6 +98,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
         "S11",
         "a fast failover is allowed by the settings, takes a way that has just worked, and is overtaken by no other change",
     ),
+    ("S12", "Tanist is certain of a gray failure only if the broker has a fault that can cause it"),
     ("L1", "the Tanist nodes have a leader at most 3 s after a majority of them is healthy"),
     ("L2", "each fault is reported before the deadline for its kind"),
     ("L3", "each incident is closed"),
@@ -153,6 +156,8 @@ pub(crate) struct FaultHistory {
     /// When a fault last started or ended.
     pub(crate) last_changes: BTreeMap<Option<BrokerId>, Timestamp>,
     pub(crate) last_durations: BTreeMap<Option<BrokerId>, Duration>,
+    /// The faults of brokers, each with its end.
+    pub(crate) of_brokers: Vec<(BrokerId, FaultKind, Option<Timestamp>)>,
     pub(crate) trio_changed_at: Timestamp,
     pub(crate) pause_files: BTreeMap<NodeId, Timestamp>,
 }
@@ -175,6 +180,14 @@ impl FaultHistory {
         let short = |key| self.last_durations.get(&key).is_some_and(|lasted| *lasted <= BLIP_MAX);
         let others = self.last_changes.get(&None).is_none_or(|at| span <= now.since(*at));
         !self.is_active(Some(broker)) && !self.is_active(None) && short(Some(broker)) && others
+    }
+
+    /// Returns the faults that the broker has, or has had within this time.
+    pub(crate) fn recent(&self, broker: BrokerId, now: Timestamp, span: Duration) -> impl Iterator<Item = FaultKind> {
+        let faults = self.of_brokers.iter();
+        faults
+            .filter(move |(of, _, end)| *of == broker && end.is_none_or(|at| now.since(at) < span))
+            .map(|(_, kind, _)| *kind)
     }
 
     pub(crate) fn all_quiet_for(&self, now: Timestamp, span: Duration) -> bool {
@@ -240,7 +253,8 @@ pub(crate) struct Checks {
     pending_undos: BTreeMap<PartitionId, (IncidentId, Vec<BrokerId>)>,
     decided_by: BTreeMap<PlanDigest, (NodeId, Term)>,
     alerts: alerts::AlertChecks,
-    unreachable_reports: BTreeMap<(NodeId, BrokerId), Timestamp>,
+    /// When each node last reported a broker as unreachable (`None`), or with a gray failure.
+    failure_reports: BTreeMap<(NodeId, BrokerId, Option<FindingKind>), Timestamp>,
     reviews: BTreeMap<IncidentId, Vec<review::ReviewAnswer>>,
     open_intents: BTreeMap<PlanDigest, Timestamp>,
     /// The longest delay of the brokers' metadata since no intent was open.

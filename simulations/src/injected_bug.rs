@@ -111,6 +111,16 @@ pub enum InjectedBug {
     IgnoresClosedConnections,
     /// Once a broker has refused a connection, the node sees no lag of other brokers in the metadata log.
     HidesMetadataLag,
+    /// The other nodes' votes for a stalled disk are lost.
+    MissesStalledDisks,
+    /// The other nodes' votes for a leader without followers are lost.
+    MissesCutOffFollowers,
+    /// The other nodes' votes for a slow follower are lost.
+    MissesSlowFollowers,
+    /// The other nodes' votes for a broker without client writes are lost.
+    MissesStoppedWrites,
+    /// The other nodes' votes for any gray failure count as votes for a stalled disk.
+    ConfusesGrayFailures,
     /// Tanist nodes wait four times as long before they elect a new leader.
     SlowElections,
     /// Alerts of the level page are not sent.

@@ -99,7 +99,15 @@ pub enum BrokerFailure {
     Hang,
     ClientsCutOff,
     DiskStalled,
+    FollowersCutOff,
 }
+
+/// How long the nodes need to agree on these gray failures (`docs/failures.md`).
+const DISK_STALL_NOTICED_AFTER: Duration = Duration::from_secs(3);
+const CUT_OFF_FOLLOWERS_NOTICED_AFTER: Duration = Duration::from_secs(6);
+
+/// By default, a leader removes a follower that does not copy after 30 to 45 s.
+const ISR_SHRINKS_AFTER: Duration = Duration::from_secs(40);
 
 /// Kafka's default for `broker.session.timeout.ms`.
 pub const DEFAULT_SESSION_TIMEOUT: Duration = Duration::from_secs(9);
@@ -202,13 +210,16 @@ impl Ability {
 }
 
 impl BrokerFailure {
-    /// Returns the failure that a finding stands for, or `None` if it does not stop clients.
+    /// Returns the failure that a finding stands for, or `None` if the broker can still lead.
     pub fn from_finding(kind: FindingKind) -> Option<Self> {
         match kind {
             FindingKind::BrokerCrashed | FindingKind::LeaderUnreachable => Some(Self::Crash),
             FindingKind::BrokerUnresponsive => Some(Self::Hang),
-            FindingKind::ClientListenerUnreachable => Some(Self::ClientsCutOff),
-            FindingKind::BrokerRecovering
+            FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped => Some(Self::ClientsCutOff),
+            FindingKind::DiskStalled => Some(Self::DiskStalled),
+            FindingKind::FollowersCutOff => Some(Self::FollowersCutOff),
+            FindingKind::SlowFollower
+            | FindingKind::BrokerRecovering
             | FindingKind::BrokerShutDown
             | FindingKind::MetadataLagging
             | FindingKind::UnregisteredButRunning
@@ -227,7 +238,7 @@ impl BrokerFailure {
     pub fn outage_without_tanist(self, partitions: u64, session_timeout: Duration) -> Outage {
         match self {
             Self::Crash | Self::Hang => Outage::About(CrashOutage::of(partitions).kafka_alone(session_timeout)),
-            Self::ClientsCutOff | Self::DiskStalled => Outage::UntilRepaired,
+            Self::ClientsCutOff | Self::DiskStalled | Self::FollowersCutOff => Outage::UntilRepaired,
         }
     }
 }
@@ -278,11 +289,20 @@ impl Checkup {
         let broker_is_down = |detection| [after(detection, acks_all), after(detection, others)];
         // Tanist first makes sure that no client still reaches the broker. It remains in the ISR.
         let clients_are_cut_off = after(Duration::from_millis(1_500), others);
+        // Without a fast failover, the new leaders remove the broker from the ISRs after `replica.lag.time.max.ms`.
+        let blocked_for = |detection| Outage::About(detection + if is_fast { acks_all } else { ISR_SHRINKS_AFTER });
         vec![
             outlook(BrokerFailure::Crash, broker_is_down(Duration::ZERO)),
             outlook(BrokerFailure::Hang, broker_is_down(self.settings.timeout)),
             outlook(BrokerFailure::ClientsCutOff, [clients_are_cut_off; 2]),
-            outlook(BrokerFailure::DiskStalled, [Outage::UntilRepaired; 2]),
+            outlook(
+                BrokerFailure::DiskStalled,
+                [blocked_for(DISK_STALL_NOTICED_AFTER), Outage::About(DISK_STALL_NOTICED_AFTER + others)],
+            ),
+            outlook(
+                BrokerFailure::FollowersCutOff,
+                [blocked_for(CUT_OFF_FOLLOWERS_NOTICED_AFTER), Outage::About(Duration::ZERO)],
+            ),
         ]
     }
 

@@ -23,7 +23,7 @@ pub struct Finding {
     /// Partitions that the broker leads.
     pub partitions_led: u32,
     pub unreachable_brokers: u32,
-    /// Time since the first vote that the broker is unreachable.
+    /// Time since the first vote that the broker is unreachable. For a gray failure, the time since its first sign.
     #[serde(with = "Millis", rename = "unreachable_for_ms")]
     pub unreachable_for: Duration,
 }
@@ -58,7 +58,16 @@ pub enum FindingKind {
     BrokerUnresponsive,
     /// The broker is unreachable for clients but still follows the metadata log.
     ClientListenerUnreachable,
-    /// The broker answers but lags in the metadata log: it is cut off from the controllers, or its disk has stalled.
+    /// The broker answers and reaches the controllers, but stores neither the metadata log nor records.
+    DiskStalled,
+    /// The broker leads and answers, but no follower copies from it.
+    FollowersCutOff,
+    /// The broker answers and is in sync according to Kafka, but does not copy from several leaders.
+    SlowFollower,
+    /// The broker seems healthy, but clients have stopped writing to it, and only to it.
+    ClientWritesStopped,
+    /// The broker answers but lags in the metadata log: it is cut off from the controllers, or its disk has stalled while
+    /// clients write nothing.
     MetadataLagging,
     /// The broker answers but is unregistered, so it needs a restart.
     UnregisteredButRunning,
@@ -77,6 +86,22 @@ pub struct Vote {
     pub reachability: Option<Reachability>,
     #[serde(with = "Millis", rename = "unchanged_for_ms")]
     pub unchanged_for: Duration,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gray_failure: Option<GrayFailure>,
+}
+
+/// What one node has seen of a broker that answers, but does not do its work. Kafka does not notice such a failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct GrayFailure {
+    /// A kind for which [`FindingKind::is_gray`] holds.
+    pub kind: FindingKind,
+    /// Time since its first sign.
+    #[serde(with = "Millis", rename = "lasts_ms")]
+    pub lasts: Duration,
+    /// How many partitions show it. It can affect more, because Tanist reads only some of them every second.
+    pub partitions: u32,
+    /// `false` if the same signs can have a harmless cause. A person then decides.
+    pub is_certain: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -108,13 +133,55 @@ pub struct CatchUpResult {
     pub caught_up_records: u32,
 }
 
+impl Finding {
+    /// Returns how many partitions need a new leader because of this failure.
+    pub fn leaders_to_replace(&self) -> u32 {
+        if self.kind == FindingKind::SlowFollower { 0 } else { self.partitions_led }
+    }
+}
+
 impl FindingKind {
+    /// Says what is wrong with the broker of this name. Prompts use other names than people do.
+    pub fn problem(self, broker: &str) -> String {
+        match self {
+            Self::BrokerRecovering => format!("{broker} is starting"),
+            Self::BrokerShutDown => format!("{broker} was shut down"),
+            Self::LeaderUnreachable => format!("{broker} is unreachable"),
+            Self::BrokerCrashed => format!("{broker} has crashed"),
+            Self::BrokerUnresponsive => format!("{broker} does not respond"),
+            Self::ClientListenerUnreachable => format!("clients cannot connect to {broker}"),
+            Self::DiskStalled => format!("the disk of {broker} hangs"),
+            Self::FollowersCutOff => format!("other brokers do not copy from {broker}"),
+            Self::SlowFollower => format!("{broker} does not copy from other brokers"),
+            Self::ClientWritesStopped => format!("clients have stopped writing to {broker}"),
+            Self::MetadataLagging => format!("{broker} lags in the metadata log"),
+            Self::UnregisteredButRunning => format!("{broker} runs but is not registered with Kafka"),
+            Self::ConflictingViews => format!("the Tanist nodes disagree about {broker}"),
+            Self::Unknown => format!("the Tanist nodes cannot judge {broker}"),
+        }
+    }
+
     /// Returns `true` if clients cannot reach the broker, and it was not shut down.
     pub fn is_failure(self) -> bool {
         matches!(
             self,
             Self::LeaderUnreachable | Self::BrokerCrashed | Self::BrokerUnresponsive | Self::ClientListenerUnreachable
         )
+    }
+
+    /// Returns `true` if the broker answers Tanist, but writes do not work because of it.
+    pub fn is_gray(self) -> bool {
+        matches!(self, Self::DiskStalled | Self::FollowersCutOff | Self::SlowFollower | Self::ClientWritesStopped)
+    }
+
+    /// Returns `true` if the broker keeps connections open, but does not answer the writes on them.
+    pub fn hangs(self) -> bool {
+        matches!(self, Self::BrokerUnresponsive | Self::DiskStalled)
+    }
+
+    /// Returns `true` if Tanist answers this kind with a failover.
+    pub fn needs_failover(self) -> bool {
+        self.is_failure() || self.is_gray()
     }
 
     /// Returns `true` if the broker's process does not serve clients, for whatever reason.

@@ -114,6 +114,7 @@ fn finding(kind: FindingKind, broker: BrokerId) -> Finding {
         age: Duration::from_millis(12),
         reachability,
         unchanged_for: Duration::from_millis(ms),
+        gray_failure: None,
     };
     Finding {
         kind,

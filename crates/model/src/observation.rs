@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::fast_failover::{KafkaRelease, OpenRequest};
+use super::finding::GrayFailure;
 use super::ids::{BrokerId, ControllerEpoch, ControllerId, LeaderEpoch, Listener, Offset, PartitionId, TopicId};
 use super::login::LoginFailure;
 use super::time::{Millis, OptionalMillis, Timestamp};
@@ -48,6 +49,13 @@ pub enum Fact {
     Topology(TopologyReading),
     Quorum(QuorumReading),
     Offsets(OffsetsReading),
+    /// The answer of one broker to [`ProbeRequest::Sample`].
+    Sample(OffsetsReading),
+    /// The broker has passed a request on to the active controller, and has returned the answer.
+    Forwarded {
+        broker: BrokerId,
+        sent_at: Timestamp,
+    },
     LogDirs(LogDirsReading),
     /// Partitions that are being reassigned
     Reassignments {
@@ -95,6 +103,8 @@ impl Fact {
             Self::Topology(_)
             | Self::Quorum(_)
             | Self::Offsets(_)
+            | Self::Sample(_)
+            | Self::Forwarded { .. }
             | Self::LogDirs(_)
             | Self::Reassignments { .. }
             | Self::TopicSettings { .. }
@@ -149,6 +159,10 @@ pub enum ProbeRequest {
         /// Empty means all partitions.
         partitions: BTreeSet<PartitionId>,
     },
+    /// The log ends of a few partitions on each of these brokers, with the high watermarks of those that it leads.
+    Sample(BTreeMap<BrokerId, BTreeSet<PartitionId>>),
+    /// Whether this broker reaches the active controller. If it does not, there is no observation.
+    Forwarding(BrokerId),
     Ping(BrokerId),
 }
 
@@ -344,6 +358,11 @@ pub struct BrokerObservation {
     /// Whether the broker has been in no ISR since it returned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gray_failure: Option<GrayFailure>,
+    /// Time since this node last saw a gray failure of the broker. Zero while it does.
+    #[serde(with = "OptionalMillis", rename = "gray_failure_ago_ms", default, skip_serializing_if = "Option::is_none")]
+    pub gray_failure_ago: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

@@ -179,6 +179,8 @@ pub enum Precondition {
     MovesStillValid,
     /// A majority still reports the broker as unreachable.
     StillUnreachable(BrokerId),
+    /// A majority still sees this gray failure of the broker.
+    StillFailing(BrokerId, FindingKind),
     Reachable(BrokerId),
     AllInSync,
     NotReassigning,

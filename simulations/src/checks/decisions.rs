@@ -7,6 +7,7 @@ use std::time::Duration;
 use tanist_core::control::event::PeerReport;
 use tanist_core::decide::evaluate::{ReplayResult, replay};
 use tanist_core::decide::policy::{Mode, Policy};
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person};
 use tanist_model::observation::BrokerObservation;
 use tanist_model::plan::{ExpectedState, Origin, Plan, Risk};
@@ -35,7 +36,11 @@ impl Checks {
         for (broker, _) in
             report.report.brokers.iter().filter(|(_, observation)| observation.reachability.is_unreachable())
         {
-            self.unreachable_reports.insert((node, *broker), scene.now);
+            self.failure_reports.insert((node, *broker, None), scene.now);
+        }
+        for (broker, observation) in &report.report.brokers {
+            self.failure_reports
+                .extend(observation.gray_failure.map(|seen| ((node, *broker, Some(seen.kind)), scene.now)));
         }
     }
 
@@ -89,9 +94,15 @@ impl Checks {
         }
         self.check_permission(scene, record, decision, plan)?;
         self.check_new_leaders_in_sync(scene, record.written_by, &decision.snapshot, plan)?;
-        if let Origin::Finding { broker, .. } = &plan.origin {
+        if let Origin::Finding { broker, kind } = &plan.origin {
             self.check_broker_had_fault(scene, record, *broker)?;
-            self.check_majority(scene, record.written_by, &decision.snapshot, *broker)?;
+            self.check_majority(
+                scene,
+                record.written_by,
+                &decision.snapshot,
+                *broker,
+                kind.is_gray().then_some(*kind),
+            )?;
             self.check_blast_radius(scene, record.written_by, &decision.snapshot)?;
         }
         self.check_replay(scene, record, decision)
@@ -208,11 +219,12 @@ impl Checks {
         node: NodeId,
         snapshot: &Snapshot,
         broker: BrokerId,
+        gray: Option<FindingKind>,
     ) -> Result<(), Violation> {
         self.count_check("S4");
-        let votes = unreachable_votes(scene, snapshot, broker);
+        let votes = failure_votes(scene, snapshot, broker, gray);
         if votes < 2 {
-            scene.fail("S4", Some(node), format!("acts on {broker} with {votes} recent unreachable vote(s)"))?;
+            scene.fail("S4", Some(node), format!("acts on {broker} with {votes} recent vote(s) for its failure"))?;
         }
         if self.is_in_maintenance(broker, snapshot.taken_at) {
             scene.fail("S4", Some(node), format!("acts on {broker}, which is in maintenance"))?;
@@ -222,14 +234,14 @@ impl Checks {
             && VOTE_AGE_MAX <= scene.now.since(scene.fault_history.trio_changed_at)
         {
             let recent = |node: &NodeId| {
-                self.unreachable_reports.get(&(*node, broker)).is_some_and(|at| scene.now.since(*at) <= VOTE_AGE_MAX)
+                self.failure_reports.get(&(*node, broker, gray)).is_some_and(|at| scene.now.since(*at) <= VOTE_AGE_MAX)
             };
             let reporters = scene.machines.keys().filter(|node| recent(node)).count();
             if reporters < 2 {
                 scene.fail(
                     "S4",
                     Some(node),
-                    format!("acts on {broker}, which {reporters} node(s) reported as unreachable"),
+                    format!("acts on {broker}, which {reporters} node(s) reported as failed"),
                 )?;
             }
         }
@@ -259,7 +271,8 @@ impl Checks {
                     .filter(is_long_gone)
                     .count()
         };
-        let unreachable: Vec<_> = ids.filter(|id| 2 <= unreachable_votes(scene, snapshot, **id) && !gone(id)).collect();
+        let unreachable: Vec<_> =
+            ids.filter(|id| 2 <= failure_votes(scene, snapshot, **id, None) && !gone(id)).collect();
         let rack = |id: &&BrokerId| snapshot.topology.brokers.get(id).map(|known| known.rack.clone());
         let racks: BTreeSet<_> = unreachable.iter().map(rack).collect();
         // A whole rack may have slightly more brokers than the share allows.
@@ -321,8 +334,12 @@ impl Checks {
     }
 }
 
-/// Counts the valid votes in a snapshot that call a broker unreachable.
-fn unreachable_votes(scene: Scene<'_>, snapshot: &Snapshot, broker: BrokerId) -> usize {
+/// Counts the valid votes in a snapshot that see this gray failure of a broker, or call it unreachable (`None`).
+fn failure_votes(scene: Scene<'_>, snapshot: &Snapshot, broker: BrokerId, gray: Option<FindingKind>) -> usize {
+    let sees_it = |observation: &BrokerObservation| match gray {
+        Some(kind) => observation.gray_failure.is_some_and(|seen| seen.kind == kind),
+        None => observation.reachability.is_unreachable(),
+    };
     let limits = &scene.policy.limits;
     snapshot
         .reports
@@ -331,8 +348,6 @@ fn unreachable_votes(scene: Scene<'_>, snapshot: &Snapshot, broker: BrokerId) ->
             received.age <= limits.report_age_max && received.report.local_health < limits.abstain_at_health_score
         })
         .filter(|received| !received.report.no_vote_on.contains(&broker))
-        .filter(|received| {
-            received.report.brokers.get(&broker).is_some_and(|observation| observation.reachability.is_unreachable())
-        })
+        .filter(|received| received.report.brokers.get(&broker).is_some_and(sees_it))
         .count()
 }

@@ -74,7 +74,7 @@ impl DetectionTracker {
     /// Stops waiting for `MetadataLagging` findings about brokers that Kafka has fenced: no warning is needed any more.
     pub(super) fn retain_active(&mut self, is_active: impl Fn(BrokerId) -> bool) {
         let warns = |expected: &ExpectedFinding| {
-            final_deadline(expected).is_some_and(|deadline| deadline.kinds == [FindingKind::MetadataLagging])
+            final_deadline(expected).is_some_and(|deadline| deadline.kinds.contains(&FindingKind::MetadataLagging))
         };
         self.undetected.retain(|(broker, expected)| !warns(expected) || is_active(*broker));
     }

@@ -257,6 +257,9 @@ fn step_order_violation(permit: &SendPermit, step: &Step) -> Option<(&'static st
     if step.when == StepCondition::AfterPreviousStep && !permit.confirmed && !permit.applied.contains(&step.number) {
         return Some(("3", format!("step {} is sent before the previous step was verified", step.number)));
     }
+    if step.when == StepCondition::AfterHeadStart && !permit.confirmed && !permit.applied.contains(&step.number) {
+        return Some(("2", format!("step {} is sent without a time limit of its own", step.number)));
+    }
     None
 }
 

@@ -1,8 +1,8 @@
 //! Invariant L2: how soon the trio must detect each kind of fault if everything else has been healthy for a while. The
 //! deadline is multiplied by one plus the worst local health score, because an overloaded node is slow.
 //!
-//! Some faults have no entry. A cut replication path causes an alert, but no finding. A broker that refuses
-//! logins, throttles clients or limits connections is healthy.
+//! Some faults have no entry. A broker that refuses logins, throttles clients or limits connections is healthy, and gray
+//! failures show only in the clients' traffic.
 
 use std::time::Duration;
 
@@ -126,8 +126,8 @@ const SHUT_DOWN: &[FindingDeadline] = &[by_event(&[K::BrokerShutDown], 4000)];
 
 /// A lag of four metadata records is 2 s, plus 2 s of allowance. The page cache hides a stalled block device for
 /// another 5 s.
-const METADATA_LAGGING: &[FindingDeadline] = &[by_event(&[K::MetadataLagging], 4500)];
-const METADATA_LAGGING_LATE: &[FindingDeadline] = &[by_event(&[K::MetadataLagging], 9500)];
+const METADATA_LAGGING: &[FindingDeadline] = &[by_event(&[K::MetadataLagging, K::DiskStalled], 4500)];
+const METADATA_LAGGING_LATE: &[FindingDeadline] = &[by_event(&[K::MetadataLagging, K::DiskStalled], 9500)];
 
 /// The affected node waits 3 s for an answer, the nodes disagree for 1 s, and the finding waits 2 s in case the fault
 /// is short.
@@ -157,7 +157,43 @@ pub(crate) fn finding_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
         | FaultKind::StopAtFailover
         | FaultKind::CutAtFailover
         | FaultKind::Cordon
+        | FaultKind::FetchFreeze
         | FaultKind::ReplicationFreeze(_) => &[],
+    }
+}
+
+/// After the lag in the metadata log has lasted for 2 s, the nodes have two samples of the log ends.
+const DISK_STALLED: &[FindingDeadline] = &[by_event(&[K::DiskStalled], 6000)];
+const DISK_STALLED_LATE: &[FindingDeadline] = &[by_event(&[K::DiskStalled], 11_000)];
+
+/// A regular reading within 5 s, then samples for 3 s, plus 2 s of allowance.
+const FOLLOWERS_CUT_OFF: &[FindingDeadline] = &[by_event(&[K::FollowersCutOff], 10_000)];
+const SLOW_FOLLOWER: &[FindingDeadline] = &[by_event(&[K::SlowFollower], 10_000)];
+
+/// Three regular readings, plus 2 s of allowance.
+const WRITES_STOPPED: &[FindingDeadline] = &[by_event(&[K::ClientWritesStopped], 17_000)];
+
+/// Returns the findings that must follow a fault if clients write steadily to all partitions.
+pub(crate) fn gray_deadlines(kind: FaultKind) -> &'static [FindingDeadline] {
+    match kind {
+        FaultKind::DiskFreeze => DISK_STALLED,
+        FaultKind::DiskStall => DISK_STALLED_LATE,
+        FaultKind::ReplicationFreeze(_) => FOLLOWERS_CUT_OFF,
+        FaultKind::FetchFreeze => SLOW_FOLLOWER,
+        FaultKind::ClientCut(AffectedListeners::Only(Listener::Clients))
+        | FaultKind::ClientFreeze(AffectedListeners::Only(Listener::Clients), _) => WRITES_STOPPED,
+        _ => finding_deadlines(kind),
+    }
+}
+
+/// Returns whether this fault of a broker can be the cause of its gray failure (invariant S12).
+pub(super) fn can_cause(fault: FaultKind, finding: FindingKind) -> bool {
+    let stalls_disk = matches!(fault, FaultKind::DiskFreeze | FaultKind::DiskStall);
+    match finding {
+        K::DiskStalled => stalls_disk,
+        K::FollowersCutOff => matches!(fault, FaultKind::ReplicationFreeze(_)),
+        K::SlowFollower => stalls_disk || fault == FaultKind::FetchFreeze,
+        _ => false,
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use tanist_model::finding::FindingKind;
+use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Body, Record};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::BrokerState;
 
-use super::expected_findings::TrioLocalHealth;
+use super::expected_findings::{TrioLocalHealth, can_cause};
 use super::{AFTEREFFECTS_MAX, Checks, ExpectedFinding, Scene, Violation};
 
 /// An open plan must have an outcome after this time.
@@ -99,6 +99,30 @@ impl Checks {
         }
     }
 
+    /// Checks that no gray failure is taken for another, and that no broker is blamed for the fault of another.
+    pub(super) fn check_gray_finding(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {
+        let (Body::IncidentOpened(finding)
+        | Body::FailedAgain(finding)
+        | Body::IncidentReclassified { to: finding, .. }) = &record.body
+        else {
+            return Ok(());
+        };
+        let votes = finding.votes.values().filter_map(|vote| vote.gray_failure);
+        if votes.filter(|seen| seen.kind == finding.kind && seen.is_certain).count() < 2 {
+            return Ok(());
+        }
+        self.count_check("S12");
+        let Finding { kind, broker, .. } = *finding;
+        if scene.fault_history.recent(broker, scene.now, AFTEREFFECTS_MAX).any(|fault| can_cause(fault, kind)) {
+            return Ok(());
+        }
+        scene.fail("S12", Some(record.written_by), format!("{broker} is reported as {kind}, but has no such fault"))
+    }
+
+    pub(crate) fn has_seen_plans(&self) -> bool {
+        !self.plans.is_empty() || !self.changes.is_empty()
+    }
+
     pub(super) fn check_expected_findings(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         if self.expected_findings.is_empty() && self.detection.is_empty() {
             return Ok(());
@@ -118,9 +142,11 @@ impl Checks {
 
     /// Updates the local health scores, and drops findings that have no deadline any more.
     fn update_expected_findings(&mut self, scene: Scene<'_>, local_health: TrioLocalHealth) {
+        let has_seen_plans = self.has_seen_plans();
         self.expected_findings.retain(|broker, expected| {
             expected.update_local_health(local_health);
-            let next = |kind: FindingKind| expected.deadlines.first().is_some_and(|deadline| deadline.kinds == [kind]);
+            let next =
+                |kind: FindingKind| expected.deadlines.first().is_some_and(|deadline| deadline.kinds.contains(&kind));
             // If the trio itself had a fault since, L1 sets the time limits.
             let undisturbed = scene.fault_history.trio_changed_at < expected.started_at;
             // Once Kafka has fenced the broker, a warning about its lag is no longer needed.
@@ -128,6 +154,9 @@ impl Checks {
             let may_go_unreported = next(FindingKind::ConflictingViews) && !local_health.all_nodes_vote();
             // Tanist reports nothing about a broker in maintenance.
             let is_ignored = self.maintenance.contains_key(broker);
+            // New leaders are a harmless reason for the signs of a gray failure.
+            let is_gray = expected.deadlines.iter().flat_map(|deadline| deadline.kinds).all(|kind| kind.is_gray());
+            let undisturbed = undisturbed && !(is_gray && has_seen_plans);
             undisturbed && !is_ignored && local_health.quorum_votes() && !needs_no_warning && !may_go_unreported
         });
     }

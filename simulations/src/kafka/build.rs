@@ -105,6 +105,7 @@ impl Kafka {
             last_shutdown: Shutdown::Clean,
             disk: DiskState::Healthy,
             replication_frozen: None,
+            is_fetching_frozen: false,
             metadata_delay: Duration::ZERO,
             is_cordoned: false,
             fault_at_failover: None,

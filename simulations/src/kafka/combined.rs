@@ -45,6 +45,7 @@ impl ControllerEffect {
             | FaultKind::StopAtFailover
             | FaultKind::CutAtFailover
             | FaultKind::Cordon
+            | FaultKind::FetchFreeze
             | FaultKind::ReplicationFreeze(_) => None,
         }
     }

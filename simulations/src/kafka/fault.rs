@@ -92,6 +92,8 @@ pub enum FaultKind {
     ClientCap(AffectedListeners),
     /// Followers cannot fetch from the target, but it can fetch from other leaders.
     ReplicationFreeze(Direction),
+    /// The target cannot fetch from other leaders, but they can fetch from it. Only simulated clusters have this fault.
+    FetchFreeze,
     /// Packets between the target and all controllers do not arrive until the fault is healed.
     ControllerFreeze(Direction),
     /// The path from the target to all controllers resets connections and refuses new ones.
@@ -257,6 +259,7 @@ impl FaultKind {
             | Self::StopAtFailover
             | Self::CutAtFailover
             | Self::Cordon
+            | Self::FetchFreeze
             | Self::DiskFreeze
             | Self::DiskStall
             | Self::DiskFail => none,

@@ -37,6 +37,9 @@ impl Kafka {
                     self.schedule_broker_task(shows, id, BrokerTask::BlockWrites);
                 }
             }
+            (FaultTarget::Broker(id), FaultKind::FetchFreeze) => {
+                self.change_broker(id, |broker| broker.is_fetching_frozen = true)
+            }
             (FaultTarget::Broker(id), FaultKind::ReplicationFreeze(direction)) => {
                 self.change_broker(id, |broker| broker.replication_frozen = Some(direction));
             }
@@ -74,6 +77,9 @@ impl Kafka {
             (FaultTarget::Broker(id), FaultKind::Stop) => self.continue_broker(id),
             (FaultTarget::Broker(id), FaultKind::DiskFreeze | FaultKind::DiskStall) => {
                 self.set_disk(id, DiskState::Healthy)
+            }
+            (FaultTarget::Broker(id), FaultKind::FetchFreeze) => {
+                self.change_broker(id, |broker| broker.is_fetching_frozen = false)
             }
             (FaultTarget::Broker(id), FaultKind::ReplicationFreeze(_)) => {
                 self.change_broker(id, |broker| broker.replication_frozen = None);

@@ -14,7 +14,8 @@ impl Kafka {
         // A leader does not serve a new replica until it has the metadata change that added it.
         let knows = |source: &&Replica| source.applied_state.replicas.contains(&follower.broker);
         let Some(source) = partition.fetch_source(follower).filter(knows) else { return false };
-        let pulls = |broker: &Broker| broker.is_serving() && broker.disk != DiskState::Blocked;
+        let pulls =
+            |broker: &Broker| broker.is_serving() && broker.disk != DiskState::Blocked && !broker.is_fetching_frozen;
         let gives = |broker: &Broker| broker.is_serving() && broker.replication_frozen.is_none();
         self.brokers.get(&follower.broker).is_some_and(pulls) && self.brokers.get(&source.broker).is_some_and(gives)
     }

@@ -43,6 +43,8 @@ pub(super) struct Broker {
     pub(super) last_shutdown: Shutdown,
     pub(super) disk: DiskState,
     pub(super) replication_frozen: Option<Direction>,
+    /// Whether it cannot fetch from other leaders.
+    pub(super) is_fetching_frozen: bool,
     pub(super) controller_link: Connectivity,
     /// The last heartbeat could not be sent, because the link was cut or no controller was active.
     pub(super) heartbeat_overdue: bool,

@@ -197,6 +197,11 @@ impl Truth<'_> {
         self.kafka.partitions.iter().any(led)
     }
 
+    /// Returns whether clients write several records a second to the partition, with acks=all.
+    pub fn is_written(&self, id: PartitionId) -> bool {
+        self.find(id).is_some_and(|partition| 1 < partition.write_rate.acks_all_per_s)
+    }
+
     pub fn is_operational(&self, id: BrokerId) -> bool {
         self.kafka.brokers.get(&id).is_some_and(|broker| broker.is_serving() && broker.disk != DiskState::Blocked)
     }

@@ -199,7 +199,7 @@ pub(super) fn kafka_fault(rng: &mut SimRng, plan: &RandomWorld, at: Duration, la
         15 => FaultKind::DiskFreeze,
         16 => FaultKind::DiskStall,
         17 => FaultKind::DiskFail,
-        18 => FaultKind::Kill,
+        18 => FaultKind::FetchFreeze,
         _ => {
             let target = draw_controller(rng, &plan.settings());
             let kind = if rng.true_with_permille(500) { FaultKind::Kill } else { FaultKind::Stop };

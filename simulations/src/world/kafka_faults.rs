@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::checks::{AFTEREFFECTS_MAX, ExpectedFinding, finding_deadlines};
+use crate::checks::{AFTEREFFECTS_MAX, ExpectedFinding, finding_deadlines, gray_deadlines};
 use crate::kafka::fault::{Fault, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
 use crate::node::Machine;
@@ -16,6 +16,9 @@ use super::{World, scene};
 /// a restarted node has opened its connections and received two metadata records, and nothing waits for a slow process
 /// or disk any more.
 const LOCAL_HEALTH_SETTLE_TIME: Duration = Duration::from_secs(5);
+
+/// How long the nodes need to see that clients write steadily.
+const STEADY_TRAFFIC_AFTER: Duration = Duration::from_secs(30);
 
 impl World {
     /// Starts a fault.
@@ -39,6 +42,7 @@ impl World {
             *count = count.saturating_add(1);
             self.fault_history.last_changes.insert(key, self.now);
             self.fault_history.last_durations.remove(&key);
+            self.fault_history.of_brokers.extend(key.map(|broker| (broker, fault.kind, None)));
         }
         if let Some((broker, expected)) = expected {
             self.checks.expect_finding(broker, expected);
@@ -66,6 +70,11 @@ impl World {
         }
         for broker in keys.into_iter().flatten() {
             self.checks.on_fault_ended(broker, self.now);
+            if let Some(active) =
+                self.fault_history.of_brokers.iter_mut().find(|known| **known == (broker, fault.kind, None))
+            {
+                active.2 = Some(self.now);
+            }
         }
         Ok(())
     }
@@ -111,8 +120,10 @@ impl World {
     /// led nothing or was already faulty, or if the active controller is affected too: its metadata log is needed for
     /// the finding.
     fn affected_brokers(&self, fault: &Fault) -> Vec<(BrokerId, Option<ExpectedFinding>)> {
-        let deadlines = finding_deadlines(fault.kind);
         let of = |broker: BrokerId| {
+            let shows_gray_failures = fault.targets.len() == 1 && self.has_telling_traffic(broker);
+            let deadlines =
+                if shows_gray_failures { gray_deadlines(fault.kind) } else { finding_deadlines(fault.kind) };
             let (has_fault, truth) = (self.fault_history.is_active(Some(broker)), self.kafka.truth());
             let controller = truth.affected_controller(fault.kind, broker);
             let hits_active_controller = controller.is_some() && controller == truth.active_controller();
@@ -124,6 +135,26 @@ impl World {
             (broker, is_detectable.then(|| ExpectedFinding::new(self.now, deadlines, self.learned_timeout(broker))))
         };
         self.fault_keys(fault).into_iter().flatten().map(of).collect()
+    }
+
+    /// Returns whether the clients' traffic shows each gray failure of this broker: they have written to all partitions for a
+    /// while, nothing has disturbed them, and the broker leads several partitions and follows several leaders.
+    fn has_telling_traffic(&self, broker: BrokerId) -> bool {
+        let truth = self.kafka.truth();
+        let is_usual = |id| {
+            truth.is_written(id)
+                && truth.isr(id).is_some_and(|isr| 3 <= isr.len() && truth.min_isr(id) <= Some(isr.len()))
+        };
+        let own =
+            || truth.partitions().filter(|id| truth.replicas(*id).is_some_and(|replicas| replicas.contains(&broker)));
+        let leaders: BTreeSet<_> = own().map(|id| truth.leader(id)).collect();
+        let is_undisturbed =
+            self.fault_history.counts.is_empty() && self.external_clients == 0 && !self.checks.has_seen_plans();
+        is_undisturbed
+            && STEADY_TRAFFIC_AFTER <= self.now.since(self.fault_history.trio_changed_at)
+            && truth.partitions().all(is_usual)
+            && 3 <= leaders.len()
+            && 2 <= own().filter(|id| truth.leader(*id) == Some(broker)).count()
     }
 
     /// Returns the keys of a fault in the fault history: the affected brokers, and `None` if a controller or its

@@ -53,6 +53,9 @@ fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
     let hangs = Some(FENCED_AFTER) < lasts && broker.state == BrokerState::Active && broker.is_lagging();
     match incident.map(|incident| incident.kind) {
         Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
+        Some(FindingKind::DiskStalled) if broker.state == BrokerState::Active && broker.is_lagging() => {
+            Some(BrokerTrouble::DiskHangs)
+        }
         _ if !broker.is_unreachable() => None,
         Some(FindingKind::ClientListenerUnreachable) => Some(BrokerTrouble::CutOff),
         Some(FindingKind::BrokerUnresponsive) if broker.state == BrokerState::Active => {

@@ -33,6 +33,8 @@ struct BrokerEvidence {
     /// Whether it was in no ISR that it could have given up.
     was_catching_up: bool,
     is_just_unfenced: bool,
+    /// What a majority sees although the broker answers, and for how long.
+    gray_failure: Option<(FindingKind, Duration)>,
 }
 
 /// Kafka never fences a broker this soon after its last heartbeat.
@@ -78,6 +80,16 @@ const FINDING_RULES: &[FindingRule] = &[
     FindingRule { kind: FindingKind::BrokerCrashed, matches: is_crashed },
     FindingRule { kind: FindingKind::BrokerUnresponsive, matches: is_unresponsive },
     FindingRule { kind: FindingKind::ClientListenerUnreachable, matches: is_client_listener_unreachable },
+    FindingRule { kind: FindingKind::DiskStalled, matches: |evidence| evidence.shows(FindingKind::DiskStalled) },
+    FindingRule {
+        kind: FindingKind::FollowersCutOff,
+        matches: |evidence| evidence.shows(FindingKind::FollowersCutOff),
+    },
+    FindingRule { kind: FindingKind::SlowFollower, matches: |evidence| evidence.shows(FindingKind::SlowFollower) },
+    FindingRule {
+        kind: FindingKind::ClientWritesStopped,
+        matches: |evidence| evidence.shows(FindingKind::ClientWritesStopped),
+    },
     FindingRule { kind: FindingKind::MetadataLagging, matches: is_metadata_lagging },
     FindingRule { kind: FindingKind::UnregisteredButRunning, matches: is_unregistered_but_running },
     FindingRule { kind: FindingKind::ConflictingViews, matches: has_conflicting_views },
@@ -189,6 +201,12 @@ impl BrokerEvidence {
             && KAFKA_FENCE_DELAY_MAX <= self.votes.unreachable_for
     }
 
+    /// Each node has judged the evidence of a gray failure itself (`tracker/gray_failures`). A broker that Kafka has fenced
+    /// leads nothing and is in no ISR, so it needs no failover.
+    fn shows(&self, kind: FindingKind) -> bool {
+        self.gray_failure.is_some_and(|(seen, _)| seen == kind) && self.broker_state == BrokerState::Active
+    }
+
     fn confirmed_refused(&self) -> bool {
         self.votes.confirmed_unreachable() && self.votes.mostly_refused()
     }
@@ -209,6 +227,14 @@ pub fn detect_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> 
 /// Returns `true` if a majority sees the broker as unreachable and no node contradicts.
 pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     votes::count_votes(broker, snapshot, policy).confirmed_unreachable()
+}
+
+/// Returns `true` if a majority sees the failure of a finding now.
+pub fn is_failing(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
+    match finding.kind {
+        kind if kind.is_gray() => broker_evidence(finding.broker, snapshot, policy).shows(kind),
+        _ => is_unreachable(finding.broker, snapshot, policy),
+    }
 }
 
 /// Returns `true` if the broker's process has ended, as far as the nodes can tell: it is unreachable, and either refuses
@@ -243,7 +269,7 @@ pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     votes.needed <= votes.answered
 }
 
-/// Returns `true` if the broker of an open incident is unreachable for a new reason.
+/// Returns `true` if the broker of an open incident fails for a new reason.
 ///
 /// Either it has answered in between, or its process has started or ended while the nodes could not reach it. A new
 /// failure gets new attempts (decision 6), and Tanist may take the broker out of the ISRs again (decision 3). If the
@@ -251,12 +277,25 @@ pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
 /// more than `WORKED_AGAIN_MIN` after the failure.
 pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     let Some(incident) = snapshot.constraints.incidents.get(&broker) else { return false };
-    let Some(failed_at) = incident.failed_at.filter(|_| incident.kind.has_stopped()) else { return false };
+    let Some(failed_at) = incident.failed_at else { return false };
+    let evidence = broker_evidence(broker, snapshot, policy);
+    // Before the first plan, the incident just gets another name.
+    if let Some((kind, lasts)) = evidence.gray_failure {
+        let is_new = lasts.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at);
+        return incident.acted && is_new && evidence.shows(kind);
+    }
+    // A broker whose disk hangs soon stops answering, too. That is the same failure, unless partitions wait for it again.
+    if incident.kind.is_gray() {
+        let is_needed = 0 < evidence.load.partitions_led || 0 < evidence.load.shared_isrs;
+        return incident.acted && is_needed && evidence.confirmed_unreachable();
+    }
+    if !incident.kind.has_stopped() {
+        return false;
+    }
     let answers = votes::broker_observations(broker, snapshot, policy);
     let last_answer = answers.filter_map(|observation| observation.last_success_sent_ago).min();
     let has_answered =
         last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at));
-    let evidence = broker_evidence(broker, snapshot, policy);
     let runs_without_clients = evidence.has_started() && is_client_listener_unreachable(&evidence);
     let has_changed = match incident.kind {
         FindingKind::BrokerCrashed | FindingKind::BrokerShutDown | FindingKind::BrokerRecovering => {
@@ -276,6 +315,7 @@ pub fn current_kind(broker: BrokerId, recorded: FindingKind, snapshot: &Snapshot
     let is_seen = |seen| finding.votes.values().any(|vote| vote.reachability == Some(seen));
     match finding.kind {
         FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning => finding.kind,
+        kind if kind.is_gray() => kind,
         // A process that has ended refuses connections. This one runs again, and may only be slow.
         FindingKind::BrokerCrashed if is_seen(Reachability::TimedOut) && !is_seen(Reachability::Refused) => {
             FindingKind::BrokerUnresponsive
@@ -349,7 +389,10 @@ fn classify(broker: BrokerId, unreachable_brokers: u32, snapshot: &Snapshot, pol
         client_traffic: votes::client_traffic(broker, snapshot, policy),
         partitions_led: evidence.load.partitions_led,
         unreachable_brokers,
-        unreachable_for: evidence.votes.unreachable_for,
+        unreachable_for: match evidence.gray_failure {
+            Some((seen, lasts)) if seen == kind => lasts,
+            _ => evidence.votes.unreachable_for,
+        },
     })
 }
 
@@ -366,6 +409,7 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
         load: snapshot.loads.get(&broker).copied().unwrap_or_default(),
         broker_state: snapshot.topology.brokers.get(&broker).map_or(BrokerState::Unknown, |known| known.state),
         is_just_unfenced: snapshot.just_unfenced.contains(&broker),
+        gray_failure: votes::gray_failure(broker, snapshot, policy),
         was_catching_up: votes::is_catching_up(broker, snapshot, policy),
         votes,
     }
@@ -387,6 +431,11 @@ fn incident_kind(incident: Option<&OpenIncident>, evidence: &BrokerEvidence) -> 
     let still_fenced = |incident: &OpenIncident| {
         incident.kind == FindingKind::MetadataLagging && evidence.broker_state == BrokerState::Fenced
     };
+    // Its logs stand still after the failover in any case, and a node that has restarted has never seen them grow.
+    if found == Some(FindingKind::MetadataLagging) && incident.is_some_and(|open| open.kind == FindingKind::DiskStalled)
+    {
+        return Some(FindingKind::DiskStalled);
+    }
     let Some(incident) =
         incident.filter(|incident| !evidence.votes.is_reachable_for_majority() || still_fenced(incident))
     else {

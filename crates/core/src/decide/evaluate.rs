@@ -6,7 +6,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::detect::{detect, detect_broker, is_unreachable};
+use super::detect::{detect, detect_broker, is_failing};
 use super::guard::{guard, too_many_unreachable};
 use super::plan::{plan_digest, plan_failback, plan_for, plan_undo};
 use super::policy::Policy;
@@ -62,12 +62,17 @@ fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> E
         FindingKind::LeaderUnreachable
         | FindingKind::BrokerCrashed
         | FindingKind::BrokerUnresponsive
-        | FindingKind::ClientListenerUnreachable => {}
+        | FindingKind::ClientListenerUnreachable
+        | FindingKind::DiskStalled
+        | FindingKind::FollowersCutOff
+        | FindingKind::SlowFollower
+        | FindingKind::ClientWritesStopped => {}
     }
     // An incident keeps its finding until the broker is healthy, so the finding may describe a broker that answers
     // again. A plan would then take a recovering broker out of the ISRs. So Tanist counts the votes of this snapshot,
-    // and acts only while a majority cannot reach the broker and no node contradicts (decision 4).
-    if !is_unreachable(finding.broker, snapshot, policy) {
+    // and acts only while a majority cannot reach the broker and no node contradicts (decision 4), or while a majority
+    // sees its gray failure.
+    if !is_failing(&finding, snapshot, policy) {
         let inaction = abstention_objection(&finding, snapshot, policy)
             .map_or(Inaction::NothingToDo(kind), |held| Inaction::Held(vec![held]));
         return nothing(finding, inaction);

@@ -47,7 +47,11 @@ pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy
     if plan.steps.is_empty() {
         objections.insert(Objection::ClusterStateChanged);
     }
-    if objections.is_empty() { required_approval(plan, policy) } else { Ruling::Held(objections.into_iter().collect()) }
+    if objections.is_empty() {
+        required_approval(plan, &context)
+    } else {
+        Ruling::Held(objections.into_iter().collect())
+    }
 }
 
 /// Checks one step just before it is sent. The running plan does not count as an objection to its own steps.
@@ -82,7 +86,8 @@ pub fn too_many_unreachable(snapshot: &Snapshot, policy: &Policy) -> Option<Obje
     blast_radius_objection(&reported_unreachable(&context), &context)
 }
 
-fn required_approval(plan: &Plan, policy: &Policy) -> Ruling {
+fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> Ruling {
+    let policy = context.policy;
     let risk = plan.steps.iter().map(|step| step.action.risk()).fold(plan.risk, Risk::max);
     let needs =
         |approvals_needed| Ruling::NeedsApproval { risk, approvals_needed, expires_in: policy.act.approval_expires };
@@ -93,9 +98,38 @@ fn required_approval(plan: &Plan, policy: &Policy) -> Ruling {
         _ if matches!(&plan.origin, Origin::Undo { by, .. } if *by == Person::tanist()) => Ruling::Allowed,
         (Mode::Observe | Mode::Approve | Mode::Auto, Risk::DataLoss) => needs(DATA_LOSS_APPROVERS),
         (Mode::Approve, _) | (_, Risk::Costly) => needs(1),
+        _ if is_doubtful(plan, context) => needs(1),
         _ if policy.approval.second_person && matches!(plan.origin, Origin::Undo { .. }) => needs(1),
         // In mode `observe`, show what `auto` would do.
         (Mode::Observe | Mode::Auto, Risk::None | Risk::Reversible) => Ruling::Allowed,
+    }
+}
+
+/// Returns whether a person must decide about the plan for a gray failure, also in mode `auto`.
+///
+/// The broker works in part, so a wrong plan takes away something that clients use. That is more likely if the evidence is
+/// not certain, and if another broker has failed too: healthy brokers then have to catch up, and look slow. A follower that
+/// falls behind again and again would pause writes with each removal. And if clients may not reach a broker, Tanist cannot see
+/// when they do again, so a person also decides when it gets its leadership back.
+fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
+    let constraints = &context.snapshot.constraints;
+    match plan.origin {
+        Origin::Finding { kind, broker } if kind.is_gray() => {
+            let is_first_plan = constraints.incidents.get(&broker).is_none_or(|incident| !incident.acted);
+            let is_cooling_down = constraints
+                .deprioritized
+                .get(&broker)
+                .is_some_and(|cool_down| context.snapshot.taken_at < cool_down.until);
+            let mut others = context.snapshot.topology.brokers.keys().filter(|other| **other != broker);
+            context.gray_votes(broker, |seen| seen.kind == kind && seen.is_certain) < context.votes_needed()
+                || !unreachable_brokers(context).is_empty()
+                || others.any(|other| context.votes_needed() <= context.gray_votes(*other, |_| true))
+                || kind == FindingKind::SlowFollower && is_first_plan && is_cooling_down
+        }
+        Origin::Failback { broker, .. } => {
+            constraints.incidents.get(&broker).is_some_and(|incident| incident.kind == FindingKind::ClientWritesStopped)
+        }
+        Origin::Finding { .. } | Origin::Undo { .. } | Origin::Change { .. } => false,
     }
 }
 
@@ -165,9 +199,12 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
             if finding.is_none_or(|finding| (finding.kind, finding.broker) != (*kind, *broker)) {
                 objections.insert(Objection::ClusterStateChanged);
             }
-            check_precondition(&Precondition::StillUnreachable(*broker), context, objections);
             check_blast_radius(context, objections);
             check_maintenance(*broker, context, objections);
+            if kind.is_gray() {
+                return check_precondition(&Precondition::StillFailing(*broker, *kind), context, objections);
+            }
+            check_precondition(&Precondition::StillUnreachable(*broker), context, objections);
             // If the broker's partitions still gain records, some clients reach it, and a failover would interrupt
             // them. Seeing that takes two readings of the log ends. Tanist skips the check if the broker is probably
             // dead: it lags in the metadata log, or it refuses connections and the cause is not known yet. If it is
@@ -238,6 +275,12 @@ fn check_precondition(expected: &Precondition, context: &GuardContext<'_>, objec
     match expected {
         Precondition::StillUnreachable(broker) => {
             let (votes, needed) = (context.unreachable_votes(*broker), context.votes_needed());
+            if votes < needed {
+                objections.insert(Objection::NoMajority { votes, needed });
+            }
+        }
+        Precondition::StillFailing(broker, kind) => {
+            let (votes, needed) = (context.gray_votes(*broker, |seen| seen.kind == *kind), context.votes_needed());
             if votes < needed {
                 objections.insert(Objection::NoMajority { votes, needed });
             }

@@ -37,7 +37,13 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
     match finding.kind {
         // The broker may still be alive. Tanist does not wait to find out, because writes with `acks=all` wait as long
         // as a dead broker is in the ISR. A live broker that is taken out by mistake is back within 2 s (decision 4).
-        FindingKind::LeaderUnreachable | FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive
+        // A leader without followers leaves the ISRs too, because it may not be able to copy from the new leaders either.
+        FindingKind::LeaderUnreachable
+        | FindingKind::BrokerCrashed
+        | FindingKind::BrokerUnresponsive
+        | FindingKind::DiskStalled
+        | FindingKind::FollowersCutOff
+        | FindingKind::SlowFollower
             if 0 < load.partitions_led || 0 < load.shared_isrs =>
         {
             let incident = snapshot.constraints.incidents.get(&finding.broker);
@@ -47,7 +53,8 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
             // return: the broker has never left the ISR of a partition that these plans had to leave out.
             let was_planned = |id: PartitionId| incident.is_some_and(|incident| incident.planned.contains(&id));
             let repeats = |plan: &Plan| plan.partitions_in_undo().any(was_planned);
-            let is_back_in_isr = load.partitions_led == 0 && removal.as_ref().is_ok_and(repeats);
+            let needs_leaders = 0 < load.partitions_led && !draft.keeps_leadership();
+            let is_back_in_isr = !needs_leaders && removal.as_ref().is_ok_and(repeats);
             match finding.kind {
                 _ if !is_back_in_isr => removal,
                 // Its disk hangs, but it still copies the metadata log, so Kafka never removes it.
@@ -56,7 +63,9 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
                 _ => Err(NoPlan::NothingAffected),
             }
         }
-        FindingKind::ClientListenerUnreachable if 0 < load.partitions_led => draft.elect(),
+        FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped if 0 < load.partitions_led => {
+            draft.elect()
+        }
         _ => Err(NoPlan::NothingAffected),
     }
 }
@@ -72,6 +81,11 @@ impl<'a> PlanBuilder<'a> {
         self.finding.broker
     }
 
+    /// A broker that only fails to copy from others can still lead.
+    fn keeps_leadership(&self) -> bool {
+        self.finding.kind == FindingKind::SlowFollower
+    }
+
     /// Removes the broker from the ISRs, and elects new leaders for the partitions that it leads. Where the removal could cost
     /// more than one replica, this only elects a leader.
     ///
@@ -80,15 +94,18 @@ impl<'a> PlanBuilder<'a> {
     /// reasons.
     fn remove_from_isr(&self) -> Result<Plan, NoPlan> {
         let (broker, snapshot) = (self.broker(), self.snapshot);
-        let chosen = choose_leaders(broker, snapshot, self.policy);
-        let Removals { removals, left_in_isr } = remove::removals(broker, &chosen.targets, snapshot, self.policy);
+        let keeps_leadership = self.keeps_leadership();
+        let chosen =
+            if keeps_leadership { LeaderChoices::default() } else { choose_leaders(broker, snapshot, self.policy) };
+        let Removals { removals, left_in_isr } =
+            remove::removals(broker, &chosen.targets, keeps_leadership, snapshot, self.policy);
         let (mut changes, then): (Vec<PartitionMove<'_>>, Vec<_>) =
             removals.into_iter().map(|removal| (removal.first, removal.then)).unzip();
         let removed: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
         let others = chosen.targets.iter().filter(|target| !removed.contains(&target.id));
         let elections: Vec<PartitionMove<'_>> = others.filter_map(|target| self.partition_move(target)).collect();
         if changes.is_empty() && elections.is_empty() {
-            return Err(if led_by(broker, snapshot).next().is_some() {
+            return Err(if !keeps_leadership && led_by(broker, snapshot).next().is_some() {
                 no_eligible_replica(&chosen)
             } else {
                 remove::why_writes_wait(broker, left_in_isr, snapshot)
@@ -99,7 +116,11 @@ impl<'a> PlanBuilder<'a> {
         let busiest = busiest::busiest(changes.iter().chain(&elections), snapshot, self.policy);
         for is_busy in [true, false] {
             let is_due = |change: &&PartitionMove<'_>| busiest.contains(&change.id) == is_busy;
-            let preconditions = self.move_preconditions();
+            let mut preconditions = self.move_preconditions().to_vec();
+            // The first steps end the signs of a gray failure, because only the busy partitions show them.
+            if !is_busy && !busiest.is_empty() {
+                preconditions.retain(|condition| !matches!(condition, Precondition::StillFailing(..)));
+            }
             steps.push_moves(StepCondition::Immediately, changes.iter().filter(is_due), &preconditions, action);
             steps.push_elections(StepCondition::Immediately, elections.iter().filter(is_due), &preconditions);
             if is_busy && !busiest.is_empty() {
@@ -118,7 +139,8 @@ impl<'a> PlanBuilder<'a> {
         let changes: Vec<PartitionMove<'_>> =
             chosen.targets.iter().filter_map(|target| self.partition_move(target)).collect();
         if changes.is_empty() {
-            return if self.has_live_elr_member() { Ok(self.unregister()) } else { Err(no_eligible_replica(&chosen)) };
+            let may_unregister = !self.finding.kind.is_gray() && self.has_live_elr_member();
+            return if may_unregister { Ok(self.unregister()) } else { Err(no_eligible_replica(&chosen)) };
         }
         let mut steps = self.steps();
         steps.push_elections(StepCondition::Immediately, changes.iter(), &self.move_preconditions());
@@ -153,7 +175,13 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn move_preconditions(&self) -> [Precondition; 3] {
-        [Precondition::MovesStillValid, Precondition::NotReassigning, Precondition::StillUnreachable(self.broker())]
+        let Finding { kind, broker, .. } = *self.finding;
+        let still = if kind.is_gray() {
+            Precondition::StillFailing(broker, kind)
+        } else {
+            Precondition::StillUnreachable(broker)
+        };
+        [Precondition::MovesStillValid, Precondition::NotReassigning, still]
     }
 
     /// Returns `None` if the partition needs a reorder that Kafka would refuse.
@@ -173,7 +201,8 @@ impl<'a> PlanBuilder<'a> {
         let is_reassigning =
             |id, partition: &Partition| partition.reassigning || self.snapshot.reassigning.contains(id);
         let affected = affected.filter(|(id, partition)| {
-            changed.contains(id) || (partition.leader == Some(self.broker()) && !is_reassigning(id, partition))
+            let loses_leader = partition.leader == Some(self.broker()) && !self.keeps_leadership();
+            changed.contains(id) || (loses_leader && !is_reassigning(id, partition))
         });
         Plan {
             parent: None,

@@ -18,7 +18,9 @@ pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
 pub use self::log_dirs::BrokerLogDirs;
 pub use self::log_ends::BrokerLogEnds;
+pub(super) use self::log_ends::ReplicaLogEnd;
 use self::lost_records::Acknowledged;
+pub(super) use self::waiting_writes::UncopiedRecords;
 pub use self::waiting_writes::WaitingPartition;
 use self::waiting_writes::WaitingWrites;
 use tanist_model::change::advice::KafkaTimeout;
@@ -114,6 +116,7 @@ impl Readings {
             Fact::Topology(reading) => self.note_topology(reading),
             Fact::Quorum(reading) => self.note_quorum(reading),
             Fact::Offsets(reading) => self.note_offsets(reading),
+            Fact::Sample(reading) => self.note_sample(reading),
             Fact::LogDirs(reading) => self.note_log_dirs(reading),
             Fact::Reassignments { sent_at, partitions } => self.note_reassignments(*sent_at, partitions),
             Fact::TopicSettings { effective, own } => self.note_topic_settings(effective, own),
@@ -131,6 +134,7 @@ impl Readings {
             Fact::Ping { .. }
             | Fact::Connection { .. }
             | Fact::NewConnection { .. }
+            | Fact::Forwarded { .. }
             | Fact::LateAnswer(_)
             | Fact::LocalHealth(_) => {}
         }
@@ -235,10 +239,32 @@ impl Readings {
                 own.retain_replicas(reading.broker, &topology.topology);
             }
         }
-        if let Some(current) = self.topology.as_ref().filter(|_| !reading.high_watermarks.is_empty()) {
-            self.waiting_writes.entry(reading.broker).or_default().note(reading, &current.topology);
+        self.note_high_watermarks(reading, true);
+    }
+
+    fn note_sample(&mut self, reading: &OffsetsReading) {
+        self.broker_probe_errors.remove(&(ProbeKind::Offsets, reading.broker));
+        self.log_ends.entry(reading.broker).or_default().note(reading);
+        self.note_high_watermarks(reading, false);
+    }
+
+    fn note_high_watermarks(&mut self, reading: &OffsetsReading, is_regular: bool) {
+        if let Some(current) = &self.topology
+            && !reading.high_watermarks.is_empty()
+        {
+            self.waiting_writes.entry(reading.broker).or_default().note(reading, &current.topology, is_regular);
             self.note_stuck_followers();
         }
+    }
+
+    /// Returns the partitions whose leader had records after the high watermark when it was read last.
+    pub(super) fn uncopied_records(&self) -> impl Iterator<Item = UncopiedRecords> {
+        self.waiting_writes.iter().flat_map(|(leader, writes)| writes.uncopied(*leader))
+    }
+
+    /// Returns the newest reading of each replica of a broker.
+    pub(super) fn replicas_of(&self, broker: BrokerId) -> impl Iterator<Item = ReplicaLogEnd> {
+        self.log_ends.get(&broker).into_iter().flat_map(BrokerLogEnds::replicas)
     }
 
     fn note_stuck_followers(&mut self) {

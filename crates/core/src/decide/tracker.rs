@@ -1,4 +1,4 @@
-//! Tracks what one node observes of each broker: reachability, metadata lag and client traffic.
+//! Tracks what one node observes of each broker: reachability, metadata lag, client traffic and gray failures.
 //!
 //! A node observes brokers only through the listener that clients use in its network. The result is this node's vote,
 //! not a finding.
@@ -6,6 +6,7 @@
 mod change_key;
 mod client_traffic;
 mod connection;
+mod gray_failures;
 mod local_health;
 mod metadata_lag;
 
@@ -17,13 +18,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::change_key::{AffectedBrokers, ChangeKey, PreviousState};
 use self::client_traffic::ClientTrafficCheck;
 use self::connection::BrokerConnection;
+use self::gray_failures::{BrokerSigns, GrayFailures};
 use self::local_health::LocalHealth;
 use self::metadata_lag::MetadataLagTracker;
 use super::policy::{DetectPolicy, METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{CurrentTopology, Readings};
 use tanist_model::ids::{BrokerId, Listener, NodeId, PartitionId};
 use tanist_model::observation::{
-    ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeKind, ProbeRequest, Reachability, Report,
+    BrokerObservation, ClientTraffic, ConnectionEvent, Fact, Observation, PingOutcome, ProbeKind, ProbeRequest,
+    Reachability, Report,
 };
 use tanist_model::operator::view::DetectionView;
 use tanist_model::time::Timestamp;
@@ -40,6 +43,7 @@ pub struct BrokerTracker {
     connections: BTreeMap<BrokerId, BrokerConnection>,
     metadata_lags: MetadataLagTracker,
     traffic_checks: BTreeMap<BrokerId, ClientTrafficCheck>,
+    gray_failures: GrayFailures,
     local_health: LocalHealth,
     readings: Readings,
 }
@@ -62,6 +66,7 @@ impl BrokerTracker {
             connections: BTreeMap::new(),
             metadata_lags: MetadataLagTracker::default(),
             traffic_checks: BTreeMap::new(),
+            gray_failures: GrayFailures::default(),
             local_health: LocalHealth::default(),
             readings: Readings::default(),
         }
@@ -80,6 +85,7 @@ impl BrokerTracker {
         let before = self.current_state(at, affected);
         let mut report_now = false;
         self.readings.note(observation);
+        self.gray_failures.note(observation, &self.readings);
         match &observation.fact {
             Fact::Ping { broker, sent_at, outcome, .. } => self.note_ping(at, *broker, *sent_at, *outcome),
             Fact::Connection { broker, event, .. } => self.note_connection_event(at, *broker, *event),
@@ -103,6 +109,8 @@ impl BrokerTracker {
             }
             Fact::LocalHealth(sample) => self.local_health.note(at, *sample),
             Fact::LogDirs(_)
+            | Fact::Sample(_)
+            | Fact::Forwarded { .. }
             | Fact::Reassignments { .. }
             | Fact::TopicSettings { .. }
             | Fact::BrokerSettings { .. }
@@ -122,8 +130,15 @@ impl BrokerTracker {
         }
         let (unreachable, all) = self.count_unreachable();
         self.local_health.tick(now, unreachable, all);
-        let probes = self.probe_client_traffic(now);
-        self.apply_reachability(now, AffectedBrokers::All, &before, probes)
+        let mut probes = self.probe_client_traffic(now);
+        let signs = self.connections.iter().map(|(broker, connection)| {
+            let metadata_lag = self.metadata_lags.lag_of(*broker, now).state;
+            (*broker, BrokerSigns { answers_since: connection.steady_since(now), metadata_lag })
+        });
+        let gray = self.gray_failures.tick(now, signs, &self.readings);
+        probes.extend(gray.probes);
+        let update = self.apply_reachability(now, AffectedBrokers::All, &before, probes);
+        TrackerUpdate { changed: update.changed || gray.changed, ..update }
     }
 
     /// Requests log end offsets, unless the broker lags. A lagging broker has no client traffic.
@@ -232,7 +247,12 @@ impl BrokerTracker {
     pub fn report(&self, now: Timestamp) -> Report {
         let observation = |(broker, connection): (&BrokerId, &BrokerConnection)| {
             let (lag, traffic) = (self.metadata_lags.lag_of(*broker, now), self.client_traffic(*broker));
-            (*broker, connection.observation(now, &self.policy, self.listener.clone(), lag, traffic))
+            let seen = connection.observation(now, &self.policy, self.listener.clone(), lag, traffic);
+            let gray_failure = self.gray_failures.of(*broker, now);
+            (
+                *broker,
+                BrokerObservation { gray_failure, gray_failure_ago: self.gray_failures.ago(*broker, now), ..seen },
+            )
         };
         Report {
             local_health: self.local_health.score(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::policy::{Limits, Policy};
 use tanist_model::exact::Minus;
-use tanist_model::finding::{Ballot, CatchUpResult, Vote};
+use tanist_model::finding::{Ballot, CatchUpResult, FindingKind, Vote};
 use tanist_model::ids::{BrokerId, NodeId};
 use tanist_model::observation::{
     BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, ProbeError, Reachability,
@@ -101,7 +101,8 @@ pub(super) fn votes_on(
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> impl Iterator<Item = (NodeId, Vote)> {
-    let without_observation = |ballot, age| Vote { ballot, age, reachability: None, unchanged_for: Duration::ZERO };
+    let without_observation =
+        |ballot, age| Vote { ballot, age, reachability: None, unchanged_for: Duration::ZERO, gray_failure: None };
     let vote = move |node: &NodeId| {
         let Some(received) = snapshot.reports.get(node) else {
             return without_observation(Ballot::NoReport, Duration::ZERO);
@@ -112,6 +113,7 @@ pub(super) fn votes_on(
                 age: received.age,
                 reachability: Some(observation.reachability),
                 unchanged_for: observation.unchanged_for,
+                gray_failure: observation.gray_failure,
             },
             Err(ballot) => without_observation(ballot, received.age),
         }
@@ -217,6 +219,15 @@ pub(super) fn caught_up_since_failure(
     let last_needed = votes_needed(snapshot).minus(1);
     let since = records.get(last_needed).or(records.last()).copied().unwrap_or(catch_up.records_since_unreachable);
     catch_up.state == MetadataLagState::CaughtUp && 0 < since
+}
+
+/// Returns the gray failure that a majority sees, and for how long that majority has seen its signs.
+pub(super) fn gray_failure(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<(FindingKind, Duration)> {
+    let seen = || broker_observations(broker, snapshot, policy).filter_map(|own| own.gray_failure);
+    seen().find_map(|one| {
+        let times = seen().filter(|other| other.kind == one.kind).map(|other| other.lasts);
+        Some((one.kind, reached_by_majority(times, snapshot)?))
+    })
 }
 
 /// Returns how many long pauses of the broker a majority has seen recently.

@@ -46,6 +46,12 @@ impl<N: Network> Client<N> {
                 let broker = self.known.candidate_brokers(turn, &excluded).into_iter().take(1).collect();
                 self.spawn(|client| client.probe_reassignments(broker));
             }
+            ProbeRequest::Sample(partitions) => {
+                for (broker, partitions) in partitions {
+                    self.spawn(async move |client| client.probe_sample(broker, partitions).await);
+                }
+            }
+            ProbeRequest::Forwarding(broker) => self.spawn(async move |client| client.probe_forwarding(broker).await),
             ProbeRequest::Offsets { excluded, partitions } => {
                 self.spawn(async move |client| client.probe_log_ends(&excluded, &partitions))
             }

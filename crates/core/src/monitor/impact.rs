@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::Monitor;
 use crate::decide::partition_health::{Blame, FreshFailures, UnhealthyPartition};
 use crate::decide::readings::Readings;
-use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact, PartitionsAtRisk};
 use tanist_model::operator::view::{BrokerView, StatusView};
@@ -94,7 +93,7 @@ impl Monitor {
         let failures = FreshFailures::of(&status.brokers, &self.readings);
         let failed_at = |broker: &BrokerView| Some((broker.id, now.minus(trouble_time(broker, status)?)));
         let failed_since: BTreeMap<BrokerId, Timestamp> = status.brokers.iter().filter_map(failed_at).collect();
-        let hung = status.incidents.iter().filter(|incident| incident.kind == FindingKind::BrokerUnresponsive);
+        let hung = status.incidents.iter().filter(|incident| incident.kind.hangs());
         let hung: BTreeSet<BrokerId> = hung.map(|incident| incident.broker).collect();
         let mut impacts: BTreeMap<(Availability, Blame), Impact> = BTreeMap::new();
         for UnhealthyPartition { id, availability, blame, .. } in failures.unhealthy_partitions(topology) {

@@ -153,7 +153,8 @@ impl IncidentReport {
         let first = records.first()?;
         let (Body::IncidentOpened(opened) | Body::FailedAgain(opened)) = &first.body else { return None };
         let bodies = || records.iter().map(|record| &record.body);
-        let failure = bodies().rev().filter_map(finding_of).find(|finding| finding.kind.is_failure()).unwrap_or(opened);
+        let failure =
+            bodies().rev().filter_map(finding_of).find(|finding| finding.kind.needs_failover()).unwrap_or(opened);
         let end = records.iter().rev().find_map(|record| match record.body {
             Body::IncidentClosed { resolution } => Some(IncidentEnd { wall_ms: record.wall_ms, resolution }),
             _ => None,
@@ -163,9 +164,9 @@ impl IncidentReport {
             let moves = plan.steps.iter().flat_map(|step| step.action.moves());
             moves.map(|moved| moved.partitions.len()).sum::<usize>()
         });
-        let led = u64::from(opened.partitions_led);
+        let led = u64::from(opened.leaders_to_replace());
         let partitions = replicas.max().and_then(|count| u64::try_from(count).ok()).unwrap_or_default().max(led);
-        let affects_clients = 0 < opened.partitions_led;
+        let affects_clients = 0 < opened.leaders_to_replace();
         let began_wall_ms = first.wall_ms.saturating_sub(millis(opened.unreachable_for));
         let mut response = response(until_kafka_helped(records));
         // If a disk hangs, writes stop when the broker begins to lag. It answers until all its threads wait for the disk.
@@ -208,7 +209,7 @@ impl IncidentReport {
             began_wall_ms,
             end,
             returned_wall_ms: records.iter().find(|record| shows_return(record)).map(|record| record.wall_ms),
-            partitions_led: opened.partitions_led,
+            partitions_led: opened.leaders_to_replace(),
             response,
             in_mode_auto: plan
                 .filter(|_| has_only_planned && affects_clients)
@@ -315,7 +316,7 @@ fn response(records: &[&Record]) -> IncidentResponse {
     // it did nothing before.
     let was_held = |decision: &&&Decision| matches!(decision.verdict, DecisionVerdict::DoNothing(Inaction::Held(_)));
     let about_failure =
-        |decision: &&&Decision| decision.finding.as_ref().is_some_and(|finding| finding.kind.is_failure());
+        |decision: &&&Decision| decision.finding.as_ref().is_some_and(|finding| finding.kind.needs_failover());
     let last = decisions.iter().find(was_held).or(decisions.iter().rev().find(about_failure)).or(decisions.first());
     let no_action = last.and_then(|decision| match &decision.verdict {
         DecisionVerdict::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),

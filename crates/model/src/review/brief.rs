@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use strum::Display;
 
+use crate::finding::FindingKind;
 use crate::ids::BrokerId;
 
 /// A longer list makes small models slow and inattentive.
@@ -118,6 +119,15 @@ pub enum Statement {
         nodes: u32,
         voters: u32,
     },
+    /// This many Tanist nodes see that the broker does not do its work, although it answers.
+    GrayFailure {
+        broker: BrokerId,
+        kind: FindingKind,
+        nodes: u32,
+        voters: u32,
+    },
+    /// The signs of a gray failure can also have a harmless cause.
+    UncertainCause,
     /// This many Tanist nodes reach a broker that is to be replaced.
     StillReachable {
         broker: BrokerId,
@@ -224,7 +234,9 @@ impl Statement {
     /// Returns whether the statement supports the plan.
     pub fn sign(&self) -> Sign {
         match self {
-            Self::Unreachable { nodes, voters, .. } | Self::ReachableAgain { nodes, voters, .. }
+            Self::Unreachable { nodes, voters, .. }
+            | Self::GrayFailure { nodes, voters, .. }
+            | Self::ReachableAgain { nodes, voters, .. }
                 if *nodes <= voters / 2 =>
             {
                 Sign::Neutral
@@ -233,6 +245,7 @@ impl Statement {
             Self::InSync { records_behind_max, .. } if 0 < *records_behind_max => Sign::Neutral,
             Self::Unreachable { .. }
             | Self::ReachableAgain { .. }
+            | Self::GrayFailure { .. }
             | Self::LagsInMetadata { .. }
             | Self::NoClientWrites { .. }
             | Self::WritesWait { .. }
@@ -245,6 +258,7 @@ impl Statement {
             | Self::MovesPartitions { .. }
             | Self::CopiesData { .. } => Sign::Neutral,
             Self::StillReachable { .. }
+            | Self::UncertainCause
             | Self::FollowsMetadata { .. }
             | Self::ClientsWrite { .. }
             | Self::NotInSync { .. }
@@ -263,6 +277,10 @@ impl Statement {
             Self::Unreachable { broker, nodes, voters } => {
                 format!("{nodes} of {voters} nodes cannot reach {}", name(*broker))
             }
+            Self::GrayFailure { broker, kind, nodes, voters } => {
+                format!("{nodes} of {voters} nodes see that {}", kind.problem(&name(*broker)))
+            }
+            Self::UncertainCause => "The same signs can have another cause".to_owned(),
             Self::StillReachable { broker, nodes, voters } => {
                 format!("{nodes} of {voters} nodes can still reach {}", name(*broker))
             }

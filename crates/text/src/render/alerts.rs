@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tanist_model::change::effect::ChangeEffect;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
+use tanist_model::demotion::DemotionEnd;
 use tanist_model::fast_failover::FAST_FAILOVER;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId};
@@ -255,7 +256,13 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
             let them = if down.len() == 1 { "it" } else { "them" };
             format!("{cause}, and the reassignment of {} waits for {them}", few_or_count(stuck, outage.topology))
         }
-        None if has_failed_over && !down.is_empty() => format!("{cause}, and other brokers have taken over"),
+        None if has_failed_over && !down.is_empty() => {
+            let has_led = down.iter().any(|failed| failed.kind != FindingKind::SlowFollower);
+            format!(
+                "{cause}, and {}",
+                if has_led { "other brokers have taken over" } else { "writes no longer wait for it" }
+            )
+        }
         None => cause,
     };
     details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
@@ -333,11 +340,20 @@ pub fn pauses(brokers: impl IntoIterator<Item = BrokerId>) -> AlertText {
     AlertText::new(format!("{} {keep} pausing for seconds", join_and(names)), vec![PAUSE_CAUSES.into()])
 }
 
-/// Describes brokers that answer, but slowly. The slowest takes this long.
-pub fn slow_brokers<'a>(brokers: impl IntoIterator<Item = &'a BrokerId>, response_time: Duration) -> AlertText {
+/// Describes brokers that answer, but slowly. The slowest takes this long. Faster brokers could lead for `to_demote`.
+pub fn slow_brokers<'a>(
+    brokers: impl IntoIterator<Item = &'a BrokerId>,
+    response_time: Duration,
+    to_demote: BTreeSet<BrokerId>,
+) -> AlertText {
     let title = format!("requests to {} take about {}", join_and(brokers), duration_text(response_time));
+    let mut response = text!("Tanist does not replace them as leaders, because they still work.");
+    if !to_demote.is_empty() {
+        let demote = actions::change(&ChangeRequest::Demote { brokers: to_demote, end: DemotionEnd::default() });
+        response += &text!(" To let faster brokers lead: {}", demote);
+    }
     let details = vec![
-        "Tanist does not replace them as leaders, because they still work.".into(),
+        response,
         "Check the CPUs and disks of their hosts, and the network between them and their clients.".into(),
     ];
     AlertText::new(title, details)
@@ -435,6 +451,8 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         }
         [..] => steps.push("Start these brokers again, or replace them.".into()),
     }
+    let remedies = down.iter().filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
+    steps.extend(remedies.map(|remedy| text!("{remedy}.")));
     let keeps_pausing = |broker: &FailedBroker| {
         broker.recovery == Recovery::Pausing || broker.recovery == Recovery::Down && stops_often(broker)
     };

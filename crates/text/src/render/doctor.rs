@@ -76,6 +76,7 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
             BrokerFailure::Hang => "the process or machine hangs",
             BrokerFailure::ClientsCutOff => "clients cannot connect",
             BrokerFailure::DiskStalled => "the disk hangs",
+            BrokerFailure::FollowersCutOff => "followers cannot copy",
         };
         let [acks_all, others, without_tanist] =
             [outlook.acks_all, outlook.others, outlook.without_tanist].map(outage_text);

@@ -218,9 +218,12 @@ fn stages(outcome: &Outcome, finding: Option<&Finding>, broker: BrokerId, silenc
     let is_confirmed =
         |entry: &TimelineEntry| matches!(entry.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne);
     let count = entries.iter().position(is_confirmed).map_or(entries.len(), |last| last + 1);
+    let is_gray = finding.is_some_and(|finding| finding.kind.is_gray());
     let stage = |entry: &TimelineEntry| {
         let nodes = finding.map(sentences::unreachable_votes).unwrap_or_default();
         let (name, text) = match entry.stage {
+            FailoverStage::Suspected if is_gray => ("Suspected", "The first signs of the failure appear.".to_owned()),
+            FailoverStage::Confirmed if is_gray => ("Confirmed", format!("{nodes} see it. The plan is ready.")),
             FailoverStage::Suspected => ("Suspected", format!("Tanist's leader misses an answer of {broker}.")),
             FailoverStage::Confirmed => ("Confirmed", format!("{nodes} cannot reach it. The plan is ready.")),
             FailoverStage::Committed => ("Recorded", "Two nodes have stored the plan.".to_owned()),
@@ -249,11 +252,13 @@ fn votes(finding: &Finding) -> Vec<VoteText> {
         VoteText {
             node: *node,
             reachability: cast.reachability,
-            seen: match cast.unchanged_for {
-                Duration::ZERO => seen.to_owned(),
-                lasts => format!("{seen} for {}", duration_text(lasts)),
+            seen: match (cast.gray_failure, cast.unchanged_for) {
+                (Some(gray), _) => format!("{seen}, but the node {}", sentences::gray_vote(gray)),
+                (None, Duration::ZERO) => seen.to_owned(),
+                (None, lasts) => format!("{seen} for {}", duration_text(lasts)),
             },
             vote: match cast.ballot {
+                _ if cast.gray_failure.is_some() => "failed",
                 Ballot::Unreachable => "failed",
                 Ballot::Reachable => "works",
                 Ballot::Undecided => "unsure",

@@ -170,6 +170,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         (Some(IncidentState::NoAction(why @ Inaction::Held(_))), None) => {
             text!("Nothing: {}.", sentences::inaction(why, &TopicNames::default()))
         }
+        _ if *failed_over && *kind == FindingKind::SlowFollower => "Tanist has taken it out of the ISRs.".into(),
         _ if *failed_over => "Tanist has moved the leadership to other brokers.".into(),
         (Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::NothingAffected | NoPlan::LeftInIsr(_)))), None) => {
             "It leads no partitions now, so Tanist has nothing to move.".into()
@@ -191,6 +192,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
                 if leads { " If its disk hangs, stop it, so that other brokers lead its partitions." } else { "" };
             Some(format!("Check the disk of {broker}, and its connection to the controllers.{help}"))
         }
+        _ if kind.is_gray() => sentences::gray_remedy(*kind, *broker).map(|remedy| format!("{remedy}.")),
         _ if answers_again || failback.is_some() => None,
         _ if *kind == FindingKind::ClientListenerUnreachable => {
             Some(format!("Check the client listener and the network of {broker}."))
@@ -199,7 +201,9 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         _ if kind.has_stopped() => Some(format!("Start {broker} again.")),
         _ => Some(format!("Check {broker}.")),
     };
-    let happened = if answers_again {
+    let happened = if kind.is_gray() && failback.is_some() {
+        format!("{}. Noticed at {noticed_at}.", sentences::past_problem(*kind, *broker))
+    } else if answers_again && !kind.is_gray() {
         format!("{}. Noticed at {noticed_at}. Now it answers.", sentences::past_problem(*kind, *broker))
     } else {
         format!("{}. Noticed at {noticed_at}.", sentences::problem(*kind, *broker))

@@ -148,6 +148,9 @@ fn precondition_text(precondition: &Precondition, action: &Action) -> String {
     match precondition {
         Precondition::MovesStillValid => "the replicas are unchanged and the new leader is in sync".to_owned(),
         Precondition::StillUnreachable(broker) => format!("a majority still cannot reach {broker}"),
+        Precondition::StillFailing(broker, kind) => {
+            format!("a majority still sees that {}", sentences::problem(*kind, *broker))
+        }
         Precondition::Reachable(broker) => format!("{broker} is reachable"),
         Precondition::AllInSync if action.moves().is_empty() => "all partitions are in sync".to_owned(),
         Precondition::AllInSync => "all replicas are in sync".to_owned(),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::ResponseError;
 
 use tanist_model::change::ChangeStep;
-use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
+use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
 use tanist_model::ids::{BrokerId, NodeId, PartitionId, Person};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::plan::{Action, FailedRack, Ineligible, Origin, Promotion, Risk, Score, StepCondition};
@@ -34,18 +34,7 @@ pub(super) const SINGLE_NODE: &str =
 
 /// Says what is wrong with a broker: "b1 has crashed".
 pub(super) fn problem(kind: FindingKind, broker: BrokerId) -> String {
-    match kind {
-        FindingKind::BrokerRecovering => format!("{broker} is starting"),
-        FindingKind::BrokerShutDown => format!("{broker} was shut down"),
-        FindingKind::LeaderUnreachable => format!("{broker} is unreachable"),
-        FindingKind::BrokerCrashed => format!("{broker} has crashed"),
-        FindingKind::BrokerUnresponsive => format!("{broker} does not respond"),
-        FindingKind::ClientListenerUnreachable => format!("clients cannot connect to {broker}"),
-        FindingKind::MetadataLagging => format!("{broker} lags in the metadata log"),
-        FindingKind::UnregisteredButRunning => format!("{broker} runs but is not registered with Kafka"),
-        FindingKind::ConflictingViews => format!("the Tanist nodes disagree about {broker}"),
-        FindingKind::Unknown => format!("the Tanist nodes cannot judge {broker}"),
-    }
+    kind.problem(&broker.to_string())
 }
 
 /// The same about a broker that works again.
@@ -57,11 +46,34 @@ pub(super) fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
         FindingKind::BrokerCrashed => format!("{broker} crashed"),
         FindingKind::BrokerUnresponsive => format!("{broker} did not respond"),
         FindingKind::ClientListenerUnreachable => format!("clients could not connect to {broker}"),
+        FindingKind::DiskStalled => format!("the disk of {broker} hung"),
+        FindingKind::FollowersCutOff => format!("other brokers did not copy from {broker}"),
+        FindingKind::SlowFollower => format!("{broker} did not copy from other brokers"),
+        FindingKind::ClientWritesStopped => format!("clients had stopped writing to {broker}"),
         FindingKind::MetadataLagging => format!("{broker} lagged in the metadata log"),
         FindingKind::UnregisteredButRunning => format!("{broker} ran but was not registered with Kafka"),
         FindingKind::ConflictingViews => format!("the Tanist nodes disagreed about {broker}"),
         FindingKind::Unknown => format!("the Tanist nodes could not judge {broker}"),
     }
+}
+
+/// Says what people should check after a gray failure. Returns `None` for other kinds.
+pub(super) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Option<String> {
+    Some(match kind {
+        FindingKind::DiskStalled => {
+            format!(
+                "Check the storage of {broker}, and restart it. Clients that are connected to it wait for their own timeout"
+            )
+        }
+        FindingKind::FollowersCutOff => {
+            format!("Check the network from the other brokers to {broker}, and the address that it advertises to them")
+        }
+        FindingKind::SlowFollower => format!("Check the disks of {broker}, and its network to the other brokers"),
+        FindingKind::ClientWritesStopped => {
+            format!("Check whether clients can reach {broker} at the address that it advertises, or have just stopped")
+        }
+        _ => return None,
+    })
 }
 
 /// Says how to bring brokers back: "Start b1 and restart b2". A process that hangs must end before it can start.
@@ -183,6 +195,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         Inaction::NothingToDo(FindingKind::Unknown) => {
             text!("too few nodes can judge the broker: see `{}` for the reason on each node", actions::status())
         }
+        Inaction::NothingToDo(kind) if kind.is_gray() => "too few nodes see signs of the failure now".into(),
         // The finding stays until the broker is healthy, but Tanist only acts while the broker is unreachable.
         Inaction::NothingToDo(_) => "the broker answers again, and Tanist waits until it is healthy".into(),
         Inaction::WarningOnly(FindingKind::MetadataLagging) => {
@@ -274,6 +287,9 @@ pub(super) fn reachability(reachability: Reachability) -> &'static str {
 }
 
 fn vote(node: NodeId, vote: &Vote) -> String {
+    if let Some(seen) = vote.gray_failure {
+        return format!("{node} {}", gray_vote(seen));
+    }
     let seen = vote.reachability.map(reachability);
     let says = match vote.ballot {
         Ballot::Unreachable => seen.unwrap_or("unreachable").to_owned(),
@@ -287,9 +303,39 @@ fn vote(node: NodeId, vote: &Vote) -> String {
     format!("{node} {says} for {}", duration_text(vote.unchanged_for))
 }
 
-/// Names the nodes that voted "unreachable".
+/// Says what a node has seen of a gray failure.
+pub(super) fn gray_vote(seen: GrayFailure) -> String {
+    format!("sees it in {} for {}", count_text(seen.partitions, "partition"), duration_text(seen.lasts))
+}
+
+/// Says by what Tanist has recognised a gray failure.
+fn gray_evidence(finding: &Finding) -> Option<&'static str> {
+    let is_certain = finding.votes.values().filter_map(|vote| vote.gray_failure).any(|seen| seen.is_certain);
+    Some(match finding.kind {
+        FindingKind::DiskStalled => "it answers and reaches the controllers, but none of its logs grows",
+        FindingKind::FollowersCutOff if is_certain => {
+            "its high watermarks stand still, and its followers do copy from other leaders"
+        }
+        FindingKind::FollowersCutOff => {
+            "its high watermarks stand still, and no other traffic shows whether its followers work"
+        }
+        FindingKind::SlowFollower => "it alone holds back the high watermarks of several leaders",
+        FindingKind::ClientWritesStopped => {
+            "its busy partitions have stopped together, and other leaders still get records of these topics"
+        }
+        _ => return None,
+    })
+}
+
+/// Names the nodes that have seen the failure.
 pub(super) fn unreachable_votes(finding: &Finding) -> String {
-    join_and(finding.votes.iter().filter(|(_, cast)| cast.ballot == Ballot::Unreachable).map(|(node, _)| node))
+    join_and(
+        finding
+            .votes
+            .iter()
+            .filter(|(_, cast)| cast.ballot == Ballot::Unreachable || cast.gray_failure.is_some())
+            .map(|(node, _)| node),
+    )
 }
 
 /// Says what is wrong, with the finding's name for searches in the documentation.
@@ -306,6 +352,7 @@ pub(super) fn finding(finding: &Finding) -> String {
 /// Returns the evidence for a finding: the votes, the position in the metadata log and client traffic.
 pub(super) fn evidence(finding: &Finding) -> String {
     let mut text = join_commas(finding.votes.iter().map(|(node, cast)| vote(*node, cast)));
+    text.extend(gray_evidence(finding).map(|signs| format!("; {signs}")));
     text.push_str(&format!("; {}", catch_up(&finding.catch_up)));
     match finding.client_traffic {
         ClientTraffic::Unknown => {}

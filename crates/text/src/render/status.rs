@@ -108,8 +108,20 @@ fn summary(view: &StatusView) -> String {
     let writes_wait = view.incidents.iter().any(|incident| {
         matches!(incident.state, Some(IncidentState::NoAction(Inaction::NoPlan(NoPlan::LeftInIsr(_)))))
     });
+    let hung: Vec<BrokerId> = view
+        .incidents
+        .iter()
+        .filter(|incident| holds_clients(incident, view))
+        .map(|incident| incident.broker)
+        .collect();
     let clients = match view.works_again_for {
         _ if !view.impacts.is_empty() || writes_wait || !knows_all => String::new(),
+        _ if !hung.is_empty() => {
+            format!(
+                "all partitions work, but clients that were connected to {} may still wait for it; ",
+                join_and(hung)
+            )
+        }
         Some(calm) => {
             format!("clients can use all partitions again, but noticed a failure until {} ago; ", duration_text(calm))
         }
@@ -121,6 +133,17 @@ fn summary(view: &StatusView) -> String {
         count(alerts(view).count(), "alert"),
         time_text(view.now_wall_ms, view.now_wall_ms)
     )
+}
+
+/// Returns whether clients may still wait for a broker that hangs. New leaders do not free them: they keep a request until its
+/// connection answers, closes or times out, which takes a minute in librdkafka.
+fn holds_clients(incident: &IncidentView, view: &StatusView) -> bool {
+    const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
+    let is_refused = |seen: &ObservationView| seen.reachability == Reachability::Refused;
+    let still_hangs = |broker: &BrokerView| broker.trouble.is_some() && !broker.observations.values().any(is_refused);
+    incident.kind.hangs()
+        && incident.open_for < CLIENT_TIMEOUT
+        && view.brokers.iter().any(|broker| broker.id == incident.broker && still_hangs(broker))
 }
 
 /// Says which partitions the next failure would stop, if there are any.
@@ -199,6 +222,13 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
     let IncidentView { id, kind, broker, open_for, state, failback, .. } = incident;
     let answers = view.brokers.iter().any(|listed| listed.id == *broker && listed.answers());
     let text: Text = match (state, failback) {
+        // It has answered all the time, and only a failback shows whether it works again.
+        (None | Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), Some(failback))
+            if kind.is_gray() =>
+        {
+            let past = sentences::past_problem(*kind, *broker);
+            text!("{past}; Tanist returns to the old leaders and replica orders {}", failback_time(failback))
+        }
         (Some(IncidentState::NoAction(_) | IncidentState::Executed { .. }), None) if kind.has_stopped() && answers => {
             text!("{broker} answers again; this incident ends when it has been healthy for a while")
         }
@@ -252,10 +282,9 @@ fn next_text(incident: &IncidentView, state: &IncidentState) -> Text {
             if incident.failed_over =>
         {
             let IncidentView { broker, kind, .. } = incident;
-            let next = if *kind == FindingKind::BrokerCrashed {
-                format!("Start {broker} again")
-            } else {
-                format!("Check {broker}")
+            let next = match kind {
+                FindingKind::BrokerCrashed => format!("Start {broker} again"),
+                _ => sentences::gray_remedy(*kind, *broker).unwrap_or_else(|| format!("Check {broker}")),
             };
             text!("other brokers lead its partitions. {next}")
         }

@@ -102,7 +102,7 @@ fn outcome_text(outcome: &Outcome, is_planned: bool) -> String {
     match (outcome.status, verified.map(|entry| entry.after_us).min()) {
         (OutcomeStatus::Done, _) if is_planned => "Tanist's plan was carried out".to_owned(),
         (OutcomeStatus::Done, Some(after_us)) => format!(
-            "the new leaders were confirmed {} after Tanist first failed to reach the broker",
+            "the new leaders were confirmed {} after the first sign of the failure",
             precise_duration_text(Duration::from_micros(after_us))
         ),
         (status, _) => format!("Tanist's plan: {}", sentences::outcome(status)),
@@ -126,7 +126,9 @@ fn stage_text(stage: FailoverStage, decision: Option<&Decision>) -> String {
         let step = steps.and_then(|steps| steps.iter().find(|step| step.number == number));
         step.map(|step| format!(" ({})", sentences::action(&step.action))).unwrap_or_default()
     };
+    let is_gray = decision.and_then(|decision| decision.finding.as_ref()).is_some_and(|finding| finding.kind.is_gray());
     match stage {
+        FailoverStage::Suspected if is_gray => "the first signs of the failure appear".to_owned(),
         FailoverStage::Suspected => "Tanist's leader cannot reach the broker".to_owned(),
         FailoverStage::Confirmed => {
             let nodes = decision.and_then(|decision| decision.finding.as_ref()).map(sentences::unreachable_votes);

@@ -2,6 +2,7 @@
 
 use crate::injected_bug::InjectedBug;
 use tanist_core::control::event::{Event, NodeRole};
+use tanist_model::finding::{FindingKind, GrayFailure};
 use tanist_model::ids::NodeId;
 use tanist_model::observation::{ConnectionEvent, Fact, Observation};
 use tanist_model::record::StepStatus;
@@ -42,6 +43,12 @@ impl BugInjector {
                 Vec::new()
             }
             (InjectedBug::KeepsLeading, Event::ProposalDropped) if self.leading_term.is_some() => Vec::new(),
+            (bug, Event::Reported { from, mut report }) => {
+                for observation in report.report.brokers.values_mut() {
+                    observation.gray_failure = observation.gray_failure.and_then(|seen| alter_gray_vote(bug, seen));
+                }
+                vec![Event::Reported { from, report }]
+            }
             (InjectedBug::OneRefusalCountsTwice, Event::Observed(observation)) => double_refusal(observation),
             (InjectedBug::HidesMetadataLag, Event::Observed(mut observation)) => {
                 if let Fact::Connection { broker, event: ConnectionEvent::Refused, .. } = &observation.fact {
@@ -94,6 +101,17 @@ impl BugInjector {
             }
             _ => {}
         }
+    }
+}
+
+fn alter_gray_vote(bug: InjectedBug, seen: GrayFailure) -> Option<GrayFailure> {
+    match (bug, seen.kind) {
+        (InjectedBug::MissesStalledDisks, FindingKind::DiskStalled)
+        | (InjectedBug::MissesCutOffFollowers, FindingKind::FollowersCutOff)
+        | (InjectedBug::MissesSlowFollowers, FindingKind::SlowFollower)
+        | (InjectedBug::MissesStoppedWrites, FindingKind::ClientWritesStopped) => None,
+        (InjectedBug::ConfusesGrayFailures, _) => Some(GrayFailure { kind: FindingKind::DiskStalled, ..seen }),
+        _ => Some(seen),
     }
 }
 

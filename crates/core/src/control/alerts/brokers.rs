@@ -8,7 +8,7 @@ use super::problem::{
     AlertProblem, KAFKA_CONTROLLERS, KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX,
     REPORTED_AFTER, Situation,
 };
-use crate::control::state::{Incident, State};
+use crate::control::state::{Incident, Restored, State};
 use crate::decide::detect::{
     answers, current_kind, detect_broker, has_paused, is_unreachable, keeps_pausing, new_connection_error, slow_answers,
 };
@@ -110,19 +110,34 @@ fn failed_broker(incident: &Incident, Situation { snapshot, state, policy, .. }:
     let found = detect_broker(broker, snapshot, policy);
     // Tanist waits until the broker is stable, but people should know at once that it answers.
     let has_returned = incident.finding.kind.has_stopped() && answers(broker, snapshot, policy);
-    let has_other_problem =
-        |finding: &Finding| matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning);
+    let has_other_problem = |finding: &Finding| {
+        finding.kind.is_gray()
+            || matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning)
+    };
     let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
     let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
         // If it has paused again, it will answer soon.
         Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
         _ if keeps_pausing => Recovery::Pausing,
+        _ if hides_gray_failure(incident, snapshot) => Recovery::Down,
         _ if is_in_sync(broker, &snapshot.topology) && !state.lacks_replicas(broker, &snapshot.topology) => {
             Recovery::InSync
         }
         _ => Recovery::CatchingUp,
     };
     FailedBroker { broker, kind, failures: incident.failures, recovery }
+}
+
+/// Returns whether a gray failure shows no signs only because of the failover. What is not known must not count as repaired.
+fn hides_gray_failure(incident: &Incident, snapshot: &Snapshot) -> bool {
+    let (broker, has_acted) = (incident.finding.broker, incident.last_plan.is_some());
+    match incident.finding.kind {
+        FindingKind::FollowersCutOff | FindingKind::ClientWritesStopped => {
+            has_acted && incident.restored == Restored::No
+        }
+        FindingKind::SlowFollower => !is_in_sync(broker, &snapshot.topology),
+        _ => false,
+    }
 }
 
 /// Returns the partitions whose move cannot end until a broker that is down returns. A move that replaces the replica on
@@ -189,7 +204,7 @@ fn response<'a>(
     }
     let took = incidents.iter().filter_map(|(_, incident)| incident.failed_over_after).max();
     took.map_or(Response::None, |after| Response::FailedOver {
-        partitions: incidents.iter().map(|(_, incident)| incident.finding.partitions_led).sum(),
+        partitions: incidents.iter().map(|(_, incident)| incident.finding.leaders_to_replace()).sum(),
         after,
     })
 }
@@ -244,6 +259,10 @@ fn outage_levels(
         if brokers.iter().any(|broker| broker.kind.is_failure()) || !partitions.at_min_isr.is_empty() {
             levels.push((AlertLevel::Information, REPORTED_AFTER));
         }
+        // Nothing restarts such a broker by itself, because it looks healthy to all other tools.
+        if brokers.iter().any(|broker| broker.kind.is_gray() && broker.recovery == Recovery::Down) {
+            levels.push((AlertLevel::Ticket, REPORTED_AFTER));
+        }
     }
     if !partitions.reassigning.is_empty() {
         levels.push((AlertLevel::Ticket, STUCK_MAX));
@@ -283,7 +302,11 @@ pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProbl
         .filter_map(|broker| Some((broker, slow_answers(broker, snapshot, policy)?)))
         .collect::<BTreeMap<BrokerId, Duration>>();
     let slowest = slow.values().max()?;
-    let text = slow_brokers(slow.keys(), *slowest);
+    // If most brokers are slow, the others could not take their load.
+    let has_fast_peers = 2 * slow.len() < snapshot.topology.brokers.len();
+    let leading = slow.keys().filter(|broker| snapshot.loads.get(broker).is_some_and(|load| 0 < load.partitions_led));
+    let to_demote = if has_fast_peers { leading.copied().collect() } else { BTreeSet::new() };
+    let text = slow_brokers(slow.keys(), *slowest, to_demote);
     Some(AlertProblem::ticket("slow-answers", text, SLOW_MAX))
 }
 

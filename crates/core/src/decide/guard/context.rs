@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::decide::policy::{Mode, Policy};
 use tanist_model::exact::Minus;
+use tanist_model::finding::GrayFailure;
 use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::observation::{BrokerObservation, ClientTraffic, MetadataLagState, Reachability, Report};
 use tanist_model::ruling::Objection;
@@ -73,6 +74,11 @@ impl GuardContext<'_> {
         };
         let contradicting = self.voting_observations(broker).filter(contradicts).count();
         u8::try_from(durations.len().saturating_sub(contradicting)).unwrap_or(u8::MAX)
+    }
+
+    /// Returns the number of nodes that see a matching gray failure of the broker.
+    pub(super) fn gray_votes(&self, broker: BrokerId, matches: impl Fn(GrayFailure) -> bool) -> u8 {
+        u8::try_from(self.count(broker, |own| own.gray_failure.is_some_and(&matches))).unwrap_or(u8::MAX)
     }
 
     pub(super) fn reachable_votes(&self, broker: BrokerId) -> u8 {

@@ -48,7 +48,7 @@ struct TopicAtRisk {
 /// is never urgent, so an unknown number is an objection.
 fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let needs_log_ends = match &plan.origin {
-        Origin::Finding { kind: FindingKind::ClientListenerUnreachable, .. } => false,
+        Origin::Finding { kind, .. } if kind.is_gray() || *kind == FindingKind::ClientListenerUnreachable => false,
         Origin::Failback { .. } => true,
         Origin::Finding { .. } | Origin::Undo { .. } | Origin::Change { .. } => return,
     };

@@ -31,10 +31,12 @@ pub(super) struct Removal<'a> {
     pub(super) then: Option<PartitionMove<'a>>,
 }
 
-/// Plans the removal of a broker from all ISRs where that is safe. `targets` are the new leaders of its partitions.
+/// Plans the removal of a broker from all ISRs where that is safe. `targets` are the new leaders of its partitions,
+/// unless it `keeps_leadership`.
 pub(super) fn removals<'a>(
     broker: BrokerId,
     targets: &[Target<'a>],
+    keeps_leadership: bool,
     snapshot: &'a Snapshot,
     policy: &Policy,
 ) -> Removals<'a> {
@@ -43,6 +45,9 @@ pub(super) fn removals<'a>(
     let for_all = objection_to_all(broker, snapshot, policy);
     let (mut removals, mut left) = (Vec::new(), BTreeMap::<NoFastFailover, Vec<PartitionId>>::new());
     for row @ (id, partition, _) in shared_isrs(broker, snapshot) {
+        if keeps_leadership && partition.leader == Some(broker) {
+            continue;
+        }
         let leader = new_leaders.get(id).copied().or(partition.leader).filter(|leader| *leader != broker);
         match (for_all.or_else(|| objection_to(broker, row, snapshot)), leader) {
             (None, Some(leader)) => removals.push(removal(broker, row, leader)),

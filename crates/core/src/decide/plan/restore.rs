@@ -172,11 +172,12 @@ pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool
     Some(policy.act.failback_after) <= healthy_for(broker, snapshot) && !keeps_pausing(broker, snapshot, policy)
 }
 
-/// Returns for how long a broker has answered a majority in time. `None` if it does not now.
+/// Returns for how long a broker has answered a majority in time, without a gray failure. `None` if it does not now.
 pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
     let seen = snapshot.reports.values().filter_map(|received| received.report.brokers.get(&broker));
     let healthy = seen.filter(|seen| seen.reachability == Reachability::Reachable);
-    let mut times: Vec<Duration> = healthy.map(|seen| seen.unchanged_for).collect();
+    let mut times: Vec<Duration> =
+        healthy.map(|seen| seen.unchanged_for.min(seen.gray_failure_ago.unwrap_or(Duration::MAX))).collect();
     times.sort_unstable();
     times.into_iter().nth_back(snapshot.voters.len() / 2)
 }

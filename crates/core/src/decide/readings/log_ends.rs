@@ -19,17 +19,60 @@ pub struct BrokerLogEnds {
     log_ends: BrokerValues<LogEnd>,
     /// When the request for each offset was sent.
     requested_at: Vec<Timestamp>,
+    growth: Vec<Growth>,
     oldest: Timestamp,
     newest: Timestamp,
     /// Only replicas that have ever grown.
     records_per_s: BrokerValues<u64>,
 }
 
-struct ReplicaLogEnd {
-    id: PartitionId,
+/// A log that stands still for this long does not grow steadily. That is a little less than the time between two regular
+/// readings.
+const STEADY_GAP_MAX: Duration = Duration::from_secs(4);
+
+/// The newest reading of one replica.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::decide) struct ReplicaLogEnd {
+    pub(in crate::decide) id: PartitionId,
     end: LogEnd,
-    requested_at: Timestamp,
-    records_per_s: u64,
+    pub(in crate::decide) requested_at: Timestamp,
+    pub(in crate::decide) records_per_s: u64,
+    pub(in crate::decide) growth: Growth,
+}
+
+/// When a log has last grown. All times are those of readings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::decide) struct Growth {
+    /// From here on, it has grown without a gap.
+    pub(in crate::decide) steady_since: Timestamp,
+    /// It has grown after this time. `None` if it never has.
+    pub(in crate::decide) grew_after: Option<Timestamp>,
+    /// It has had its present end since this time.
+    pub(in crate::decide) still_since: Timestamp,
+}
+
+impl ReplicaLogEnd {
+    pub(in crate::decide) fn has_grown_after(&self, time: Timestamp) -> bool {
+        Some(time) <= self.growth.grew_after
+    }
+
+    /// Returns for how long the readings have shown the same end.
+    pub(in crate::decide) fn still_for(&self) -> Duration {
+        self.requested_at.since(self.growth.still_since)
+    }
+
+    /// Returns how the log has grown, after a new reading of it.
+    fn growth_until(&self, fresh: &Self) -> Growth {
+        if fresh.end.offset <= self.end.offset {
+            return self.growth;
+        }
+        let is_steady = self.growth.grew_after.is_some() && self.still_for() < STEADY_GAP_MAX;
+        Growth {
+            steady_since: if is_steady { self.growth.steady_since } else { self.requested_at },
+            grew_after: Some(self.requested_at),
+            still_since: fresh.requested_at,
+        }
+    }
 }
 
 impl BrokerLogEnds {
@@ -41,6 +84,7 @@ impl BrokerLogEnds {
             end: *end,
             requested_at,
             records_per_s: 0,
+            growth: Growth { steady_since: requested_at, grew_after: None, still_since: requested_at },
         });
         let mut fresh = rows.peekable();
         let mut merged = Vec::with_capacity(self.requested_at.len().max(reading.log_ends.len()));
@@ -48,7 +92,9 @@ impl BrokerLogEnds {
             merged.extend(std::iter::from_fn(|| fresh.next_if(|row| row.id < known.id)));
             let same = fresh.next_if(|row| row.id == known.id).filter(|row| known.requested_at <= row.requested_at);
             merged.push(match same {
-                Some(row) => ReplicaLogEnd { records_per_s: growth_rate(&known, &row), ..row },
+                Some(row) => {
+                    ReplicaLogEnd { records_per_s: growth_rate(&known, &row), growth: known.growth_until(&row), ..row }
+                }
                 None => known,
             });
         }
@@ -65,11 +111,11 @@ impl BrokerLogEnds {
         self.replace(&kept);
     }
 
-    fn replicas(&self) -> impl Iterator<Item = ReplicaLogEnd> {
+    pub(in crate::decide) fn replicas(&self) -> impl Iterator<Item = ReplicaLogEnd> {
         let mut rates = self.records_per_s.iter().peekable();
-        self.log_ends.iter().zip(&self.requested_at).map(move |((id, end), at)| {
+        self.log_ends.iter().zip(&self.requested_at).zip(&self.growth).map(move |(((id, end), at), growth)| {
             let rate = rates.next_if(|(of, _)| of == id).map_or(0, |(_, rate)| *rate);
-            ReplicaLogEnd { id: *id, end: *end, requested_at: *at, records_per_s: rate }
+            ReplicaLogEnd { id: *id, end: *end, requested_at: *at, records_per_s: rate, growth: *growth }
         })
     }
 
@@ -79,6 +125,7 @@ impl BrokerLogEnds {
         *self = Self {
             log_ends: Arc::new(rows.iter().map(|row| (row.id, row.end)).collect()),
             requested_at: rows.iter().map(|row| row.requested_at).collect(),
+            growth: rows.iter().map(|row| row.growth).collect(),
             oldest: rows.iter().map(|row| row.requested_at).min().unwrap_or_default(),
             newest: rows.iter().map(|row| row.requested_at).max().unwrap_or_default(),
             records_per_s: rates,

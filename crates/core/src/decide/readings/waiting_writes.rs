@@ -11,7 +11,8 @@ use tanist_model::observation::{LogEnd, OffsetsReading};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, Topology};
 
-/// A follower fetches at least every 0.5 s, and so moves the high watermark. High watermarks are read every 5 s.
+/// A follower fetches at least every 0.5 s, and so moves the high watermark. High watermarks are read every 5 s, and
+/// every second while they stand still.
 const STOPPED_AFTER: Duration = Duration::from_secs(3);
 
 /// A follower that copies has every record after this time.
@@ -40,12 +41,26 @@ struct WaitingWrite {
     /// When the request was sent whose answer was the first with this high watermark.
     since: Timestamp,
     confirmed_at: Timestamp,
+    /// Whether a regular reading has shown it first.
+    is_regular: bool,
     /// The ISR when the high watermark was read. A change of the ISR can move it. Empty while it may still move by itself.
     isr: BTreeSet<BrokerId>,
 }
 
+/// A partition with records after its high watermark. On a busy partition, that is normal for some milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::decide) struct UncopiedRecords {
+    pub(in crate::decide) id: PartitionId,
+    pub(in crate::decide) leader: BrokerId,
+    pub(in crate::decide) since: Timestamp,
+    /// For how long the readings have shown the same high watermark.
+    pub(in crate::decide) still_for: Duration,
+    pub(in crate::decide) is_regular: bool,
+}
+
 impl WaitingWrites {
-    pub(super) fn note(&mut self, reading: &OffsetsReading, topology: &Topology) {
+    /// Stores a reading of all partitions of the leader (`is_regular`), or of some.
+    pub(super) fn note(&mut self, reading: &OffsetsReading, topology: &Topology, is_regular: bool) {
         let waits =
             |(id, offset): &(&PartitionId, &Offset)| reading.log_ends.get(id).is_some_and(|end| **offset < end.offset);
         let waiting = reading.high_watermarks.iter().filter(waits).map(|(id, offset)| {
@@ -57,9 +72,22 @@ impl WaitingWrites {
                 |partition: &&Partition| partition.min_isr(topology.topics.get(&id.topic)) <= Some(partition.isr.len());
             let partition = topology.partitions.get(id).filter(|partition| has_stopped && has_enough(partition));
             let isr = partition.map(|partition| partition.isr.clone()).unwrap_or_default();
-            (*id, WaitingWrite { high_watermark: *offset, since, confirmed_at: reading.sent_at, isr })
+            let is_regular = known.map_or(is_regular, |known| known.is_regular);
+            (*id, WaitingWrite { high_watermark: *offset, since, confirmed_at: reading.sent_at, is_regular, isr })
         });
-        self.0 = waiting.collect();
+        let waiting: Vec<_> = waiting.collect();
+        self.0.retain(|id, _| !is_regular && !reading.log_ends.contains_key(id));
+        self.0.extend(waiting);
+    }
+
+    pub(super) fn uncopied(&self, leader: BrokerId) -> impl Iterator<Item = UncopiedRecords> {
+        self.0.iter().map(move |(id, WaitingWrite { since, confirmed_at, is_regular, .. })| UncopiedRecords {
+            id: *id,
+            leader,
+            since: *since,
+            still_for: confirmed_at.since(*since),
+            is_regular: *is_regular,
+        })
     }
 
     /// Returns the partitions whose high watermark has not moved for seconds, although their log has more records.

@@ -110,6 +110,14 @@ fn changes(failed: Option<BrokerId>, plan: &Plan, leaders: &NewLeaders) -> Vec<P
 fn about_failed_broker(finding: &Finding, snapshot: &Snapshot) -> Vec<Statement> {
     let broker = finding.broker;
     let voters = count(snapshot.voters.len());
+    // That the broker answers and gets records is no reason against such a plan: it does so in every gray failure.
+    if finding.kind.is_gray() {
+        let seen =
+            || finding.votes.values().filter_map(|vote| vote.gray_failure).filter(|seen| seen.kind == finding.kind);
+        let failure = Statement::GrayFailure { broker, kind: finding.kind, nodes: count(seen().count()), voters };
+        let is_certain = voters / 2 < count(seen().filter(|seen| seen.is_certain).count());
+        return [failure].into_iter().chain((!is_certain).then_some(Statement::UncertainCause)).collect();
+    }
     let votes = |ballot: Ballot| count(finding.votes.values().filter(|vote| vote.ballot == ballot).count());
     let mut statements = vec![Statement::Unreachable { broker, nodes: votes(Ballot::Unreachable), voters }];
     let reachable = votes(Ballot::Reachable);

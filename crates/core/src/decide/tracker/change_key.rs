@@ -68,6 +68,8 @@ impl AffectedBrokers {
     pub(super) fn from_fact(fact: &Fact) -> Self {
         match fact {
             Fact::LocalHealth(_)
+            | Fact::Sample(_)
+            | Fact::Forwarded { .. }
             | Fact::LogDirs(_)
             | Fact::NewConnection { .. }
             | Fact::Reassignments { .. }

@@ -45,6 +45,8 @@ pub(super) struct BrokerConnection {
     silent_since: Timestamp,
     answered_at: Option<Timestamp>,
     answer_sent_at: Option<Timestamp>,
+    /// From here on, the broker has answered without a gap of [`LONG_PAUSE_MIN`].
+    steady_since: Timestamp,
     usual_gap: Duration,
     usual_response_time: Duration,
     refusals: u32,
@@ -73,6 +75,7 @@ impl BrokerConnection {
             silent_since: now,
             answered_at: None,
             answer_sent_at: None,
+            steady_since: now,
             usual_gap: PING_INTERVAL,
             usual_response_time: Duration::ZERO,
             refusals: 0,
@@ -92,6 +95,13 @@ impl BrokerConnection {
 
     pub(super) fn was_late(&self) -> bool {
         self.was_late
+    }
+
+    /// Returns since when the broker has answered without a long pause. `None` if it does not answer now.
+    pub(super) fn steady_since(&self, now: Timestamp) -> Option<Timestamp> {
+        let answers = self.answered_at.is_some_and(|at| now.since(at) < LONG_PAUSE_MIN / 2);
+        (answers && matches!(self.reachability, Reachability::Reachable | Reachability::Late))
+            .then_some(self.steady_since)
     }
 
     /// Returns what this node reports about the broker, together with the results of the other checks.
@@ -117,6 +127,8 @@ impl BrokerConnection {
             long_pauses: self.long_pauses(now),
             slow_answers: self.slow_answers(),
             is_catching_up: self.is_catching_up,
+            gray_failure: None,
+            gray_failure_ago: None,
         }
     }
 
@@ -199,6 +211,9 @@ impl BrokerConnection {
                 (self.usual_response_time * (AVERAGE_COUNT - 1) + at.since(sent_at)) / AVERAGE_COUNT;
         }
         self.is_catching_up |= self.reachability.is_unreachable();
+        if self.answered_at.is_none_or(|before| LONG_PAUSE_MIN <= at.since(before)) {
+            self.steady_since = at;
+        }
         self.answered_at = Some(at);
         self.answer_sent_at = self.answer_sent_at.max(sent_at);
         self.silent_since = at;

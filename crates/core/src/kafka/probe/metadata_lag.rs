@@ -36,6 +36,15 @@ impl<N: Network> Client<N> {
         }
     }
 
+    /// Finds out whether one broker passes a request on to the active controller.
+    pub(super) async fn probe_forwarding(&self, broker: BrokerId) {
+        let sent_at = self.network.now();
+        self.known.count_request(broker, sent_at);
+        if let Ok(Reply::Quorum(_)) = self.probe(broker, Purpose::MetadataLag, Request::Quorum).await {
+            self.network.report(Fact::Forwarded { broker, sent_at }).await;
+        }
+    }
+
     /// Asks the first of these brokers. If it is slow, also asks the next one.
     pub(super) async fn probe_metadata_lag(&self, brokers: Vec<BrokerId>) {
         let (mut remaining, mut replies, mut error) =

@@ -51,6 +51,19 @@ impl<N: Network> Client<N> {
         }
     }
 
+    /// Reads the log ends of these partitions from one broker, and the high watermarks of those that it leads.
+    pub(super) async fn probe_sample(&self, broker: BrokerId, partitions: BTreeSet<PartitionId>) {
+        let topology = self.known.topology().unwrap_or_default();
+        let leads = |id: &&PartitionId| topology.partitions.get(id).is_some_and(|known| known.leader == Some(broker));
+        let (led, hosted) = (partitions.iter().filter(leads).copied().collect(), partitions.into_iter().collect());
+        // The regular probes give way to it, so the broker gets no more requests than otherwise.
+        self.known.count_request(broker, self.network.now());
+        match self.probe(broker, Purpose::Offsets, Request::Offsets { hosted, led }).await {
+            Ok(Reply::Offsets(reading)) => self.network.report(Fact::Sample(reading)).await,
+            other => self.report_error(Some(broker), ProbeKind::Offsets, error_of(other)).await,
+        }
+    }
+
     async fn read_offsets(&self, broker: BrokerId, hosted: Vec<PartitionId>, led: Vec<PartitionId>) {
         match self.probe(broker, Purpose::Offsets, Request::Offsets { hosted, led }).await {
             Ok(Reply::Offsets(reading)) => self.network.report(Fact::Offsets(reading)).await,

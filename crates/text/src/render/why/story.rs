@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRecord, ChangeStatus};
-use tanist_model::finding::Finding;
+use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentResponse, failures_in, finding_of};
 use tanist_model::record::{Body, Decision, DecisionVerdict, Record};
@@ -123,8 +123,11 @@ fn incident_story(id: IncidentId, own: &[&Record], session_timeout: Duration) ->
 
 /// Says what clients noticed.
 fn impact(first: &Finding, response: Option<&IncidentResponse>) -> Option<String> {
+    if first.kind == FindingKind::SlowFollower {
+        return Some("writes with acks=all waited for it, until it left the ISR".to_owned());
+    }
     if first.partitions_led == 0 {
-        return (first.kind.is_failure()).then(|| {
+        return (first.kind.needs_failover()).then(|| {
             "it led no partitions, so only writes with acks=all waited for it, until it left the ISR".to_owned()
         });
     }
@@ -136,7 +139,7 @@ fn impact(first: &Finding, response: Option<&IncidentResponse>) -> Option<String
         Some(IncidentResponse::MovedLeadership { after: None, .. }) => {
             format!("{led} had no working leader until Tanist moved the leadership")
         }
-        _ if first.kind.is_failure() => format!("{led} had no working leader"),
+        _ if first.kind.needs_failover() => format!("{led} had no working leader"),
         _ => return None,
     })
 }

@@ -1,0 +1,202 @@
+//! The evidence for each gray failure. `docs/failures.md` says the same for operators.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::decide::partition_health::FreshFailures;
+use crate::decide::readings::{Readings, ReplicaLogEnd, WaitingPartition};
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, PartitionId, TopicId};
+use tanist_model::observation::{ProbeError, ProbeKind};
+use tanist_model::time::Timestamp;
+
+/// Healthy brokers on a busy machine lag in the metadata log for up to 0.3 s.
+const LAG_SUSPICIOUS_AFTER: Duration = Duration::from_millis(500);
+
+/// How long a broker must lag before its disk counts as stalled.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
+
+/// How long its busy logs must have the same end. Samples are a second apart, give or take some milliseconds.
+const LOGS_STILL_MIN: Duration = Duration::from_millis(900);
+
+/// A log counts as busy at some time if it has grown within this time before. That covers two regular readings.
+const BUSY_WITHIN: Duration = Duration::from_secs(15);
+
+/// Records that were on their way when replication stopped have arrived after this time.
+const ARRIVED_WITHIN: Duration = Duration::from_secs(1);
+
+/// How long a node looks for traffic that proves whose fault it is, before it lets a person decide.
+const PROOF_AWAITED_FOR: Duration = Duration::from_secs(6);
+
+/// Writes count as stopped if they had flowed steadily for the first time, and have been missing for the second. Producers with
+/// little traffic leave single partitions out for many seconds.
+const STEADY_WRITES_MIN: Duration = Duration::from_secs(19);
+const WRITES_STOPPED_AFTER: Duration = Duration::from_secs(9);
+
+/// After this time, the producers are taken to have stopped on purpose.
+const WRITES_MISSED_FOR: Duration = Duration::from_mins(15);
+
+/// What this node holds against a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Judgement {
+    pub(super) kind: FindingKind,
+    pub(super) since: Timestamp,
+    pub(super) partitions: usize,
+    pub(super) is_certain: bool,
+}
+
+/// A time in which a broker has not caught up with the metadata log.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LagEpisode {
+    pub(super) since: Timestamp,
+    /// When the newest request was sent that it has passed on to the active controller.
+    pub(super) forwarded_at: Option<Timestamp>,
+}
+
+impl LagEpisode {
+    pub(super) fn is_suspicious(&self, now: Timestamp) -> bool {
+        LAG_SUSPICIOUS_AFTER <= now.since(self.since)
+    }
+}
+
+/// Returns whether clients wrote to a replica so often before this time that a second without a record is no chance.
+pub(super) fn was_busy(replica: &ReplicaLogEnd, before: Timestamp) -> bool {
+    // Slower logs have a rate of 1, too.
+    1 < replica.records_per_s && replica.has_grown_after(before.minus(BUSY_WITHIN))
+}
+
+/// Judges a broker that lags in the metadata log.
+///
+/// It lags if it cannot store that log, or if it cannot reach the controllers. In the second case, it still serves clients, and
+/// Kafka fences it by itself, so a failover would only interrupt them. Two signs tell the cases apart, and both must agree: the
+/// broker still passes requests on to the controller, and none of its logs grows any more. Without busy logs, the second sign is
+/// missing, but then no client waits either.
+pub(super) fn stalled_disk(
+    broker: BrokerId,
+    lag: LagEpisode,
+    now: Timestamp,
+    readings: &Readings,
+) -> Option<Judgement> {
+    let reaches_controller = Some(lag.since.plus(LAG_SUSPICIOUS_AFTER)) <= lag.forwarded_at;
+    if now.since(lag.since) < STALLED_AFTER || !reaches_controller {
+        return None;
+    }
+    if readings.replicas_of(broker).any(|replica| replica.has_grown_after(lag.since)) {
+        return None;
+    }
+    let is_unreadable = readings.broker_probe_errors.get(&(ProbeKind::Offsets, broker)) == Some(&ProbeError::NoAnswer);
+    let stands_still =
+        |replica: &ReplicaLogEnd| lag.since <= replica.requested_at && LOGS_STILL_MIN <= replica.still_for();
+    let busy = readings.replicas_of(broker).filter(|replica| was_busy(replica, lag.since));
+    let partitions = busy.filter(|replica| is_unreadable || stands_still(replica)).count();
+    (0 < partitions).then_some(Judgement {
+        kind: FindingKind::DiskStalled,
+        since: lag.since,
+        partitions,
+        is_certain: true,
+    })
+}
+
+/// Judges the brokers because of which high watermarks have stood still for seconds.
+///
+/// Only partitions count that have no other reason for it: Kafka does not move them, they wait for replicas in their ISR, and
+/// `is_settled` holds for the leader and for these replicas since the high watermark stopped. Who is to blame comes from
+/// [`FreshFailures`]. If only one pair of brokers fails, or all of them do, it blames none, and people get an alert instead.
+pub(super) fn replication_failures(
+    now: Timestamp,
+    readings: &Readings,
+    is_settled: impl Fn(BrokerId, Timestamp) -> bool,
+) -> BTreeMap<BrokerId, Judgement> {
+    let has_no_other_reason = |waiting: &WaitingPartition<'_>| {
+        let mut brokers = waiting.followers.iter().chain(&waiting.partition.leader);
+        !waiting.partition.reassigning
+            && brokers.all(|broker| waiting.partition.isr.contains(broker) && is_settled(*broker, waiting.since))
+    };
+    let waiting: Vec<WaitingPartition<'_>> = readings.partitions_that_wait().filter(has_no_other_reason).collect();
+    if waiting.is_empty() {
+        return BTreeMap::new();
+    }
+    let culprits = FreshFailures::of([], readings).culprits;
+    let slow = culprits.followers.iter().filter_map(|broker| Some((*broker, slow_follower(*broker, &waiting)?)));
+    let cut_off = culprits.leaders.iter();
+    let cut_off = cut_off.filter_map(|broker| Some((*broker, followers_cut_off(*broker, &waiting, now, readings)?)));
+    // A broker that is cut off in both directions is both. The plan for a leader also takes it out of the other ISRs.
+    slow.chain(cut_off).collect()
+}
+
+/// The broker alone holds back the high watermarks of at least two leaders.
+fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>]) -> Option<Judgement> {
+    let held_back: Vec<_> = waiting.iter().filter(|waiting| waiting.followers == [broker]).collect();
+    let leaders: BTreeSet<_> = held_back.iter().map(|waiting| waiting.partition.leader).collect();
+    let since = held_back.iter().map(|waiting| waiting.since).min()?;
+    let judgement = Judgement { kind: FindingKind::SlowFollower, since, partitions: held_back.len(), is_certain: true };
+    (2 <= leaders.len()).then_some(judgement)
+}
+
+/// At least two followers wait in vain for the broker, and no follower copies from it.
+///
+/// The leader is certainly the cause only if these followers do copy from other leaders. Otherwise, the network between all
+/// brokers may have failed. A failover would then help no client, and would lose the records that only this leader has.
+fn followers_cut_off(
+    broker: BrokerId,
+    waiting: &[WaitingPartition<'_>],
+    now: Timestamp,
+    readings: &Readings,
+) -> Option<Judgement> {
+    let led: Vec<_> = waiting.iter().filter(|waiting| waiting.partition.leader == Some(broker)).collect();
+    let followers: BTreeSet<BrokerId> = led.iter().flat_map(|waiting| &waiting.followers).copied().collect();
+    let since = led.iter().map(|waiting| waiting.since).min()?;
+    let sources = |follower: BrokerId| -> BTreeSet<BrokerId> {
+        let grown =
+            readings.replicas_of(follower).filter(|replica| replica.has_grown_after(since.plus(ARRIVED_WITHIN)));
+        grown.filter_map(|replica| leader_of(&replica.id, readings)).filter(|leader| *leader != follower).collect()
+    };
+    let is_copied = readings.log_ends.keys().any(|follower| sources(*follower).contains(&broker));
+    let is_certain = followers.iter().all(|follower| !sources(*follower).is_empty());
+    let is_due = is_certain || PROOF_AWAITED_FOR <= now.since(since);
+    let judgement = Judgement { kind: FindingKind::FollowersCutOff, since, partitions: led.len(), is_certain };
+    (2 <= followers.len() && !is_copied && is_due).then_some(judgement)
+}
+
+/// Judges whether clients have stopped writing to a broker, after a regular reading of its log ends.
+///
+/// Tanist cannot see what clients see: they may use another address or another network. But if all busy partitions of one
+/// leader stop together, while other leaders still get records of the same topics, the clients probably cannot reach it. The
+/// producers may also just have stopped, so this is never certain.
+pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readings) -> Option<Judgement> {
+    let written = || readings.replicas_of(broker).filter(|replica| replica.growth.grew_after.is_some());
+    let led = || written().filter(|replica| leader_of(&replica.id, readings) == Some(broker));
+    if led().any(|replica| replica.still_for() < WRITES_STOPPED_AFTER) {
+        return None;
+    }
+    let since = led().map(|replica| replica.growth.still_since).max()?;
+    let has_stopped_with_others = |replica: &ReplicaLogEnd| {
+        let was_steady = STEADY_WRITES_MIN <= replica.growth.still_since.since(replica.growth.steady_since);
+        was_steady && was_busy(replica, since)
+    };
+    let stopped: Vec<PartitionId> = led().filter(has_stopped_with_others).map(|replica| replica.id).collect();
+    if stopped.len() < 2 || WRITES_MISSED_FOR < now.since(since) {
+        return None;
+    }
+    // Writes also stop if they wait for followers, or if Kafka refuses them.
+    let topology = readings.topology()?;
+    let is_whole = |id: &PartitionId| topology.partitions.get(id).is_some_and(|partition| partition.is_fully_in_sync());
+    if !stopped.iter().all(is_whole) || readings.uncopied_records().any(|uncopied| uncopied.leader == broker) {
+        return None;
+    }
+    let recently = now.minus(BUSY_WITHIN).max(since);
+    let others = readings.log_ends.keys().flat_map(|other| readings.replicas_of(*other));
+    let written: BTreeSet<TopicId> =
+        others.filter(|replica| replica.has_grown_after(recently)).map(|replica| replica.id.topic).collect();
+    let partitions = stopped.iter().filter(|id| written.contains(&id.topic)).count();
+    (2 <= partitions).then_some(Judgement {
+        kind: FindingKind::ClientWritesStopped,
+        since,
+        partitions,
+        is_certain: false,
+    })
+}
+
+pub(super) fn leader_of(id: &PartitionId, readings: &Readings) -> Option<BrokerId> {
+    readings.topology()?.partitions.get(id)?.leader
+}
