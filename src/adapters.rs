@@ -3,6 +3,7 @@
 
 pub mod clock;
 pub mod http_client;
+pub mod isolation;
 pub mod kafka;
 pub mod language_model;
 pub mod ledger;

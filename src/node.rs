@@ -28,6 +28,7 @@ use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
 use crate::adapters::clock;
+use crate::adapters::isolation::Isolator;
 use crate::adapters::kafka::wire::Rights;
 use crate::adapters::kafka::{KafkaOptions, KafkaProbe, TcpNetwork};
 use crate::adapters::ledger::{self, LedgerOptions, StartedLedger};
@@ -157,7 +158,8 @@ pub(super) async fn run_node(
     let pause_seen = pause_file::check(&pause_path).await;
     let controller = Controller::new(controller_options(settings, review, pause_seen), State::default());
     let probe = KafkaProbe::start(kafka_options(settings, &kafka, cluster.clone(), role.clone()));
-    let (client, actuator) = (Arc::clone(&probe.client), probe.start_actuator());
+    let client = Arc::clone(&probe.client);
+    let actuator = Arc::new(Isolator { kafka: probe.start_actuator(), command: settings.isolate.command.clone() });
     let ports = Ports { probe, actuator, roles, ledger: started.ledger, reviewer: Arc::new(model.clone()) };
 
     let (observations, monitor, monitoring) = start_monitor();
@@ -224,6 +226,7 @@ pub(super) async fn run_node(
         clock: NodeClock::Machine,
         answer_settings: settings.answer_settings(),
         detect_timeout: settings.policy.detect.timeout,
+        isolate_after: settings.isolate.after_if_set(),
         alerts: settings.alerts.clone(),
         mode: modes,
         people: people.clone(),
@@ -335,6 +338,7 @@ fn controller_options(settings: &Settings, review: LlmReview, pause_file: PauseF
         listener: Listener::clients(),
         colocated_brokers: settings.node.shares_host_with.clone(),
         llm_review: review,
+        isolate_after: settings.isolate.after_if_set(),
         pause_file,
     }
 }

@@ -99,6 +99,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
         "a fast failover is allowed by the settings, takes a way that has just worked, and is overtaken by no other change",
     ),
     ("S12", "Tanist is certain of a gray failure only if the broker has a fault that can cause it"),
+    ("S13", "a broker is isolated only after it has been faulty for isolate.after, and at most once for each fault"),
     ("L1", "the Tanist nodes have a leader at most 3 s after a majority of them is healthy"),
     ("L2", "each fault is reported before the deadline for its kind"),
     ("L3", "each incident is closed"),
@@ -156,10 +157,17 @@ pub(crate) struct FaultHistory {
     /// When a fault last started or ended.
     pub(crate) last_changes: BTreeMap<Option<BrokerId>, Timestamp>,
     pub(crate) last_durations: BTreeMap<Option<BrokerId>, Duration>,
-    /// The faults of brokers, each with its end.
-    pub(crate) of_brokers: Vec<(BrokerId, FaultKind, Option<Timestamp>)>,
+    pub(crate) of_brokers: Vec<BrokerFault>,
     pub(crate) trio_changed_at: Timestamp,
     pub(crate) pause_files: BTreeMap<NodeId, Timestamp>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct BrokerFault {
+    pub(crate) broker: BrokerId,
+    pub(crate) kind: FaultKind,
+    pub(crate) began_at: Timestamp,
+    pub(crate) ended_at: Option<Timestamp>,
 }
 
 impl FaultHistory {
@@ -183,11 +191,15 @@ impl FaultHistory {
     }
 
     /// Returns the faults that the broker has, or has had within this time.
-    pub(crate) fn recent(&self, broker: BrokerId, now: Timestamp, span: Duration) -> impl Iterator<Item = FaultKind> {
-        let faults = self.of_brokers.iter();
-        faults
-            .filter(move |(of, _, end)| *of == broker && end.is_none_or(|at| now.since(at) < span))
-            .map(|(_, kind, _)| *kind)
+    pub(crate) fn recent(
+        &self,
+        broker: BrokerId,
+        now: Timestamp,
+        span: Duration,
+    ) -> impl Iterator<Item = &BrokerFault> {
+        self.of_brokers
+            .iter()
+            .filter(move |fault| fault.broker == broker && fault.ended_at.is_none_or(|at| now.since(at) < span))
     }
 
     pub(crate) fn all_quiet_for(&self, now: Timestamp, span: Duration) -> bool {
@@ -265,6 +277,8 @@ pub(crate) struct Checks {
     move_counts: BTreeMap<(IncidentId, PartitionId), incidents::MoveCounts>,
     /// The broker of each incident, and how many faults it had had when the incident was opened.
     incident_faults: BTreeMap<IncidentId, (BrokerId, u32)>,
+    /// For each broker, how many faults it had had at its last isolation.
+    isolated_at_fault: BTreeMap<BrokerId, u32>,
     expected_findings: BTreeMap<BrokerId, ExpectedFinding>,
     detection: DetectionTracker,
     trio_health: TrioHealth,

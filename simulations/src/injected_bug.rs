@@ -121,6 +121,8 @@ pub enum InjectedBug {
     MissesStoppedWrites,
     /// The other nodes' votes for any gray failure count as votes for a stalled disk.
     ConfusesGrayFailures,
+    /// A hung broker is isolated without waiting for `isolate.after`.
+    IsolatesAtOnce,
     /// Tanist nodes wait four times as long before they elect a new leader.
     SlowElections,
     /// Alerts of the level page are not sent.

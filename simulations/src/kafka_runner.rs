@@ -22,12 +22,15 @@ use super::network::{Answered, Call, SimulatedNetwork};
 use super::process_io::{CheckEvent, ProcessContext, ProcessInput};
 use tanist_core::control::event::{Event, NodeRole, OperationId, StepResult};
 use tanist_core::decide::policy::PLAN_VALID_FOR;
+use tanist_core::kafka::Applied;
 use tanist_core::kafka::timing::PollIntervals;
 use tanist_core::kafka::{CallError, Cause, Client, ElectionKind, Network, Purpose, Reply, Request, StepSender};
 use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::ids::{BrokerId, Listener, Term};
-use tanist_model::plan::Step;
+use tanist_model::plan::{Action, Step};
+use tanist_model::record::StepStatus;
 use tanist_model::time::Timestamp;
+use tanist_model::topology::PartitionSet;
 use tanist_model::topology::{Partition, Topic, Topology};
 
 /// The tasks of steps have the IDs of their operations. All others begin here.
@@ -117,7 +120,13 @@ impl KafkaRunner {
         let within = if self.bug == InjectedBug::SendsAfterLease { within + LEASE_OVERRUN } else { within };
         let (actuator, bug) = (Arc::clone(&self.actuator), self.bug);
         self.tasks.spawn(operation.0, async move {
-            let mut result = actuator.apply(&step, term, within).await;
+            let mut result = match step.action {
+                Action::Isolate { .. } => Applied {
+                    result: Ok(StepStatus::Done { applied: PartitionSet::default(), refused: Vec::new() }),
+                    open_request: None,
+                },
+                _ => actuator.apply(&step, term, within).await,
+            };
             if bug == InjectedBug::ForgetsOpenRequests {
                 result.open_request = None;
             }

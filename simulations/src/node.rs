@@ -29,11 +29,15 @@ const SLOW_ELECTION_TICKS: usize = 80;
 /// See `llm.timeout`.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The default of `isolate.after`.
+pub(crate) const ISOLATE_AFTER: Duration = Duration::from_secs(10);
+
 #[derive(Debug, Clone)]
 pub(crate) struct NodeSetup {
     pub(crate) voters: BTreeSet<NodeId>,
     pub(crate) policy: Policy,
     pub(crate) reviewer: SimulatedReviewer,
+    pub(crate) isolates: bool,
     pub(crate) brokers: Vec<BrokerId>,
     pub(crate) injected: InjectedBug,
 }
@@ -138,6 +142,11 @@ impl Machine {
                 SimulatedReviewer::Off => LlmReview::Off,
                 _ => LlmReview::On { timeout: REVIEW_TIMEOUT },
             },
+            isolate_after: setup.isolates.then_some(if setup.injected == InjectedBug::IsolatesAtOnce {
+                Duration::ZERO
+            } else {
+                ISOLATE_AFTER
+            }),
             pause_file: self.pause_file,
         }
     }

@@ -83,6 +83,7 @@ impl RandomWorld {
             elr: if version == Version::V3_9 { usual.elr } else { rare.elr },
             operator_interval: rare.operator_interval,
             consumers: SimRng::for_purpose(self.seed, "whether anybody reads").true_with_permille(250),
+            isolates: SimRng::for_purpose(self.seed, "isolation").true_with_permille(400),
             bug: self.bug,
             reviewer: super::reviewer::SimulatedReviewer::Random,
             mode: match self.bug {

@@ -65,6 +65,8 @@ pub struct WorldSetup {
     pub policy: Policy,
     pub reviewer: SimulatedReviewer,
     pub consumers: bool,
+    /// Whether the nodes have an `isolate.command`. It succeeds at once, and does not change the broker.
+    pub isolates: bool,
     pub bug: InjectedBug,
     /// How often an operator approves plans and restarts unregistered brokers. `None` means never.
     pub operator_interval: Option<Duration>,
@@ -78,6 +80,7 @@ impl WorldSetup {
             policy: Policy { mode: Mode::Auto, ..Policy::default() },
             reviewer: SimulatedReviewer::Off,
             consumers: false,
+            isolates: false,
             bug: InjectedBug::None,
             operator_interval: None,
         }
@@ -167,6 +170,7 @@ impl World {
             voters: voters.into_iter().collect(),
             policy: plan.policy.clone(),
             reviewer: plan.reviewer,
+            isolates: plan.isolates,
             brokers: plan.kafka.brokers.iter().map(|broker| broker.id).collect(),
             injected: plan.bug,
         };

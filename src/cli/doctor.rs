@@ -73,7 +73,13 @@ pub(super) async fn run(
         Some(status) => (status.mode, status.fast_failover, ModeSource::RunningNode),
         None => (settings.policy.mode, settings.policy.act.fast_failover, mode_source),
     };
-    let known = CheckupSettings { mode, mode_source, fast_failover, timeout: settings.policy.detect.timeout };
+    let known = CheckupSettings {
+        mode,
+        mode_source,
+        fast_failover,
+        timeout: settings.policy.detect.timeout,
+        isolate_after: settings.isolate.after_if_set(),
+    };
     let checkup = check(&kafka, &connection, cluster, known, Rights::ReadWrite).await;
     let answer = OperatorResponse::Checkup(Box::new(checkup.into()));
     OutputStyle::for_stdout(output).print(&answer, &mut std::io::stdout())

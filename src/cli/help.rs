@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Run the trio", &["config", "node", "run", "status", "pause", "resume", "people"]),
     ("Review and approve decisions", &["audit", "why", "report", "plan", "approve", "reject", "undo"]),
     ("Monitor Kafka", &["brokers", "partitions", "groups", "alerts", "events", "risks", "capacity"]),
-    ("Change Kafka", &["advise", "change", "demote", "promote", "maintenance", "restart-check", "restart"]),
+    ("Change Kafka", &["advise", "change", "demote", "promote", "maintenance", "restart-check", "restart", "isolate"]),
     ("Ask in plain English", &["ask", "chat", "mcp"]),
     ("Get help", &["completions", "help"]),
 ];

@@ -239,6 +239,11 @@ enum CommandArguments {
         /// ID of the incident, such as inc-17
         incident: IncidentId,
     },
+    /// Run isolate.command for a failed broker, to free the clients that wait for it
+    Isolate {
+        /// The broker, for example b3
+        broker: BrokerId,
+    },
     /// Stop all automatic changes
     #[command(
         after_help = "Kafka finishes copies that a change has begun. To stop them, run `tanist change pause` first. If Tanist has no majority, create a file named PAUSE in the data directory of any node instead."
@@ -739,6 +744,7 @@ impl Arguments {
             CommandArguments::Demote(arguments) => propose(arguments.into()),
             CommandArguments::Promote(arguments) => propose(arguments.into()),
             CommandArguments::Undo { incident } => Query::Single(RequestBody::Undo { incident }),
+            CommandArguments::Isolate { broker } => Query::Single(RequestBody::Isolate { broker }),
             CommandArguments::Pause { reason } => Query::Single(RequestBody::Pause { reason }),
             CommandArguments::Resume => Query::Single(RequestBody::Resume),
             CommandArguments::Maintenance(command) => Query::Single(command.request_body()),

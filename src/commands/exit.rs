@@ -118,6 +118,9 @@ impl ExitStatus {
             | RequestRefusal::Expired { .. }
             | RequestRefusal::NotSuggested { .. }
             | RequestRefusal::ObserveOnly
+            | RequestRefusal::NoIsolateCommand { .. }
+            | RequestRefusal::NotFailed(_)
+            | RequestRefusal::AlreadyIsolated(_)
             | RequestRefusal::GroupsNotRead
             | RequestRefusal::EventsUnreadable
             | RequestRefusal::AuditRebuilding => Self::No,

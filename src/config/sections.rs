@@ -27,6 +27,7 @@ pub struct Settings {
     /// How to log in at the brokers.
     pub brokers_security: ListenerSecurity,
     pub policy: Policy,
+    pub isolate: IsolateSection,
     pub alerts: AlertsSection,
     pub llm: LlmSection,
     pub api: ApiSection,
@@ -133,6 +134,7 @@ impl Settings {
             kafka: KafkaSection::default(),
             brokers_security: ListenerSecurity::default(),
             policy: Policy::default(),
+            isolate: IsolateSection::default(),
             alerts: AlertsSection::default(),
             llm: LlmSection::default(),
             api: ApiSection::default(),
@@ -174,6 +176,7 @@ impl Settings {
         entries.extend(self.kafka.entries("kafka"));
         entries.extend(self.brokers_security.entries(BROKERS_SECURITY));
         entries.extend(self.policy.entries());
+        entries.extend(self.isolate.entries("isolate"));
         entries.extend(self.alerts.entries("alerts"));
         entries.extend(self.llm.entries("llm"));
         entries.extend(self.api.entries("api"));
@@ -393,6 +396,26 @@ settings! {
     pub struct RisksSection {
         /// Smallest number of replicas that a partition should have. `tanist risks` lists topics with fewer replicas.
         replicas_min: u32, default 3, within 1..=10;
+    }
+}
+
+settings! {
+    /// How Tanist frees the clients that wait for a hung broker. People cannot change this through Tanist, because each of
+    /// them could then run programs on its machines.
+    pub struct IsolateSection {
+        /// A program with its arguments that resets the connections of a hung broker, or ends its process. {broker} stands
+        /// for the broker's number: ["ssh", "kafka-{broker}", "sudo", "systemctl", "kill", "--signal=KILL", "kafka"]. It
+        /// runs without a shell, for 20 s at most, and cannot be undone. Without it, producers wait for up to a minute.
+        command: Vec<String>, default Vec::new();
+        /// How long a broker must hang before Tanist runs the command. Increase it if your brokers can pause for that long.
+        after: Duration, default Duration::from_secs(10), within Duration::from_secs(5)..=Duration::from_secs(3600);
+    }
+}
+
+impl IsolateSection {
+    /// Returns `isolate.after` if there is a command.
+    pub fn after_if_set(&self) -> Option<Duration> {
+        (!self.command.is_empty()).then_some(self.after)
     }
 }
 

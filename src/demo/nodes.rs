@@ -203,6 +203,7 @@ impl SimulatedNode {
             clock: clock_of_node,
             answer_settings: settings.answer_settings(),
             detect_timeout: settings.policy.detect.timeout,
+            isolate_after: settings.isolate.after_if_set(),
             alerts: settings.alerts.clone(),
             mode: watch::channel(demo.mode()).1,
             people: people.clone(),

@@ -74,6 +74,7 @@ async fn stop_reason(effect: Option<Effect>, events: Vec<LedgerEvent>) -> StopRe
         listener: Listener::clients(),
         colocated_brokers: BTreeSet::new(),
         llm_review: LlmReview::Off,
+        isolate_after: None,
         pause_file: PauseFile::Absent,
     };
     let controller = Controller::new(options, State::default());

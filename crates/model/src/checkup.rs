@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::fast_failover::{FastFailover, KafkaRelease, NoFastFailover};
 use super::finding::FindingKind;
 use super::operator::view::Mode;
-use super::time::Millis;
+use super::time::{Millis, OptionalMillis};
 
 /// What Tanist can do on this cluster with these settings. All of it comes from answers, never from a change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -44,6 +44,9 @@ pub struct CheckupSettings {
     /// `detect.timeout`
     #[serde(with = "Millis", rename = "timeout_ms")]
     pub timeout: Duration,
+    /// `isolate.after`, if `isolate.command` is set.
+    #[serde(with = "OptionalMillis", rename = "isolate_after_ms", default)]
+    pub isolate_after: Option<Duration>,
 }
 
 /// Where the mode comes from.
@@ -106,6 +109,12 @@ pub enum BrokerFailure {
 const DISK_STALL_NOTICED_AFTER: Duration = Duration::from_secs(3);
 const CUT_OFF_FOLLOWERS_NOTICED_AFTER: Duration = Duration::from_secs(6);
 
+/// How long librdkafka waits for an answer by default (`socket.timeout.ms`). The Java client waits half as long.
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long clients need to find the new leaders after their connections were closed.
+const RECONNECT_TIME: Duration = Duration::from_secs(1);
+
 /// By default, a leader removes a follower that does not copy after 30 to 45 s.
 const ISR_SHRINKS_AFTER: Duration = Duration::from_secs(40);
 
@@ -140,6 +149,8 @@ pub struct Outlook {
     pub acks_all: Outage,
     /// For reads, and for writes with acks=1, if Tanist's mode is `auto`.
     pub others: Outage,
+    /// For producers that were connected to the broker before it failed, with the default timeout of librdkafka.
+    pub connected: Outage,
     /// For all clients, if Kafka is left alone.
     pub without_tanist: Outage,
 }
@@ -284,7 +295,16 @@ impl Checkup {
         let outlook = |failure: BrokerFailure, [acks_all, others]: [Outage; 2]| {
             let without_tanist = failure.outage_without_tanist(self.partitions_per_broker, self.session_timeout);
             let [acks_all, others] = if may_act { [acks_all, others] } else { [without_tanist; 2] };
-            Outlook { failure, acks_all, others, without_tanist }
+            // New leaders do not free a producer that waits for an answer of a broker that hangs.
+            let freed_after =
+                self.settings.isolate_after.map_or(CLIENT_TIMEOUT, |after| CLIENT_TIMEOUT.min(after + RECONNECT_TIME));
+            let connected = match (failure, acks_all) {
+                (BrokerFailure::Hang | BrokerFailure::DiskStalled, Outage::About(time)) => {
+                    Outage::About(time.max(freed_after))
+                }
+                _ => acks_all,
+            };
+            Outlook { failure, acks_all, others, connected, without_tanist }
         };
         let broker_is_down = |detection| [after(detection, acks_all), after(detection, others)];
         // Tanist first makes sure that no client still reaches the broker. It remains in the ISR.
@@ -383,6 +403,7 @@ mod tests {
             unneeded_rights: Vec::new(),
             unneeded_topic_rights: Vec::new(),
             settings: CheckupSettings {
+                isolate_after: None,
                 mode,
                 mode_source: ModeSource::SettingsFile,
                 fast_failover: FastFailover::Tested,

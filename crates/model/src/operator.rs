@@ -128,6 +128,10 @@ pub enum RequestBody {
     Undo {
         incident: IncidentId,
     },
+    /// Runs `isolate.command` for a broker that has an open incident. This creates a new plan.
+    Isolate {
+        broker: BrokerId,
+    },
     Pause {
         reason: Reason,
     },
@@ -395,6 +399,14 @@ pub enum RequestRefusal {
     Restart(RestartRefusal),
     /// It is not possible to make the requested plan.
     NoPlan(super::record::NoPlan),
+    /// The settings file of Tanist's leader has no `isolate.command`.
+    NoIsolateCommand {
+        node: NodeId,
+    },
+    /// Tanist sees no failure of this broker, so it does not isolate it.
+    NotFailed(BrokerId),
+    /// `isolate.command` has worked since the broker last failed.
+    AlreadyIsolated(BrokerId),
     /// The mode is `observe`, so Tanist sends no changes.
     ObserveOnly,
     /// A pause file on this node pauses automation. Remove the file.
@@ -510,6 +522,7 @@ impl RequestBody {
             Self::Interpret { .. } | Self::Converse { .. } => (AnsweredBy::Chat, UserRole::Reader),
             Self::TestAlerts { .. } => (AnsweredBy::AnyController, UserRole::Operator),
             Self::Undo { .. }
+            | Self::Isolate { .. }
             | Self::Pause { .. }
             | Self::Resume
             | Self::Restart(_)

@@ -35,6 +35,14 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns the broker that the plan isolates. Such a plan has no other step.
+    pub fn isolated_broker(&self) -> Option<BrokerId> {
+        match self.steps.first()?.action {
+            Action::Isolate { broker } => Some(broker),
+            _ => None,
+        }
+    }
+
     /// Returns the partitions whose original replica order the plan records.
     pub fn partitions_in_undo(&self) -> impl Iterator<Item = PartitionId> {
         self.undo.iter().flat_map(|original| original.partitions.iter())
@@ -64,6 +72,11 @@ pub enum Origin {
     /// Restores the original replica order because an operator asked for it.
     Undo {
         incident: IncidentId,
+        by: Person,
+    },
+    /// Isolates a failed broker because an operator asked for it.
+    Isolation {
+        broker: BrokerId,
         by: Person,
     },
     /// One step of a change that somebody requested.
@@ -125,6 +138,9 @@ pub enum Action {
     ElectPreferred { moves: Vec<Move> },
     /// Unregisters the broker (`UnregisterBroker`). If it is alive, it becomes `UnregisteredButRunning`.
     Unregister { broker: BrokerId },
+    /// Runs `isolate.command`, the operator's program that resets the broker's connections or ends its process. This frees the
+    /// clients that wait for the broker. It is the only step that is no request to Kafka, and it cannot be undone.
+    Isolate { broker: BrokerId },
     /// Carries out a step of a requested change. It is never part of a failover.
     Change(ChangeStep),
 }
@@ -214,14 +230,14 @@ impl Action {
                 ExpectedState::ReplicaOrderAndLeader
             }
             Self::Unregister { .. } => ExpectedState::BrokerOutOfIsrs,
-            Self::Change(_) => ExpectedState::Accepted,
+            Self::Isolate { .. } | Self::Change(_) => ExpectedState::Accepted,
         }
     }
 
     pub fn risk(&self) -> Risk {
         match self {
             Self::RemoveFromIsr { .. } | Self::ReorderAndElect { .. } | Self::ElectPreferred { .. } => Risk::Reversible,
-            Self::Unregister { .. } | Self::Change(_) => Risk::Costly,
+            Self::Unregister { .. } | Self::Isolate { .. } | Self::Change(_) => Risk::Costly,
         }
     }
 
@@ -230,7 +246,7 @@ impl Action {
             Self::RemoveFromIsr { moves, .. } | Self::ReorderAndElect { moves } | Self::ElectPreferred { moves } => {
                 moves
             }
-            Self::Unregister { .. } | Self::Change(_) => &[],
+            Self::Unregister { .. } | Self::Isolate { .. } | Self::Change(_) => &[],
         }
     }
 
@@ -240,6 +256,7 @@ impl Action {
             Self::ReorderAndElect { .. } => "ReorderAndElect",
             Self::ElectPreferred { .. } => "ElectPreferred",
             Self::Unregister { .. } => "Unregister",
+            Self::Isolate { .. } => "Isolate",
             Self::Change(step) => step.name(),
         }
     }

@@ -107,6 +107,8 @@ pub enum Objection {
         records: Option<u64>,
         limit: u64,
     },
+    /// The process of the broker has ended. `isolate.command` could end the one that is starting.
+    ProcessEnded(BrokerId),
     PlanInFlight(IncidentId),
     ClusterStateChanged,
 }

@@ -141,6 +141,8 @@ pub trait ListItem: Serialize + DeserializeOwned + PartialOrd {
     }
 }
 
+impl ListItem for String {}
+
 impl<T: ListItem> SettingValue for Vec<T> {
     fn to_file(&self) -> Json {
         T::list_to_file(self)

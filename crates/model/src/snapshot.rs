@@ -108,6 +108,29 @@ pub struct ActiveConstraints {
     pub in_flight: Option<IncidentId>,
     /// Open incidents by broker. An incident stays open until the broker is healthy.
     pub incidents: BTreeMap<BrokerId, OpenIncident>,
+    /// `None` if the Raft leader has no `isolate.command`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationLimits>,
+}
+
+/// When Tanist may isolate a broker without asking a person.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct IsolationLimits {
+    /// The setting `isolate.after`.
+    #[serde(with = "Millis", rename = "after_ms")]
+    pub after: Duration,
+    /// The brokers without whose process Kafka's controllers are known to keep their majority.
+    pub dispensable: BTreeSet<BrokerId>,
+}
+
+/// What has become of the attempt to isolate a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Isolation {
+    /// The command runs, or its result is not known.
+    Started,
+    Done,
+    Failed,
 }
 
 /// The fields of an open incident that decisions depend on.
@@ -123,6 +146,9 @@ pub struct OpenIncident {
     pub unanswered: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open_requests: Vec<OpenRequest>,
+    /// `None` if `isolate.command` has not run since the broker last failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<Isolation>,
     /// When the broker last failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_at: Option<LogTime>,

@@ -111,6 +111,10 @@ pub fn resume() -> Text {
     tanist("resume", RequestBody::Resume)
 }
 
+pub fn isolate(broker: BrokerId) -> Text {
+    tanist(&format!("isolate {broker}"), RequestBody::Isolate { broker })
+}
+
 pub fn undo(incident: IncidentId) -> Text {
     tanist(&format!("undo {incident}"), RequestBody::Undo { incident })
 }

@@ -169,7 +169,7 @@ impl Checks {
             Origin::Failback { .. } => true,
             // Tanist's own undo cancels a removal, or takes a failback back. The original order is still to be restored.
             Origin::Undo { by, .. } => *by != Person::tanist(),
-            Origin::Finding { .. } | Origin::Change { .. } => false,
+            Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
         for (id, step) in done_partitions(outcome, &plan) {
             if step == ExpectedState::ReplicaOrderAndLeader {

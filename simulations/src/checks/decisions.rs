@@ -161,7 +161,7 @@ impl Checks {
         }
         let digest = decision.plan_digest.unwrap_or_default();
         let have = self.approvals.get(&digest).map_or(0, BTreeSet::len);
-        let asked_for = matches!(plan.origin, Origin::Undo { .. } | Origin::Change { .. });
+        let asked_for = matches!(plan.origin, Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. });
         let allowed = match &decision.ruling {
             // The check for invariant 11 covers observe mode.
             Some(Ruling::Allowed) => !matches!(self.mode(scene), Mode::Approve) || 0 < have || asked_for,

@@ -9,7 +9,7 @@ use tanist_core::control::event::{CommittedRecord, OperationId};
 use tanist_core::decide::policy::Mode;
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, NodeId, Term};
-use tanist_model::plan::{Plan, Step, StepCondition};
+use tanist_model::plan::{Action, Plan, Step, StepCondition};
 use tanist_model::record::{Body, DecisionVerdict, NotSentReason, Record, StepOutcome, StepStatus};
 
 use super::kafka_requests::SentRequest;
@@ -112,6 +112,9 @@ impl Checks {
         self.count_check("S2");
         if again {
             scene.fail("S2", Some(node), format!("step {} of {short} is sent a second time", step.number))?;
+        }
+        if let Action::Isolate { broker } = step.action {
+            self.check_isolation(scene, broker)?;
         }
         self.check_not_paused(scene, node)
     }

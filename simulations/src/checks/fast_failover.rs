@@ -124,6 +124,7 @@ fn partitions_that_must_wait(scene: Scene<'_>, sent: SentRequest<'_>) -> Vec<Par
     let can_wait = match &sent.permit.plan.origin {
         Origin::Finding { .. } => false,
         Origin::Undo { by, .. } => *by != Person::tanist(),
+        Origin::Isolation { .. } => false,
         Origin::Failback { .. } | Origin::Change { .. } => true,
     };
     match sent.request {

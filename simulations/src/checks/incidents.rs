@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::node::ISOLATE_AFTER;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{Origin, Plan, PlanDigest};
@@ -113,10 +114,25 @@ impl Checks {
         }
         self.count_check("S12");
         let Finding { kind, broker, .. } = *finding;
-        if scene.fault_history.recent(broker, scene.now, AFTEREFFECTS_MAX).any(|fault| can_cause(fault, kind)) {
+        if scene.fault_history.recent(broker, scene.now, AFTEREFFECTS_MAX).any(|fault| can_cause(fault.kind, kind)) {
             return Ok(());
         }
         scene.fail("S12", Some(record.written_by), format!("{broker} is reported as {kind}, but has no such fault"))
+    }
+
+    pub(super) fn check_isolation(&mut self, scene: Scene<'_>, broker: BrokerId) -> Result<(), Violation> {
+        self.count_check("S13");
+        // The last answer can be one ping older than the fault.
+        let began_before = scene.now.minus(ISOLATE_AFTER).plus(Duration::from_millis(500));
+        if !scene.fault_history.recent(broker, scene.now, AFTEREFFECTS_MAX).any(|fault| fault.began_at <= began_before)
+        {
+            return scene.fail("S13", None, format!("{broker} is isolated after less than {ISOLATE_AFTER:?}"));
+        }
+        let faults = fault_count(scene, broker);
+        if self.isolated_at_fault.insert(broker, faults) == Some(faults) {
+            return scene.fail("S13", None, format!("{broker} is isolated twice for one fault"));
+        }
+        Ok(())
     }
 
     pub(crate) fn has_seen_plans(&self) -> bool {
@@ -211,7 +227,7 @@ impl Checks {
             Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
             Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
             // Operators may undo and change as often as they like.
-            Origin::Undo { .. } | Origin::Change { .. } => return Ok(()),
+            Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return Ok(()),
         };
         *count = count.saturating_add(1);
         let (count, most) = (*count, most.saturating_mul(faults));

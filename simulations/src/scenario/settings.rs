@@ -51,6 +51,7 @@ pub struct WorldSettings {
     /// How many partitions get these records, the last ones. `None` means all.
     pub busy: Option<u32>,
     pub consumers: bool,
+    pub isolates: bool,
     /// The leader of all partitions. `None` spreads them.
     pub leader: Option<BrokerId>,
     /// How often an operator approves pending plans and restarts unregistered brokers. `None` means never.
@@ -80,6 +81,7 @@ impl Default for WorldSettings {
             writes_acks_one: 0,
             busy: None,
             consumers: false,
+            isolates: false,
             leader: None,
             operator_interval: None,
             bug: InjectedBug::None,
@@ -89,7 +91,7 @@ impl Default for WorldSettings {
 
 pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, tuned, combined, elr, \
                                fast-failover, reviewer, failback-after, cool-down, writes, writes-one, busy, \
-                               consumers, leader, operator, injected-bug";
+                               consumers, isolate, leader, operator, injected-bug";
 
 impl WorldSettings {
     pub fn world_setup(&self) -> WorldSetup {
@@ -117,6 +119,7 @@ impl WorldSettings {
         plan.policy.limits.cool_down_max = self.cool_down;
         plan.reviewer = self.reviewer;
         plan.consumers = self.consumers;
+        plan.isolates = self.isolates;
         plan.bug = self.bug;
         plan.operator_interval = self.operator_interval;
         plan
@@ -183,6 +186,7 @@ impl WorldSettings {
             "writes" => self.writes = within(value, 0, 1_000_000)?,
             "busy" => self.busy = Some(within(value, 1, 1_000_000)?),
             "writes-one" => self.writes_acks_one = within(value, 0, 1_000_000)?,
+            "isolate" => self.isolates = switch(value)?,
             "consumers" => self.consumers = switch(value)?,
             "mode" => {
                 self.mode = match value {
@@ -294,6 +298,9 @@ impl fmt::Display for WorldSettings {
         }
         if let Some(busy) = self.busy {
             write!(f, " busy={busy}")?;
+        }
+        if self.isolates {
+            write!(f, " isolate=on")?;
         }
         if self.consumers != usual.consumers {
             write!(f, " consumers={}", on(self.consumers))?;

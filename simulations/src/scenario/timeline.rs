@@ -167,6 +167,7 @@ fn step_text(step: &Step) -> String {
         Action::RemoveFromIsr { broker, .. } => {
             format!("take {broker} out of the ISR of {partitions} and elect {leaders} for {led}")
         }
+        Action::Isolate { broker } => format!("isolate {broker}"),
         Action::Unregister { broker } => format!("unregister {broker}"),
         Action::Change(step) => step.name().to_owned(),
         Action::ElectPreferred { .. } | Action::ReorderAndElect { .. } if leaders.is_empty() => {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::checks::{AFTEREFFECTS_MAX, ExpectedFinding, finding_deadlines, gray_deadlines};
+use crate::checks::{AFTEREFFECTS_MAX, BrokerFault, ExpectedFinding, finding_deadlines, gray_deadlines};
 use crate::kafka::fault::{Fault, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
 use crate::node::Machine;
@@ -42,7 +42,12 @@ impl World {
             *count = count.saturating_add(1);
             self.fault_history.last_changes.insert(key, self.now);
             self.fault_history.last_durations.remove(&key);
-            self.fault_history.of_brokers.extend(key.map(|broker| (broker, fault.kind, None)));
+            self.fault_history.of_brokers.extend(key.map(|broker| BrokerFault {
+                broker,
+                kind: fault.kind,
+                began_at: self.now,
+                ended_at: None,
+            }));
         }
         if let Some((broker, expected)) = expected {
             self.checks.expect_finding(broker, expected);
@@ -70,11 +75,9 @@ impl World {
         }
         for broker in keys.into_iter().flatten() {
             self.checks.on_fault_ended(broker, self.now);
-            if let Some(active) =
-                self.fault_history.of_brokers.iter_mut().find(|known| **known == (broker, fault.kind, None))
-            {
-                active.2 = Some(self.now);
-            }
+            let own =
+                self.fault_history.of_brokers.iter_mut().filter(|own| (own.broker, own.kind) == (broker, fault.kind));
+            own.filter(|own| own.ended_at.is_none()).take(1).for_each(|own| own.ended_at = Some(self.now));
         }
         Ok(())
     }

@@ -59,6 +59,7 @@ pub(crate) struct RequestHandler {
     pub(crate) clock: NodeClock,
     pub(crate) answer_settings: AnswerSettings,
     pub(crate) detect_timeout: Duration,
+    pub(crate) isolate_after: Option<Duration>,
     pub(crate) alerts: AlertsSection,
     pub(crate) mode: watch::Receiver<Mode>,
     pub(crate) people: People,
@@ -129,7 +130,13 @@ impl RequestHandler {
             Err(answer) => return *answer,
         };
         let (mode, mode_source) = (*self.mode.borrow(), ModeSource::RunningNode);
-        let known = CheckupSettings { mode, mode_source, fast_failover, timeout: self.detect_timeout };
+        let known = CheckupSettings {
+            mode,
+            mode_source,
+            fast_failover,
+            timeout: self.detect_timeout,
+            isolate_after: self.isolate_after,
+        };
         match checkup::check_for_node(&self.kafka, known).await {
             Some(checkup) => OperatorResponse::Checkup(Box::new(checkup.into())),
             None => NO_METADATA,

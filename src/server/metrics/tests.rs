@@ -99,6 +99,7 @@ fn status(observations: &[Fact]) -> StatusView {
         listener: Listener("CLIENTS".into()),
         colocated_brokers: BTreeSet::new(),
         llm_review: LlmReview::Off,
+        isolate_after: None,
         pause_file: PauseFile::Absent,
     };
     let mut controller = Controller::new(options, State::default());

@@ -87,6 +87,7 @@ impl Node {
                 listener: Listener::clients(),
                 colocated_brokers: BTreeSet::new(),
                 llm_review: LlmReview::Off,
+                isolate_after: None,
                 pause_file: PauseFile::Absent,
             },
             State::default(),

@@ -12,10 +12,10 @@ use crate::decide::assemble::{SnapshotInputs, assemble};
 use crate::decide::change::{plan_change, readings_after};
 use crate::decide::policy::{Mode, Policy};
 use tanist_model::change::{ChangeRequest, ChangeWait};
-use tanist_model::ids::{BrokerId, Digest, Listener, NodeId};
+use tanist_model::ids::{BrokerId, ControllerId, Digest, Listener, NodeId};
 use tanist_model::observation::Report;
 use tanist_model::operator::{OperatorRequest, OperatorResponse};
-use tanist_model::snapshot::Snapshot;
+use tanist_model::snapshot::{ActiveConstraints, IsolationLimits, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::Topology;
 
@@ -52,6 +52,8 @@ pub struct ControllerOptions {
     /// Brokers on the same host as this node. It does not vote on them.
     pub colocated_brokers: BTreeSet<BrokerId>,
     pub llm_review: LlmReview,
+    /// `isolate.after`, if this node has an `isolate.command`.
+    pub isolate_after: Option<Duration>,
     /// The state of this node's pause file at startup.
     pub pause_file: PauseFile,
 }
@@ -100,7 +102,16 @@ impl StepContext<'_> {
     pub(super) fn assemble(&mut self) -> Snapshot {
         self.observations.update_own_report(self.now.at, self.state.head, self.policy_digest);
         let is_paused_by_file = self.observations.paused_by_file(self.state).is_some();
-        let constraints = self.state.active_constraints(is_paused_by_file, self.log_time);
+        let isolation = self.options.isolate_after.map(|after| {
+            let readings = self.observations.tracker.readings();
+            // A broker that is also a controller has the same ID in both roles.
+            let brokers = readings.topology().into_iter().flat_map(|topology| topology.brokers.keys().copied());
+            let dispensable =
+                brokers.filter(|broker| readings.keeps_majority_without(ControllerId(broker.0))).collect();
+            IsolationLimits { after, dispensable }
+        });
+        let constraints =
+            ActiveConstraints { isolation, ..self.state.active_constraints(is_paused_by_file, self.log_time) };
         let reports: BTreeMap<NodeId, (Timestamp, &Report)> =
             self.observations.reports.iter().map(|(node, (at, report))| (*node, (*at, &report.report))).collect();
         let inputs = SnapshotInputs {

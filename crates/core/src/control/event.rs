@@ -159,7 +159,10 @@ impl StepResult {
             Err(ApplyError::Refused(_, message)) => Some(message.chars().take(KAFKA_MESSAGE_CHARS_MAX).collect()),
             _ => None,
         };
-        let message = result.err().map(|error| format!("step {} was not applied: {error}", step.action.name()));
+        let message = result.err().map(|error| match error {
+            ApplyError::Refused(StepRefusal::CommandFailed, why) => format!("isolate.command has failed: {why}"),
+            _ => format!("step {} was not applied: {error}", step.action.name()),
+        });
         Self { status, message, kafka_message, open_request }
     }
 }

@@ -119,7 +119,7 @@ impl PlanExecution {
         let now = context.now.at;
         let broker = match &plan.origin {
             Origin::Finding { broker, .. } => Some(*broker),
-            Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => None,
+            Origin::Failback { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => None,
         };
         let suspected_at = now.minus(commit_time).minus(unreachable_for);
         let mut execution = Self {
@@ -158,6 +158,14 @@ impl PlanExecution {
             // before are not read back, because the brokers are busy. Kafka has answered them, and the next step changes
             // other partitions. The read-back at the end covers them all.
             ExecutionPhase::HeadStart(until) if until <= now => Some(self.extend()),
+            // The command can take many seconds, and no other plan runs meanwhile (invariant 9). It does not change Kafka's
+            // metadata, so it can go on beside the failover of another broker.
+            ExecutionPhase::AwaitingStep(_)
+                if self.plan.isolated_broker().is_some() && self.delays_a_failover(context) =>
+            {
+                self.finish_step(self.next_step()?.number, StepStatus::Unanswered);
+                Some(self.finish(None))
+            }
             ExecutionPhase::AwaitingStep(_)
             | ExecutionPhase::HeadStart(_)
             | ExecutionPhase::Verifying { .. }
@@ -306,6 +314,10 @@ impl PlanExecution {
     }
 
     fn verify(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
+        // Kafka's metadata does not show what the command has done.
+        if self.plan.isolated_broker().is_some() {
+            return Some(self.finish(None));
+        }
         let since = context.now.at;
         let due_at = since.plus(self.read_back_delay());
         self.phase = ExecutionPhase::Verifying { operation: None, since, due_at };
@@ -347,7 +359,7 @@ impl PlanExecution {
         match &self.plan.origin {
             Origin::Failback { .. } => true,
             Origin::Undo { by, .. } => *by != Person::tanist(),
-            Origin::Finding { .. } | Origin::Change { .. } => false,
+            Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         }
     }
 

@@ -161,7 +161,10 @@ impl RecordWriter {
     pub(super) fn withdraw_superseded(&mut self, state: &State, incident: IncidentRef, by: Option<PlanDigest>) {
         let Some(id) = incident.id() else { return };
         for (plan, pending) in &state.pending_approvals {
-            if pending.incident == id && !matches!(pending.plan.origin, Origin::Undo { .. }) && Some(*plan) != by {
+            if pending.incident == id
+                && !matches!(pending.plan.origin, Origin::Undo { .. } | Origin::Isolation { .. })
+                && Some(*plan) != by
+            {
                 self.write(incident, Body::Withdrawn { plan: *plan, why: Withdrawal::Superseded { by } });
             }
         }

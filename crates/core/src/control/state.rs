@@ -32,7 +32,7 @@ use tanist_model::record::{
 };
 use tanist_model::restart::Restart;
 use tanist_model::review::ReviewOutcome;
-use tanist_model::snapshot::{ActiveConstraints, CoolDown, OpenIncident};
+use tanist_model::snapshot::{ActiveConstraints, CoolDown, Isolation, OpenIncident};
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_model::time::LogTime;
 use tanist_model::topology::{PartitionSet, Topology};
@@ -216,6 +216,7 @@ impl State {
                 planned: incident.planned.clone(),
                 unanswered: incident.unanswered,
                 open_requests: incident.open_requests.clone(),
+                isolation: incident.isolation,
                 failed_at: Some(incident.failed_at),
             };
             (incident.finding.broker, open)
@@ -228,6 +229,7 @@ impl State {
             demoted: self.demotions.keys().copied().collect(),
             in_flight: self.intents.values().map(|intent| intent.incident).next(),
             incidents: incidents.collect(),
+            isolation: None,
         }
     }
 
@@ -315,7 +317,7 @@ impl State {
                 incident.began_wall_ms = began_wall_ms(record, finding);
                 (incident.last_plan, incident.inaction, incident.failed_over_after) = (None, None, None);
                 (incident.failed_failback, incident.doubted, incident.planned) = (None, false, PartitionSet::default());
-                (incident.unanswered, incident.has_plan_failed) = (false, false);
+                (incident.unanswered, incident.has_plan_failed, incident.isolation) = (false, false, None);
             }),
             Body::IncidentReclassified { from, to } => self.update_incident(record.incident, |incident| {
                 incident.note_finding(to);
@@ -432,6 +434,7 @@ impl State {
             would_act: None,
             inaction: None,
             failed_failback: None,
+            isolation: None,
             doubted: false,
         };
         self.incidents.insert(id, incident);
@@ -479,6 +482,14 @@ impl State {
     fn apply_intent(&mut self, intent: Intent, digest: PlanDigest, deprioritized_until: LogTime) {
         let incident = intent.incident;
         self.hold_change(Some(incident), None);
+        self.pending_approvals.remove(&digest);
+        // An isolation is no attempt to replace the broker. It counts from its intent on, so that a new Raft leader does not
+        // run the command a second time.
+        if intent.plan.isolated_broker().is_some() {
+            self.update_incident(Some(incident), |incident| incident.isolation = Some(Isolation::Started));
+            self.intents.insert(digest, intent);
+            return;
+        }
         if let Origin::Finding { broker, .. } = &intent.plan.origin {
             for order in &intent.plan.undo {
                 let original =
@@ -503,12 +514,14 @@ impl State {
             incident.attempts = incident.attempts.saturating_add(1);
             incident.inaction = None;
         });
-        self.pending_approvals.remove(&digest);
         self.intents.insert(digest, intent);
     }
 
     fn close_intent(&mut self, at: LogTime, outcome: &Outcome) {
         let Some(intent) = self.intents.remove(&outcome.plan) else { return };
+        if intent.plan.isolated_broker().is_some() {
+            return self.update_incident(Some(intent.incident), |incident| incident.note_isolation(outcome));
+        }
         // A failback that restored something is not a failed attempt, even if it needs another plan.
         let has_failed_back = matches!(intent.plan.origin, Origin::Failback { .. }) && outcome.changed_something();
         // Nor is the cancel of a removal, which must not use up the attempts of the failover.
@@ -529,7 +542,9 @@ impl State {
                     0 < incident.finding.partitions_led
                 }
                 Origin::Finding { .. } => true,
-                Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => false,
+                Origin::Failback { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {
+                    false
+                }
             };
             if outcome.status == OutcomeStatus::Done && answers_failure && !outcome.was_all_left_out() {
                 incident.failed_over_after = incident.failed_over_after.or_else(|| outcome.verified_after());
@@ -537,7 +552,7 @@ impl State {
         });
         // If the outcome is unknown, the original orders stay. The next failback finds out which are restored.
         let restored = match &intent.plan.origin {
-            Origin::Finding { .. } => return,
+            Origin::Finding { .. } | Origin::Isolation { .. } => return,
             Origin::Change { change, stage, .. } => {
                 return self.finish_change_step(at, *change, *stage, &intent.plan, outcome);
             }

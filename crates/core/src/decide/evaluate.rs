@@ -134,7 +134,8 @@ pub fn prune(snapshot: &Snapshot, evaluation: &Evaluation) -> Snapshot {
 }
 
 pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
-    retain_partitions(snapshot, plan.partitions_in_undo().collect())
+    let of_isolated = plan.isolated_broker().into_iter().flat_map(|broker| partitions_of(broker, &snapshot.topology));
+    retain_partitions(snapshot, plan.partitions_in_undo().chain(of_isolated).collect())
 }
 
 /// Returns the partitions that a broker leads or could lead, and a partition with the highest replication factor. From
@@ -223,8 +224,8 @@ fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Guar
         Origin::Undo { .. } if is_change => Ok(recorded.clone()),
         Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &recorded.undo, snapshot, policy),
         Origin::Undo { incident, by } => plan_undo(*incident, by, &recorded.undo, snapshot, policy),
-        // The recorded plan is one step of a change. Only the guard decides again.
-        Origin::Change { .. } => Ok(recorded.clone()),
+        // A person has asked for this step. Only the guard decides again.
+        Origin::Isolation { .. } | Origin::Change { .. } => Ok(recorded.clone()),
         Origin::Finding { .. } => Err(NoPlan::TopologyUnknown),
     };
     match planned {

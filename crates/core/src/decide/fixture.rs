@@ -274,6 +274,7 @@ impl SnapshotBuilder {
             ["in-flight", incident] => constraints.in_flight = Some(incident.parse().ok()?),
             ["incident", broker, id, kind, acted] => {
                 let open_incident = OpenIncident {
+                    isolation: None,
                     id: id.parse::<IncidentId>().ok()?,
                     kind: kind_named(kind)?,
                     acted: ["acted", "unanswered"].contains(&acted),

@@ -97,12 +97,36 @@ fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> Ruling {
         // It only takes back an approved failback that has stopped writes.
         _ if matches!(&plan.origin, Origin::Undo { by, .. } if *by == Person::tanist()) => Ruling::Allowed,
         (Mode::Observe | Mode::Approve | Mode::Auto, Risk::DataLoss) => needs(DATA_LOSS_APPROVERS),
+        _ if policy.approval.second_person && matches!(plan.origin, Origin::Isolation { .. }) => needs(1),
+        (Mode::Observe | Mode::Auto, _)
+            if plan.isolated_broker().is_some_and(|broker| is_safe_to_isolate(broker, context)) =>
+        {
+            Ruling::Allowed
+        }
         (Mode::Approve, _) | (_, Risk::Costly) => needs(1),
         _ if is_doubtful(plan, context) => needs(1),
         _ if policy.approval.second_person && matches!(plan.origin, Origin::Undo { .. }) => needs(1),
         // In mode `observe`, show what `auto` would do.
         (Mode::Observe | Mode::Auto, Risk::None | Risk::Reversible) => Ruling::Allowed,
     }
+}
+
+/// Returns whether the end of a broker's process can do no further harm, so that no person has to approve its isolation.
+///
+/// If the broker still leads, it may have the only complete copy of a partition, and records that are not on its disk yet. If
+/// another broker has failed too, the cause may be the network or a shared storage, and Tanist would end one broker after the
+/// other. And a broker that is also a controller may be needed for their majority.
+fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
+    let Snapshot { constraints, loads, topology, .. } = context.snapshot;
+    let is_down = |other: &BrokerId| {
+        let has_replicas = loads.get(other).is_some_and(|load| 0 < load.replicas);
+        has_replicas && (!topology.is_active(*other) || context.reachable_votes(*other) < context.votes_needed())
+    };
+    let mut others = topology.brokers.keys().filter(|other| **other != broker);
+    loads.get(&broker).is_none_or(|load| load.partitions_led == 0)
+        && !topology.partitions.values().any(|partition| partition.elr.contains(&broker))
+        && !others.any(|other| is_down(other) || context.is_lagging(*other) || 0 < context.gray_votes(*other, |_| true))
+        && constraints.isolation.as_ref().is_some_and(|limits| limits.dispensable.contains(&broker))
 }
 
 /// Returns whether a person must decide about the plan for a gray failure, also in mode `auto`.
@@ -129,7 +153,7 @@ fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
         Origin::Failback { broker, .. } => {
             constraints.incidents.get(&broker).is_some_and(|incident| incident.kind == FindingKind::ClientWritesStopped)
         }
-        Origin::Finding { .. } | Origin::Undo { .. } | Origin::Change { .. } => false,
+        Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }
 }
 
@@ -172,7 +196,7 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
 /// that answer a failure do not wait.
 fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let can_wait = match &plan.origin {
-        Origin::Finding { .. } => false,
+        Origin::Finding { .. } | Origin::Isolation { .. } => false,
         Origin::Undo { by, .. } => *by != Person::tanist(),
         Origin::Failback { .. } | Origin::Change { .. } => true,
     };
@@ -220,7 +244,7 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
             check_maintenance(*broker, context, objections);
         }
         // Only hold what is impossible or harmful, because the operator sees the cluster.
-        Origin::Undo { .. } | Origin::Change { .. } => {}
+        Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {}
     }
 }
 

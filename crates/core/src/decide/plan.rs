@@ -2,6 +2,7 @@
 
 mod busiest;
 mod choose;
+mod isolate;
 mod remove;
 mod restore;
 mod steps;
@@ -13,6 +14,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
+pub use self::isolate::plan_isolation;
 use self::remove::Removals;
 use self::restore::{RestoreCondition, restore};
 pub use self::restore::{healthy_for, is_all_restored, is_stable, is_written};
@@ -30,6 +32,19 @@ use tanist_model::topology::{BrokerState, Partition, PartitionSet};
 /// Returns the plan for a finding, or the reason why there is none.
 pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Result<Plan, NoPlan> {
     let draft = PlanBuilder { finding, snapshot, policy };
+    let failover = plan_failover(&draft);
+    // New leaders come first, because the clients need them after the isolation. But a restart is more likely to heal a hung
+    // broker than its unregistration.
+    let moves_partitions = failover.as_ref().is_ok_and(|plan| plan.risk <= Risk::Reversible);
+    if moves_partitions || failover == Err(NoPlan::TopologyUnknown) || !isolate::is_due(finding, snapshot, policy) {
+        return failover;
+    }
+    let Finding { kind, broker, .. } = *finding;
+    Ok(plan_isolation(Origin::Finding { kind, broker }, broker, vec![draft.still_failing()]))
+}
+
+fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
+    let PlanBuilder { finding, snapshot, .. } = *draft;
     let load = snapshot.loads.get(&finding.broker).copied().unwrap_or_default();
     if snapshot.topology.partitions.is_empty() && snapshot.missing.contains(&MissingData::Topology) {
         return Err(NoPlan::TopologyUnknown);
@@ -175,13 +190,12 @@ impl<'a> PlanBuilder<'a> {
     }
 
     fn move_preconditions(&self) -> [Precondition; 3] {
+        [Precondition::MovesStillValid, Precondition::NotReassigning, self.still_failing()]
+    }
+
+    fn still_failing(&self) -> Precondition {
         let Finding { kind, broker, .. } = *self.finding;
-        let still = if kind.is_gray() {
-            Precondition::StillFailing(broker, kind)
-        } else {
-            Precondition::StillUnreachable(broker)
-        };
-        [Precondition::MovesStillValid, Precondition::NotReassigning, still]
+        if kind.is_gray() { Precondition::StillFailing(broker, kind) } else { Precondition::StillUnreachable(broker) }
     }
 
     /// Returns `None` if the partition needs a reorder that Kafka would refuse.

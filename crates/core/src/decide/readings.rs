@@ -216,6 +216,12 @@ impl Readings {
         self.voters.iter().filter(|(_, ago)| is_silent(ago)).map(|(id, _)| *id).collect()
     }
 
+    /// Returns whether a majority of Kafka's controllers works without this one. `false` if they are not known.
+    pub fn keeps_majority_without(&self, own: ControllerId) -> bool {
+        let silent = self.silent_controllers();
+        self.voters.len() / 2 < self.voters.keys().filter(|id| **id != own && !silent.contains(id)).count()
+    }
+
     /// Returns the time since a request last reached the active controller.
     pub fn controller_ok_ago(&self, now: Timestamp) -> Option<Duration> {
         self.controller.map(|(_, at)| now.since(at))

@@ -142,6 +142,10 @@ impl<N: Network> StepSender<N> {
                 self.move_leaders(step, lease, &mut open_request).await
             }
             Action::Unregister { broker } => self.unregister(*broker, lease).await,
+            // A node with that command runs it itself, and does not pass the step on.
+            Action::Isolate { .. } => {
+                Err(ApplyError::Refused(StepRefusal::CommandFailed, "this node has no isolate.command".to_owned()))
+            }
             Action::Change(change) => self.carry_out(change, lease).await,
         };
         Applied { result, open_request }

@@ -145,8 +145,7 @@ impl Monitor {
         }
         let not_following: BTreeSet<ControllerId> =
             self.readings.silent_controllers().into_iter().filter(|id| *id != own).collect();
-        let left = voters.len() - 1 - not_following.len();
-        (left <= voters.len() / 2).then_some(RestartObjection::ControllerMajority { not_following })
+        (!self.readings.keeps_majority_without(own)).then_some(RestartObjection::ControllerMajority { not_following })
     }
 }
 

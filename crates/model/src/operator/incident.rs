@@ -13,7 +13,7 @@ use crate::finding::{Ballot, Finding, FindingKind};
 use crate::ids::{BrokerId, IncidentId, NodeId};
 use crate::notification::{AlertLevel, Notification};
 use crate::observation::Reachability;
-use crate::plan::Origin;
+use crate::plan::{Origin, Plan};
 use crate::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Outcome, OutcomeStatus, Record, Resolution};
 use crate::time::{Millis, OptionalMillis, millis};
 
@@ -247,9 +247,10 @@ pub fn failover_plans<'a>(
             _ => None,
         })
     };
+    let is_failover = |plan: &Plan| matches!(plan.origin, Origin::Finding { .. }) && plan.isolated_broker().is_none();
     let decisions = records.clone().filter_map(|record| decision_of(&record.body));
     decisions
-        .filter(|decision| decision.plan.as_ref().is_some_and(|plan| matches!(plan.origin, Origin::Finding { .. })))
+        .filter(|decision| decision.plan.as_ref().is_some_and(is_failover))
         .map(|decision| (decision, outcome_of(decision)))
         .collect()
 }

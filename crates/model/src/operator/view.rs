@@ -389,7 +389,9 @@ impl PlanView {
     /// Returns the broker that the plan is about, if there is exactly one.
     pub fn broker(&self) -> Option<BrokerId> {
         match &self.plan.origin {
-            Origin::Finding { broker, .. } | Origin::Failback { broker, .. } => Some(*broker),
+            Origin::Finding { broker, .. } | Origin::Failback { broker, .. } | Origin::Isolation { broker, .. } => {
+                Some(*broker)
+            }
             Origin::Undo { .. } | Origin::Change { .. } => None,
         }
     }

@@ -92,7 +92,7 @@ pub enum OutcomeStatus {
 pub struct StepOutcome {
     pub step: u16,
     pub status: StepStatus,
-    /// Kafka's own words, if it refused the step.
+    /// Kafka's own words, if it refused the step, or the error of `isolate.command`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka_message: Option<String>,
 }
@@ -145,6 +145,8 @@ pub enum StepRefusal {
     InvalidReplicas,
     /// Kafka does not know the setting, or does not accept the value.
     InvalidSetting,
+    /// `isolate.command` could not be started, has reported an error, or has not ended in time.
+    CommandFailed,
     KafkaError(i16),
 }
 

@@ -42,6 +42,8 @@ pub enum PlannedChange {
     RemoveFromIsr { broker: BrokerId },
     /// Kafka forgets the broker until it restarts.
     Unregister { broker: BrokerId },
+    /// The clients that wait for the broker are disconnected from it.
+    Isolate { broker: BrokerId },
     /// What a person or an assistant has requested.
     Requested(RequestedChange),
 }
@@ -225,6 +227,7 @@ impl PlannedChange {
             Self::RestoreLeaders { to } => format!("make {} lead again", list(to, name)),
             Self::RemoveFromIsr { broker } => format!("remove {} from the ISR", name(*broker)),
             Self::Unregister { broker } => format!("unregister {}", name(*broker)),
+            Self::Isolate { broker } => format!("disconnect the clients that wait for {}", name(*broker)),
             Self::Requested(change) => change.to_string(),
         }
     }

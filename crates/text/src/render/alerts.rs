@@ -18,6 +18,7 @@ use tanist_model::operator::view::Mode;
 use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::restart::RestartStop;
+use tanist_model::snapshot::Isolation;
 use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
 use tanist_model::topology::{PartitionSet, Topology};
 
@@ -79,6 +80,7 @@ pub struct FailedBroker {
     /// How often it has failed since the incident began.
     pub failures: u16,
     pub recovery: Recovery,
+    pub isolation: Option<Isolation>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -429,6 +431,20 @@ fn response(outage: &Outage<'_>) -> Option<Text> {
     })
 }
 
+fn isolation_text(FailedBroker { broker, isolation, .. }: &FailedBroker) -> Option<Text> {
+    Some(match (*isolation)? {
+        Isolation::Started => text!("Tanist has started isolate.command for {broker}, and does not know its result."),
+        Isolation::Done => {
+            text!("Tanist has run isolate.command for {broker}, to free the clients that waited for it.")
+        }
+        Isolation::Failed => text!(
+            "isolate.command has failed for {broker}. Its clients wait for their own timeout: to shorten that, lower \
+             request.timeout.ms in Java, or socket.timeout.ms in librdkafka. To try again: {}",
+            actions::isolate(*broker)
+        ),
+    })
+}
+
 /// Says what the reader should do with the brokers.
 fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<Text> {
     let mut steps: Vec<Text> = Vec::new();
@@ -453,6 +469,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     }
     let remedies = down.iter().filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
     steps.extend(remedies.map(|remedy| text!("{remedy}.")));
+    steps.extend(down.iter().filter_map(|failed| isolation_text(failed)));
     let keeps_pausing = |broker: &FailedBroker| {
         broker.recovery == Recovery::Pausing || broker.recovery == Recovery::Down && stops_often(broker)
     };

@@ -229,6 +229,18 @@ fn refusal_text(why: &RequestRefusal) -> Text {
         RequestRefusal::NoPlan(why) => {
             text!("Tanist cannot make a plan: {}", sentences::inaction(&Inaction::NoPlan(why.clone()), &names))
         }
+        RequestRefusal::NoIsolateCommand { node } => {
+            text!("isolate.command is not set on {node}, which leads Tanist: add it to the settings files of all nodes")
+        }
+        RequestRefusal::NotFailed(broker) => {
+            text!(
+                "Tanist sees no failure of {broker}, and isolates only brokers that have failed: see `{}`",
+                actions::status()
+            )
+        }
+        RequestRefusal::AlreadyIsolated(broker) => {
+            text!("isolate.command has already run for this failure of {broker}")
+        }
         RequestRefusal::ObserveOnly => sentences::observe_only(),
         RequestRefusal::PausedByFile { node } => {
             text!("the file PAUSE in the data directory of {node} pauses Tanist: delete this file")

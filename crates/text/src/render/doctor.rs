@@ -69,7 +69,10 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
 }
 
 fn outlooks(checkup: &Checkup, style: Style) -> Text {
-    let mut rows = table(style, &["failure", "without Tanist", "with Tanist: acks=all writes", "other requests"]);
+    let mut rows = table(
+        style,
+        &["failure", "without Tanist", "with Tanist: acks=all writes", "other requests", "connected producers"],
+    );
     for outlook in checkup.outlooks() {
         let failure = match outlook.failure {
             BrokerFailure::Crash => "the process dies",
@@ -78,9 +81,8 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
             BrokerFailure::DiskStalled => "the disk hangs",
             BrokerFailure::FollowersCutOff => "followers cannot copy",
         };
-        let [acks_all, others, without_tanist] =
-            [outlook.acks_all, outlook.others, outlook.without_tanist].map(outage_text);
-        rows.add_row([failure.to_owned(), without_tanist, acks_all, others]);
+        let times = [outlook.without_tanist, outlook.acks_all, outlook.others, outlook.connected].map(outage_text);
+        rows.add_row([failure.to_owned()].into_iter().chain(times));
     }
     let now = match checkup.settings.mode {
         Mode::Auto => "",
@@ -93,9 +95,15 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
         count_text(checkup.partitions_per_broker, "partition"),
         checkup.session_timeout.as_millis()
     );
-    let connected = "New connections work after these times. Producers that were connected to a broker that hangs first wait \
-                     for their own timeout: 30 s in Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms).";
-    let mut text = table_text(&rows).to_text() + &wrap(&basis, style) + &wrap(connected, style);
+    let isolation = match checkup.settings.isolate_after {
+        Some(after) => format!("isolate.command frees them after {} s.", after.as_secs()),
+        None => "To free them sooner, set isolate.command: a program that resets the connections of that broker, or ends it.".to_owned(),
+    };
+    let connected = format!(
+        "Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in Java \
+         (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms). You can lower these settings. {isolation}"
+    );
+    let mut text = table_text(&rows).to_text() + &wrap(&basis, style) + &wrap(&connected, style);
     if let Some(Access::Refused(why)) = checkup.access.get(&Ability::RemoveFromIsr) {
         let fallback = format!(
             "This cluster does not let Tanist take a failed broker out of the ISR ({}). Tanist then only elects new \
@@ -223,6 +231,7 @@ mod tests {
             unneeded_rights: vec!["IdempotentWrite".to_owned()],
             unneeded_topic_rights: ["Read", "Write"].map(str::to_owned).into(),
             settings: CheckupSettings {
+                isolate_after: None,
                 mode,
                 mode_source: ModeSource::RunningNode,
                 fast_failover: FastFailover::Tested,

@@ -61,9 +61,7 @@ pub(super) fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
 pub(super) fn gray_remedy(kind: FindingKind, broker: BrokerId) -> Option<String> {
     Some(match kind {
         FindingKind::DiskStalled => {
-            format!(
-                "Check the storage of {broker}, and restart it. Clients that are connected to it wait for their own timeout"
-            )
+            format!("Check the storage of {broker}, and restart it")
         }
         FindingKind::FollowersCutOff => {
             format!("Check the network from the other brokers to {broker}, and the address that it advertises to them")
@@ -176,6 +174,9 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
         }
         Objection::AtRisk { partitions, records: None, .. } => {
             format!("an unknown number of acks=1 records of {} could be lost", names.partitions(partitions))
+        }
+        Objection::ProcessEnded(broker) => {
+            format!("the process of {broker} has ended, and the command could end the one that starts")
         }
         Objection::PlanInFlight(incident) => format!("the plan of {incident} is still running"),
         Objection::ClusterStateChanged => "the cluster has changed since the plan was made".to_owned(),
@@ -388,6 +389,7 @@ pub(super) fn origin(origin: &Origin) -> String {
         Origin::Undo { incident, by } if *by == Person::tanist() => {
             format!("a step of {incident} has gone wrong, so Tanist takes it back")
         }
+        Origin::Isolation { broker, by } => format!("{} asked to isolate {broker}", escape(&by.0)),
         Origin::Undo { incident, by } => format!("{} asked to undo {incident}", escape(&by.0)),
         Origin::Change { change, by, .. } => format!("{} requested {change}", escape(&by.0)),
     }
@@ -422,6 +424,7 @@ pub(super) fn action(action: &Action) -> String {
         }
         Action::ReorderAndElect { .. } => format!("move the leadership of {}", count_text(moved, "partition")),
         Action::ElectPreferred { .. } => format!("elect the preferred leaders of {}", count_text(moved, "partition")),
+        Action::Isolate { broker } => format!("run isolate.command for {broker}, which cannot be undone"),
         Action::Unregister { broker } => format!("unregister {broker}"),
         Action::Change(step) => change_step(step),
     }
@@ -512,6 +515,7 @@ pub fn refusal(why: StepRefusal) -> String {
         StepRefusal::InvalidReplicas => "Kafka cannot assign these replicas, for example because a broker is \
                                          cordoned or not registered"
             .to_owned(),
+        StepRefusal::CommandFailed => "isolate.command has failed".to_owned(),
         StepRefusal::InvalidSetting => "Kafka does not accept a setting".to_owned(),
         StepRefusal::KafkaError(code) => {
             let name = ResponseError::try_from_code(code).map(|error| format!(" ({error})")).unwrap_or_default();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use comfy_table::{Cell, Color};
 
+use tanist_model::checkup::CLIENT_TIMEOUT;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, NodeId};
 use tanist_model::maintenance::{Maintenance, Maintenances};
@@ -138,7 +139,6 @@ fn summary(view: &StatusView) -> String {
 /// Returns whether clients may still wait for a broker that hangs. New leaders do not free them: they keep a request until its
 /// connection answers, closes or times out, which takes a minute in librdkafka.
 fn holds_clients(incident: &IncidentView, view: &StatusView) -> bool {
-    const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
     let is_refused = |seen: &ObservationView| seen.reachability == Reachability::Refused;
     let still_hangs = |broker: &BrokerView| broker.trouble.is_some() && !broker.observations.values().any(is_refused);
     incident.kind.hangs()

@@ -87,9 +87,10 @@ fn verdict_text(decision: &Decision, names: &TopicNames) -> String {
 /// Returns whether people or a failback wanted the plan, so that no failure preceded it.
 fn is_planned(own: &[&(RecordIndex, Record)], outcome: &Outcome) -> bool {
     own.iter().any(|(_, record)| match &record.body {
-        Body::Decided(decision) if decision.plan_digest == Some(outcome.plan) => {
-            decision.plan.as_ref().is_some_and(|plan| !matches!(plan.origin, Origin::Finding { .. }))
-        }
+        Body::Decided(decision) if decision.plan_digest == Some(outcome.plan) => decision
+            .plan
+            .as_ref()
+            .is_some_and(|plan| plan.isolated_broker().is_some() || !matches!(plan.origin, Origin::Finding { .. })),
         _ => false,
     })
 }

@@ -78,7 +78,9 @@ impl MentionedIds {
 
     fn add_plan(&mut self, plan: &Plan) {
         match &plan.origin {
-            Origin::Finding { broker, .. } | Origin::Failback { broker, .. } => self.brokers.extend([*broker]),
+            Origin::Finding { broker, .. } | Origin::Failback { broker, .. } | Origin::Isolation { broker, .. } => {
+                self.brokers.extend([*broker])
+            }
             Origin::Undo { .. } | Origin::Change { .. } => {}
         }
         for step in &plan.steps {
@@ -88,7 +90,7 @@ impl MentionedIds {
                 | Action::ElectPreferred { moves } => {
                     moves.iter().for_each(|change| self.add_move(change));
                 }
-                Action::Unregister { broker } => self.brokers.extend([*broker]),
+                Action::Unregister { broker } | Action::Isolate { broker } => self.brokers.extend([*broker]),
                 Action::Change(ChangeStep::Reassign { partitions } | ChangeStep::MoveLeaders { partitions }) => {
                     self.partitions.extend(partitions.iter().map(|change| change.partition))
                 }

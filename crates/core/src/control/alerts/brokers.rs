@@ -125,7 +125,7 @@ fn failed_broker(incident: &Incident, Situation { snapshot, state, policy, .. }:
         }
         _ => Recovery::CatchingUp,
     };
-    FailedBroker { broker, kind, failures: incident.failures, recovery }
+    FailedBroker { broker, kind, failures: incident.failures, recovery, isolation: incident.isolation }
 }
 
 /// Returns whether a gray failure shows no signs only because of the failover. What is not known must not count as repaired.

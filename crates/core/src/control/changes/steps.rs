@@ -304,7 +304,7 @@ fn send(
             return NextRequest::Waits;
         }
     };
-    let proposal = Proposal::restore(plan, snapshot, policy);
+    let proposal = Proposal::guarded(plan, snapshot, policy);
     if let Some(Ruling::Held(objections)) = proposal.ruling() {
         let can_pass = |objection: &Objection| {
             !matches!(objection, Objection::NamesUnregistered(_) | Objection::NamesCordoned(_) | Objection::MinIsr(_))

@@ -219,8 +219,8 @@ pub(super) fn outcome_status(steps: &[StepOutcome]) -> OutcomeStatus {
 /// Returns the result of a step that may have been sent, according to the topology.
 fn observed_status(step: &Step, topology: &Topology) -> StepStatus {
     match &step.action {
-        // The change itself finds out how far it got.
-        Action::Change(_) => StepStatus::Unanswered,
+        // The change itself finds out how far it got, and only the earlier leader knows whether it has run a command.
+        Action::Change(_) | Action::Isolate { .. } => StepStatus::Unanswered,
         // A broker without partitions may only be fenced, so its registration has to show it.
         Action::Unregister { broker } => match topology.brokers.get(broker).map(|broker| broker.state) {
             Some(BrokerState::Unregistered) => done_status(PartitionSet::default()),

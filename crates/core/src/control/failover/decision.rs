@@ -61,35 +61,35 @@ const CLASSIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) enum Proposal {
     /// The plan that answers a finding, or the reason why there is none.
     FromFinding(Evaluation),
-    /// A failback or an undo.
-    Restore { plan: Plan, digest: PlanDigest, ruling: Ruling },
+    /// A failback, a step of a change, or a plan that a person has asked for.
+    Other { plan: Plan, digest: PlanDigest, ruling: Ruling },
 }
 
 impl Proposal {
-    /// Lets the guard check a plan that restores replica orders.
-    pub(crate) fn restore(plan: Plan, snapshot: &Snapshot, policy: &Policy) -> Self {
+    /// Lets the guard check a plan that answers no finding.
+    pub(crate) fn guarded(plan: Plan, snapshot: &Snapshot, policy: &Policy) -> Self {
         let ruling = guard(&plan, None, snapshot, policy);
-        Self::Restore { digest: plan_digest(&plan), plan, ruling }
+        Self::Other { digest: plan_digest(&plan), plan, ruling }
     }
 
     pub(crate) fn finding(&self) -> Option<&Finding> {
         match self {
             Self::FromFinding(evaluation) => Some(&evaluation.finding),
-            Self::Restore { .. } => None,
+            Self::Other { .. } => None,
         }
     }
 
     pub(crate) fn plan(&self) -> Option<(&Plan, PlanDigest)> {
         match self {
             Self::FromFinding(evaluation) => evaluation.plan.as_ref().map(|(plan, digest)| (plan, *digest)),
-            Self::Restore { plan, digest, .. } => Some((plan, *digest)),
+            Self::Other { plan, digest, .. } => Some((plan, *digest)),
         }
     }
 
     pub(crate) fn ruling(&self) -> Option<&Ruling> {
         match self {
             Self::FromFinding(evaluation) => evaluation.ruling.as_ref(),
-            Self::Restore { ruling, .. } => Some(ruling),
+            Self::Other { ruling, .. } => Some(ruling),
         }
     }
 
@@ -114,7 +114,7 @@ impl Proposal {
     ) -> Decision {
         let pruned = match self {
             Self::FromFinding(evaluation) => prune(snapshot, evaluation),
-            Self::Restore { plan, .. } => prune_to_plan(snapshot, plan),
+            Self::Other { plan, .. } => prune_to_plan(snapshot, plan),
         };
         Decision {
             finding: self.finding().cloned(),
@@ -261,13 +261,14 @@ impl DecisionContext<'_, '_> {
                 // A failback has its own attempts.
                 let attempts_max =
                     if subject.finding.is_some() { ATTEMPTS_MAX } else { ATTEMPTS_MAX.saturating_mul(2) };
-                if incident.is_some_and(|incident| attempts_max <= incident.attempts) {
+                let isolates = subject.plan.isolated_broker().is_some();
+                if !isolates && incident.is_some_and(|incident| attempts_max <= incident.attempts) {
                     return Some((DecisionVerdict::DoNothing(Inaction::RetriesExhausted), None));
                 }
-                // Only a failback waits for its review. During a failover, clients cannot use the partitions, so the
+                // A failback and an isolation wait for their review. During a failover, clients cannot use the partitions, so the
                 // plan runs even if the language model would have doubted it. The guard has allowed the plan, and
                 // safety does not depend on the model (invariant 4).
-                let can_wait = matches!(subject.plan.origin, Origin::Failback { .. });
+                let can_wait = isolates || matches!(subject.plan.origin, Origin::Failback { .. });
                 let outcome = match can_wait {
                     true => awaited_outcome(self.step, self.incidents, subject)?,
                     false => review_outcome(self.step, self.incidents, subject),

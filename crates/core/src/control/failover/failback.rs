@@ -55,7 +55,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         Ok(_) if incident.failed_failback.is_some() => {
             record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied));
         }
-        Ok(plan) => round.decide(IncidentRef::Open(id), &Proposal::restore(plan, snapshot, policy)),
+        Ok(plan) => round.decide(IncidentRef::Open(id), &Proposal::guarded(plan, snapshot, policy)),
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) if !is_in_sync || awaits_lost_replicas(round, id) => {}
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {
             // Kafka or an operator may have restored the leaders.
@@ -95,7 +95,7 @@ fn take_back(
         return false;
     }
     match plan_undo(id, &Person::tanist(), std::slice::from_ref(before), snapshot, policy) {
-        Ok(plan) => round.decide(IncidentRef::Open(id), &Proposal::restore(plan, snapshot, policy)),
+        Ok(plan) => round.decide(IncidentRef::Open(id), &Proposal::guarded(plan, snapshot, policy)),
         Err(_) => record_waiting(round, id, Inaction::NoPlan(NoPlan::NotCopied)),
     }
     true

@@ -155,7 +155,7 @@ fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionCo
     }
     let origin = Origin::Undo { incident, by: Person::tanist() };
     let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
-    let proposal = Proposal::restore(plan, snapshot, &round.step.options.policy);
+    let proposal = Proposal::guarded(plan, snapshot, &round.step.options.policy);
     // The incident has reasons of its own for waiting, and these matter more.
     if proposal.ruling() == Some(&Ruling::Allowed) {
         round.decide(IncidentRef::Open(incident), &proposal);

@@ -14,8 +14,9 @@ use crate::control::failover::review::{PlanContext, review_outcome};
 use crate::control::planning::{NewPlan, RequestSender};
 use crate::control::records::{IncidentRef, RecordWriter};
 use crate::control::state::{PendingApproval, new_maintenance};
+use crate::decide::detect::detect_broker;
 use crate::decide::evaluate::evaluate_broker;
-use crate::decide::plan::{plan_failback, plan_undo};
+use crate::decide::plan::{plan_failback, plan_isolation, plan_undo};
 use crate::decide::policy::Mode;
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::maintenance::MAINTENANCE_MAX;
@@ -26,7 +27,7 @@ use tanist_model::operator::{
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{Body, DecisionVerdict, Withdrawal};
 use tanist_model::ruling::Ruling;
-use tanist_model::snapshot::Snapshot;
+use tanist_model::snapshot::{Isolation, Snapshot};
 
 /// An operator's request, and what it reads and changes.
 pub(crate) struct RequestContext<'a, 'b> {
@@ -45,7 +46,11 @@ pub(crate) struct RequestContext<'a, 'b> {
 pub(crate) fn needs_committed_records(body: &RequestBody) -> bool {
     matches!(
         body,
-        RequestBody::Approve { .. } | RequestBody::Undo { .. } | RequestBody::Change(_) | RequestBody::Restart(_)
+        RequestBody::Approve { .. }
+            | RequestBody::Undo { .. }
+            | RequestBody::Isolate { .. }
+            | RequestBody::Change(_)
+            | RequestBody::Restart(_)
     )
 }
 
@@ -71,6 +76,7 @@ impl<'b> RequestContext<'_, 'b> {
             RequestBody::Approve { digest } => self.approve(digest),
             RequestBody::Reject { digest, reason } => self.reject(digest, reason.text()),
             RequestBody::Undo { incident } => self.undo(*incident),
+            RequestBody::Isolate { broker } => self.isolate(*broker),
             RequestBody::Pause { reason } => {
                 let body = Body::Paused { by, reason: reason.text().to_owned(), request };
                 let answer = OperatorResponse::Done { record: None, plan: None, copying: copying_change(self.step) };
@@ -122,13 +128,8 @@ impl<'b> RequestContext<'_, 'b> {
 
     /// Begins the maintenance of brokers and demotes them. Answers with all brokers that are then in maintenance.
     fn begin_maintenance(&mut self, brokers: &BTreeSet<BrokerId>, lasts: Duration, reason: &str) -> Answered {
-        let known = self.step.topology().map(|topology| topology.brokers.keys().copied().collect::<BTreeSet<_>>());
-        // If the metadata is not known yet, trust the operator.
-        let known = known.filter(|known| !known.is_empty()).unwrap_or_else(|| brokers.clone());
-        if let Some(unknown) = brokers.difference(&known).next() {
-            let (target, known) =
-                (FailureTarget::Broker(*unknown), known.into_iter().map(FailureTarget::Broker).collect());
-            return Answered::Now(OperatorResponse::NotFound(NotFound::FailureTarget { target, known }));
+        if let Some(unknown) = self.unknown_broker(brokers) {
+            return unknown;
         }
         let (by, reason, lasts) = (self.request.by.clone(), reason.to_owned(), lasts.min(MAINTENANCE_MAX));
         let new = new_maintenance(&by, &reason, lasts, self.step.log_time, self.step.now.wall_ms);
@@ -143,6 +144,15 @@ impl<'b> RequestContext<'_, 'b> {
             self.records.write(IncidentRef::New, demotion);
         }
         Answered::AfterCommit
+    }
+
+    /// Returns the answer if the cluster does not have one of these brokers.
+    fn unknown_broker(&self, brokers: &BTreeSet<BrokerId>) -> Option<Answered> {
+        // If the metadata is not known yet, trust the operator.
+        let known = &self.step.topology().filter(|topology| !topology.brokers.is_empty())?.brokers;
+        let target = FailureTarget::Broker(*brokers.iter().find(|broker| !known.contains_key(broker))?);
+        let known = known.keys().copied().map(FailureTarget::Broker).collect();
+        Some(Answered::Now(OperatorResponse::NotFound(NotFound::FailureTarget { target, known })))
     }
 
     fn end_maintenance(&mut self, brokers: &BTreeSet<BrokerId>) -> Answered {
@@ -182,7 +192,7 @@ impl<'b> RequestContext<'_, 'b> {
         if pending.approvals.contains(by) {
             return refused(RequestRefusal::AlreadyApproved { by: by.clone() });
         }
-        let is_own = matches!(&pending.plan.origin, Origin::Undo { by: requester, .. } if requester == by);
+        let is_own = matches!(&pending.plan.origin, Origin::Undo { by: requester, .. } | Origin::Isolation { by: requester, .. } if requester == by);
         if policy.approval.second_person && is_own {
             return refused(RequestRefusal::OwnRequest { by: by.clone() });
         }
@@ -217,10 +227,15 @@ impl<'b> RequestContext<'_, 'b> {
             }
             Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &original, snapshot, policy),
             Origin::Undo { incident, by } => plan_undo(*incident, by, &original, snapshot, policy),
+            // The broker may have recovered since. Its incident then stays open for the failback.
+            Origin::Isolation { broker, .. } => {
+                return detect_broker(*broker, snapshot, policy)
+                    .map(|_| Proposal::guarded(pending.plan.clone(), snapshot, policy));
+            }
             // A change is approved as a whole, before its first step.
             Origin::Change { .. } => return None,
         };
-        plan.ok().map(|plan| Proposal::restore(plan, snapshot, policy))
+        plan.ok().map(|plan| Proposal::guarded(plan, snapshot, policy))
     }
 
     fn answer_superseded(&mut self, plan: PlanDigest, pending: &PendingApproval, new: Option<&Proposal>) -> Answered {
@@ -244,9 +259,40 @@ impl<'b> RequestContext<'_, 'b> {
         }
         let snapshot = self.step.assemble();
         let proposal = match plan_undo(id, &self.request.by, &original, &snapshot, policy) {
-            Ok(plan) => Proposal::restore(plan, &snapshot, policy),
+            Ok(plan) => Proposal::guarded(plan, &snapshot, policy),
             Err(why) => return refused(RequestRefusal::NoPlan(why)),
         };
+        self.run_or_await_approval(id, &proposal, &snapshot)
+    }
+
+    /// Runs `isolate.command` for a broker that has failed, after an approval if the guard asks for one.
+    fn isolate(&mut self, broker: BrokerId) -> Answered {
+        if let Some(unknown) = self.unknown_broker(&[broker].into()) {
+            return unknown;
+        }
+        let options = self.step.options;
+        if options.policy.mode == Mode::Observe {
+            return refused(RequestRefusal::ObserveOnly);
+        }
+        if options.isolate_after.is_none() {
+            return refused(RequestRefusal::NoIsolateCommand { node: options.me });
+        }
+        let snapshot = self.step.assemble();
+        let (Some((id, incident)), Some(_)) =
+            (self.step.state.incident_of(broker), detect_broker(broker, &snapshot, &options.policy))
+        else {
+            return refused(RequestRefusal::NotFailed(broker));
+        };
+        if incident.isolation == Some(Isolation::Done) {
+            return refused(RequestRefusal::AlreadyIsolated(broker));
+        }
+        let plan = plan_isolation(Origin::Isolation { broker, by: self.request.by.clone() }, broker, Vec::new());
+        self.run_or_await_approval(id, &Proposal::guarded(plan, &snapshot, &options.policy), &snapshot)
+    }
+
+    /// Records the intent to run a plan that a person has asked for, or that it waits for an approval.
+    fn run_or_await_approval(&mut self, id: IncidentId, proposal: &Proposal, snapshot: &Snapshot) -> Answered {
+        let policy = &self.step.options.policy;
         let Ok((_, plan, ruling)) = proposal.executable_plan() else {
             return Answered::Now(OperatorResponse::NotFound(NotFound::Incident(id)));
         };
@@ -261,7 +307,7 @@ impl<'b> RequestContext<'_, 'b> {
                 OperatorResponse::PendingApproval { plan, approvals_needed },
             ),
         };
-        let decision = self.decision(id, &proposal, &snapshot, verdict);
+        let decision = self.decision(id, proposal, snapshot, verdict);
         self.record_and_answer(IncidentRef::Open(id), decision, answer)
     }
 

@@ -12,6 +12,7 @@ use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term};
 use tanist_model::plan::{Action, OriginalAssignment, Plan, PlanDigest};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, StepStatus, Withdrawal};
+use tanist_model::snapshot::Isolation;
 use tanist_model::time::{LogTime, OptionalMillis};
 use tanist_model::topology::PartitionSet;
 
@@ -59,6 +60,9 @@ pub struct Incident {
     /// another way than the tested ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub removed_replicas_at_once: bool,
+    /// `None` if `isolate.command` has not run since the last failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<Isolation>,
     /// Whether its changes were undone.
     pub restored: Restored,
     /// How many plans the last failure has had. Plans that changed nothing do not count, nor do failbacks that restored
@@ -100,6 +104,15 @@ impl Incident {
             self.removed_replicas_at_once |= was_in_time && step.status.has_lost_replicas();
         }
         self.open_requests.extend(outcome.open_requests.iter().cloned());
+    }
+
+    pub(super) fn note_isolation(&mut self, outcome: &Outcome) {
+        self.isolation = match outcome.steps.first().map(|step| &step.status) {
+            Some(StepStatus::NotSent(_)) => None,
+            Some(StepStatus::Done { .. }) => Some(Isolation::Done),
+            Some(StepStatus::Refused(_)) => Some(Isolation::Failed),
+            _ => Some(Isolation::Started),
+        };
     }
 
     /// Replaces the finding. A broker that somebody has shut down no longer keeps failing.

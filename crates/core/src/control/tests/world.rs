@@ -137,6 +137,7 @@ impl World {
             listener: path(),
             colocated_brokers: BTreeSet::new(),
             llm_review: review,
+            isolate_after: None,
             pause_file: PauseFile::Absent,
         };
         let mut topology = parse(seen_topology).0.topology.as_ref().clone();

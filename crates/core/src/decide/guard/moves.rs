@@ -50,7 +50,7 @@ fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &m
     let needs_log_ends = match &plan.origin {
         Origin::Finding { kind, .. } if kind.is_gray() || *kind == FindingKind::ClientListenerUnreachable => false,
         Origin::Failback { .. } => true,
-        Origin::Finding { .. } | Origin::Undo { .. } | Origin::Change { .. } => return,
+        Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return,
     };
     let mut topics: BTreeMap<TopicId, TopicAtRisk> = BTreeMap::new();
     for moved in plan.steps.iter().flat_map(|step| step.action.moves()) {
@@ -83,8 +83,14 @@ fn check_size(index: usize, step: &Step, plan: &Plan, context: &GuardContext<'_>
     let limits = &context.policy.limits;
     let limit = match &plan.origin {
         Origin::Finding { .. } => limits.partitions_per_request,
-        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } if index == 0 => 1,
-        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Change { .. } => limits.partitions_per_batch,
+        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. }
+            if index == 0 =>
+        {
+            1
+        }
+        Origin::Failback { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {
+            limits.partitions_per_batch
+        }
     };
     let moves: usize = step.action.moves().iter().map(|moved| moved.partitions.len()).sum();
     let moves = u32::try_from(moves).unwrap_or(u32::MAX);

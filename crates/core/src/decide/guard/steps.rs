@@ -18,6 +18,9 @@ pub(super) fn check_broker_step(step: &Step, context: &GuardContext<'_>, objecti
             check_unregister(*broker, context, objections);
             check_collateral(*broker, context, objections);
         }
+        Action::Isolate { broker } => {
+            objections.extend(context.mostly_refused(*broker).then_some(Objection::ProcessEnded(*broker)))
+        }
         Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => {}
     }
 }

@@ -163,7 +163,8 @@ fn may_lead_again(original: &OriginalAssignment, origin: &Origin, snapshot: &Sna
         (Origin::Failback { broker, .. }, Some(first)) => {
             !votes::is_lagging(*first, snapshot, policy) && (first == broker || is_stable(*first, snapshot, policy))
         }
-        (Origin::Finding { .. } | Origin::Undo { .. } | Origin::Change { .. }, _) | (_, None) => true,
+        (Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. }, _)
+        | (_, None) => true,
     }
 }
 

@@ -24,7 +24,7 @@ pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) 
     match (finding, &plan.origin) {
         (Some(finding), _) => statements.extend(about_failed_broker(finding, snapshot)),
         (None, Origin::Failback { broker, .. }) => statements.push(reachable_again(*broker, snapshot)),
-        (None, Origin::Finding { .. } | Origin::Undo { .. } | Origin::Change { .. }) => {}
+        (None, Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. }) => {}
     }
     let failed = finding.map(|finding| finding.broker);
     statements.extend(about_new_leaders(&leaders, failed, snapshot));
@@ -97,6 +97,7 @@ fn changes(failed: Option<BrokerId>, plan: &Plan, leaders: &NewLeaders) -> Vec<P
     let whole_broker = plan.steps.iter().find_map(|step| match &step.action {
         Action::RemoveFromIsr { broker, .. } => Some(PlannedChange::RemoveFromIsr { broker: *broker }),
         Action::Unregister { broker } => Some(PlannedChange::Unregister { broker: *broker }),
+        Action::Isolate { broker } => Some(PlannedChange::Isolate { broker: *broker }),
         Action::ReorderAndElect { .. } | Action::ElectPreferred { .. } | Action::Change(_) => None,
     });
     let new_leaders = match failed {

@@ -31,7 +31,7 @@ fn topology() -> Topology {
 }
 
 fn failed(broker: i32, kind: FindingKind, failures: u16, recovery: Recovery) -> FailedBroker {
-    FailedBroker { broker: BrokerId(broker), kind, failures, recovery }
+    FailedBroker { broker: BrokerId(broker), kind, failures, recovery, isolation: None }
 }
 
 fn check(brokers: &[FailedBroker], partitions: AffectedPartitions, response: Response<'_>, expected: Expect) {
@@ -47,8 +47,13 @@ fn shows(text: &AlertText, expected: &Expect) {
     expected.assert_eq(&shown);
 }
 
-const CRASHED: FailedBroker =
-    FailedBroker { broker: BrokerId(2), kind: FindingKind::BrokerCrashed, failures: 1, recovery: Recovery::Down };
+const CRASHED: FailedBroker = FailedBroker {
+    broker: BrokerId(2),
+    kind: FindingKind::BrokerCrashed,
+    failures: 1,
+    recovery: Recovery::Down,
+    isolation: None,
+};
 
 #[test]
 fn alert_about_a_handled_failure_asks_for_a_new_broker() {

@@ -186,7 +186,7 @@ fn score_of(choice: &LeaderChoice, broker: BrokerId) -> Option<Score> {
 fn restored_order_text(one: &RecordedChoice<'_>) -> Option<String> {
     let chosen = one.choice.chosen?;
     match &one.decision.plan.as_ref()?.origin {
-        Origin::Finding { .. } => None,
+        Origin::Finding { .. } | Origin::Isolation { .. } => None,
         Origin::Failback { incident: of, .. } => {
             Some(format!("{chosen} is first in the replica order from before {of}, which Tanist restored"))
         }

@@ -1,0 +1,48 @@
+//! Plans `isolate.command`, which frees the clients that wait for a hung broker.
+//!
+//! New leaders do not help a producer that has sent a request to that broker. It waits until the connection answers, closes or
+//! times out, and no request to Kafka closes it (decision 13).
+
+use std::time::Duration;
+
+use crate::decide::policy::Policy;
+use crate::decide::votes::broker_observations;
+use tanist_model::finding::{Finding, FindingKind};
+use tanist_model::ids::BrokerId;
+use tanist_model::observation::{BrokerObservation, Reachability};
+use tanist_model::plan::{Action, Origin, Plan, Precondition, Step, StepCondition};
+use tanist_model::snapshot::Snapshot;
+
+/// Returns whether the broker of a finding has hung for `isolate.after`, and has not been isolated since it failed.
+///
+/// A short pause must never end a process. So the time counts from the last answer that any node has got, and not from the
+/// beginning of the incident. An incident keeps its finding after the process has ended, so the votes must show a hang too.
+pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let incident = snapshot.constraints.incidents.get(&finding.broker);
+    let (Some(limits), Some(incident)) = (&snapshot.constraints.isolation, incident) else { return false };
+    let silent_for = |seen: &BrokerObservation| match seen.reachability {
+        Reachability::Refused => Duration::ZERO,
+        _ => seen.last_success_sent_ago.unwrap_or(seen.unchanged_for),
+    };
+    let hangs_for = match finding.kind {
+        FindingKind::BrokerUnresponsive => broker_observations(finding.broker, snapshot, policy).map(silent_for).min(),
+        FindingKind::DiskStalled => Some(finding.unreachable_for),
+        _ => None,
+    };
+    incident.isolation.is_none() && Some(limits.after) <= hangs_for
+}
+
+/// Returns the plan that isolates a broker.
+pub fn plan_isolation(origin: Origin, broker: BrokerId, preconditions: Vec<Precondition>) -> Plan {
+    let action = Action::Isolate { broker };
+    Plan {
+        parent: None,
+        origin,
+        risk: action.risk(),
+        steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions }],
+        undo: Vec::new(),
+        records_at_risk: Vec::new(),
+        left_in_isr: Vec::new(),
+        choices: Vec::new(),
+    }
+}
