@@ -100,6 +100,7 @@ bench: ## measures the decision code and the optimiser (minutes)
 bench-failover bench-node: release ## measures failovers (hours) and the cost of a node
 	@tests/setup/setup.sh demo
 	cargo build --locked --release --workspace
+	$(if $(filter bench-failover,$@),$(LAB) bench-clients)
 	$(LAB) $@
 
 bench-sim: release ## measures the simulator (minutes)

@@ -105,6 +105,8 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
 
 fn report() -> Report {
     let observation = |broker: i32| BrokerObservation {
+        gray_failure: None,
+        gray_failure_ago: None,
         is_catching_up: false,
         listener: Listener("CLIENTS".into()),
         reachability: if broker == 1 { Reachability::Refused } else { Reachability::Reachable },

@@ -59,7 +59,7 @@ const FAULTS: [FaultText; 4] = [
         name: "disk-stall",
         button: "Stall disk",
         state: "disk hangs",
-        effect: "It answers, but stores nothing. Tanist tells people.",
+        effect: "It answers, but stores nothing. Kafka alone never notices.",
     },
 ];
 

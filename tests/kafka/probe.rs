@@ -170,6 +170,8 @@ async fn healthy_cluster_is_reported_completely(watch: &mut Watch) {
                 | Fact::TopicSettings { .. }
                 | Fact::BrokerSettings { .. }
                 | Fact::LocalHealth(_)
+                | Fact::Sample(_)
+                | Fact::Forwarded { .. }
                 | Fact::LateAnswer(_)
                 | Fact::Unavailable { .. }
                 | Fact::LogDirs(_)

@@ -170,25 +170,6 @@ pub(crate) async fn topics_with_little_redundancy_lose_nothing(testbed: &Testbed
     testbed.end(loaded).await;
 }
 
-/// Kafka itself removes such followers from the ISR only after 30 to 45 s, and writes with acks=all wait until then.
-pub(crate) async fn followers_that_do_not_copy_are_reported(testbed: &Testbed) {
-    let loaded = testbed.load_topic("waiting").await;
-    let fault: Fault = "replication-freeze b1".parse().unwrap();
-    let at = testbed.cluster.inject(&fault).unwrap();
-    // The last record of a single producer may have reached the followers, although the leader does not know it.
-    testbed.serves(&loaded, Acks::Leader, at).await;
-    let is_page = |alert: &Notification| {
-        alert.level == AlertLevel::Page && alert.title.ends_with("other brokers do not copy from b1")
-    };
-    testbed.await_status("the page that names b1", |status| status.alerts.iter().any(is_page)).await;
-    println!("waiting: page after {:?}", at.elapsed());
-    assert!(at.elapsed() < Duration::from_secs(25), "Kafka shrinks the ISR after 30 s");
-    testbed.cluster.heal(&fault).unwrap();
-    testbed.cluster.await_in_sync(&loaded.topic.name, PATIENCE).await.unwrap();
-    testbed.await_calm().await;
-    testbed.end(loaded).await;
-}
-
 /// With several log directories, Kafka's controllers do not know at first where the replicas of a new topic are. The
 /// request that takes a broker out of the ISR would halt the controllers then.
 pub(crate) async fn failure_right_after_a_topic_was_created(testbed: &Testbed) {

@@ -12,6 +12,7 @@ mod alone;
 mod attacks;
 mod drain;
 mod faults;
+mod gray;
 mod late_requests;
 mod limits;
 mod racks;
@@ -28,7 +29,7 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tanist::adapters::clock;
 use tanist_lab::trio::TrioOptions;
-use tanist_lab::{Cluster, ClusterOptions};
+use tanist_lab::{Cluster, ClusterOptions, DiskKind};
 use tanist_model::topology::BrokerState;
 
 use faults::OngoingFault;
@@ -43,8 +44,13 @@ macro_rules! cases {
     };
 }
 
-/// For three brokers.
+/// For three brokers. Gray failures come first, because Tanist does not look for them in the minute after a restart.
 const FULL: Cases = cases! {
+    "cut-off" => gray::leader_without_followers_is_replaced,
+    "slow-follower" => gray::follower_that_does_not_copy_leaves_the_isrs,
+    "no-proof" => gray::without_other_traffic_a_person_decides,
+    "no-clients" => gray::leader_without_clients_needs_a_person,
+    "producers-stop" => gray::producers_that_stop_are_no_failure,
     "kill" => faults::killed_leader_is_replaced_until_it_returns,
     "stop" => faults::frozen_leader_is_replaced_until_it_returns,
     "client-cut" => faults::broker_without_clients_is_replaced,
@@ -54,7 +60,6 @@ const FULL: Cases = cases! {
     "reborn" => restarts::restarted_broker_keeps_its_replicas,
     "one-view" => limits::failure_seen_by_one_node_is_ignored,
     "warned" => limits::warnings_are_reported_without_action,
-    "waiting" => limits::followers_that_do_not_copy_are_reported,
     "attacked" => attacks::strangers_cannot_stop_a_failover,
     "many" => replicas::three_crashes_in_a_row_keep_all_replicas,
     "late" => late_requests::cut_off_broker_costs_no_replica,
@@ -75,6 +80,12 @@ const RACKS: Cases = cases! {
 
 /// For brokers with two log directories.
 const TWO_DISKS: Cases = cases! { "new-topic" => limits::failure_right_after_a_topic_was_created };
+
+/// For brokers whose disks can hang, and a trio with an `isolate.command`. They need root.
+const FREEZABLE_DISKS: Cases = cases! {
+    "disk" => gray::stalled_disk_is_replaced_and_isolated,
+    "isolate" => gray::only_a_long_hang_is_isolated,
+};
 
 /// Runs one case. If it fails, prints the logs and the state of the trio.
 async fn attempt<T>(testbed: &Testbed, name: &str, case: impl Future<Output = T>) -> Option<T> {
@@ -120,6 +131,14 @@ async fn play_two_disks() -> Vec<&'static str> {
     play_with(&cluster, mode_auto(), TWO_DISKS, "two-disks").await
 }
 
+async fn play_freezable_disks() -> Vec<&'static str> {
+    if !FREEZABLE_DISKS.iter().any(|(name, _)| wanted(name)) {
+        return Vec::new();
+    }
+    let cluster = testbed::cluster(ClusterOptions { disk: DiskKind::Freezable, ..ClusterOptions::default() }).await;
+    play_with(&cluster, gray::with_isolation(&cluster), FREEZABLE_DISKS, "freezable-disks").await
+}
+
 async fn play_racks() -> Vec<&'static str> {
     if !RACKS.iter().any(|(name, _)| wanted(name)) {
         return Vec::new();
@@ -132,6 +151,7 @@ async fn play_racks() -> Vec<&'static str> {
 async fn trio_handles_failures_without_losing_records() {
     let _turn = alone::alone();
     let mut failed = play_two_disks().await;
+    failed.extend(play_freezable_disks().await);
     let cluster = testbed::cluster(ClusterOptions::default()).await;
     let testbed = Testbed::start(&cluster, mode_auto()).await;
     failed.extend(play(&testbed, FULL).await);
@@ -162,7 +182,7 @@ async fn trio_handles_failures_without_losing_records() {
 /// Returns whether a case runs: those named in `TANIST_CASES`, otherwise the quick ones, or all with the feature `soak`.
 #[expect(clippy::disallowed_methods, reason = "only selects cases by hand")]
 fn wanted(name: &str) -> bool {
-    const QUICK: [&str; 6] = ["kill", "terminate", "demote", "many", "late", "two-dead"];
+    const QUICK: [&str; 7] = ["cut-off", "kill", "terminate", "demote", "many", "late", "two-dead"];
     match std::env::var("TANIST_CASES") {
         Ok(names) => names.split(',').any(|selected| selected == name),
         Err(_) => cfg!(feature = "soak") || QUICK.contains(&name),

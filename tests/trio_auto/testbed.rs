@@ -79,8 +79,9 @@ impl Testbed {
 
     pub(crate) async fn load_topic_as_planned(&self, plan: TopicPlan) -> LoadedTopic {
         let topic = self.cluster.create_topic(&plan).await.unwrap();
-        assert!(topic.partitions.iter().all(|partition| partition.leader == Some(VICTIM.0)), "{topic:?}");
-        let led = u32::try_from(topic.partitions.len()).unwrap();
+        let planned = plan.replicas.iter().map(|replicas| Some(replicas[0].0));
+        assert!(topic.partitions.iter().map(|partition| partition.leader).eq(planned), "{topic:?}");
+        let led = u32::try_from(plan.replicas.iter().filter(|replicas| replicas[0] == VICTIM).count()).unwrap();
         self.await_status("the trio to know the topic, with no open incident", |status| {
             self.is_calm(status)
                 && status.brokers.iter().any(|broker| broker.id == VICTIM && led <= broker.partitions_led)
@@ -266,7 +267,8 @@ impl Testbed {
     pub(crate) async fn heal_all(&self) {
         for broker in self.cluster.brokers() {
             let cut_from_followers = format!("replication-freeze {broker}").parse().unwrap();
-            for fault in [Fault::client_cut(broker), Fault::at(FaultKind::ControllerCut, broker), cut_from_followers] {
+            let others = [FaultKind::ControllerCut, FaultKind::FetchFreeze].map(|kind| Fault::at(kind, broker));
+            for fault in [Fault::client_cut(broker), cut_from_followers].into_iter().chain(others) {
                 self.cluster.heal(&fault).unwrap();
             }
             if self.cluster.broker_pid(broker).is_some() {

@@ -92,7 +92,7 @@ pub enum FaultKind {
     ClientCap(AffectedListeners),
     /// Followers cannot fetch from the target, but it can fetch from other leaders.
     ReplicationFreeze(Direction),
-    /// The target cannot fetch from other leaders, but they can fetch from it. Only simulated clusters have this fault.
+    /// The target cannot fetch from other leaders, but they can fetch from it.
     FetchFreeze,
     /// Packets between the target and all controllers do not arrive until the fault is healed.
     ControllerFreeze(Direction),

@@ -40,6 +40,12 @@ pub struct TopicPlan {
 }
 
 impl TopicPlan {
+    /// Returns a topic whose partitions are led by these brokers in turn.
+    pub fn spread(name: &str, partitions: usize, brokers: &[BrokerId]) -> Self {
+        let replicas = |first: usize| brokers.iter().copied().cycle().skip(first).take(REPLICATION_FACTOR).collect();
+        Self { name: name.to_owned(), replicas: (0..partitions).map(replicas).collect(), settings: Vec::new() }
+    }
+
     /// Returns a topic whose partitions are all led by `leader`. The other replicas follow in the order of their IDs.
     ///
     /// All partitions have the same replica list, so that one broker takes over all of them. With two

@@ -11,6 +11,7 @@ use comfy_table::presets::NOTHING;
 use strum::VariantNames;
 
 use crate::admin::error_chain;
+use crate::bench::clients::{self, ClientsArgs};
 use crate::bench::failover::{self, FailoverArgs};
 use crate::bench::node::{self, NodeArgs};
 use crate::cluster::Cluster;
@@ -79,6 +80,8 @@ enum Command {
     },
     /// Measure how long producers cannot write after a broker fails, with and without Tanist
     BenchFailover(FailoverArgs),
+    /// Measure how long producers that are already connected cannot write, also after failures that Kafka does not see
+    BenchClients(ClientsArgs),
     /// Measure how much memory, CPU time and requests a Tanist node needs
     BenchNode(NodeArgs),
     /// Show two failovers by a real trio on a real cluster, and check that no record was lost
@@ -160,6 +163,7 @@ async fn execute(command: Command) -> Result<(), LabError> {
         }
         Command::Down { dir } => send_and_print(&dir, Request::Down).await,
         Command::BenchFailover(args) => failover::run(args).await,
+        Command::BenchClients(args) => clients::run(args).await,
         Command::BenchNode(args) => node::run(args).await,
         Command::Demo(args) => demo::run(args).await,
         Command::Differential(args) => differential::run(args).await,

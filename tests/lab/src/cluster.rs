@@ -33,8 +33,8 @@ pub struct Cluster {
     pub(crate) nodes: BTreeMap<i32, Node>,
     cluster_id: String,
     secrets: Secrets,
-    jars: Jars,
-    spawner: ProcessSpawner,
+    pub(crate) jars: Jars,
+    pub(crate) spawner: ProcessSpawner,
     /// `None` only while the cluster is being dropped.
     runtime: Option<Runtime>,
     /// The last field, so that it is dropped after the processes that write to the folder.

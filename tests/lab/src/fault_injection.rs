@@ -56,6 +56,9 @@ impl Cluster {
             FaultKind::ClientLimit(_, limit) => {
                 self.change_links(fault, target, |mode| mode.limit_bytes_per_s = NonZeroU64::new(limit))
             }
+            FaultKind::FetchFreeze => {
+                self.change_links(fault, target, |mode| mode.held_follower = Some(BrokerId(node_of(target))))
+            }
             FaultKind::DiskFreeze => self.volume(fault, target)?.freeze(),
             FaultKind::DiskStall => {
                 let device = self.device(fault, target)?;
@@ -78,6 +81,7 @@ impl Cluster {
             | FaultKind::ControllerFreeze(_) => self.change_links(fault, target, |mode| mode.gate = Gate::Open),
             FaultKind::ClientDelay(..) => self.change_links(fault, target, |mode| mode.delay = Duration::ZERO),
             FaultKind::ClientLimit(..) => self.change_links(fault, target, |mode| mode.limit_bytes_per_s = None),
+            FaultKind::FetchFreeze => self.change_links(fault, target, |mode| mode.held_follower = None),
             FaultKind::DiskFreeze => self.volume(fault, target)?.unfreeze(),
             FaultKind::DiskStall => self.device(fault, target)?.signal(Signal::SIGCONT),
             _ => Err(unsupported(fault, ONLY_SIMULATED)),
@@ -168,6 +172,7 @@ fn affects(kind: FaultKind, target: FaultTarget, route: Route) -> bool {
             Route::Client(broker, listener),
         ) => faulty == broker && listeners.includes(listener),
         (FaultKind::ReplicationFreeze(_), FaultTarget::Broker(faulty), Route::Replication(broker)) => faulty == broker,
+        (FaultKind::FetchFreeze, FaultTarget::Broker(faulty), Route::Replication(leader)) => faulty != leader,
         (FaultKind::ControllerFreeze(_) | FaultKind::ControllerCut, _, Route::Controller(_, broker)) => {
             target == FaultTarget::Broker(broker)
         }

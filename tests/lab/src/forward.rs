@@ -13,8 +13,8 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, watch};
 use tokio::time;
 
-use crate::Direction;
 use crate::link::{Gate, LinkMode};
+use crate::{BrokerId, Direction};
 use tanist::adapters::clock;
 
 #[derive(Debug)]
@@ -138,6 +138,9 @@ async fn write(
                 counter.held.fetch_sub(1, Ordering::Relaxed);
                 released.then_some(()).ok_or(PeerGone)?;
             }
+            mode.wait_for(|mode| mode.held_follower.is_none_or(|follower| !is_sent_by(follower, bytes)))
+                .await
+                .map_err(|_| PeerGone)?;
         }
         mode.wait_for(|mode| mode.gate.passes(direction)).await.map_err(|_| PeerGone)?;
         match event {
@@ -153,6 +156,12 @@ async fn write(
         }
     }
     Ok(())
+}
+
+/// Returns whether these bytes are the beginning of a request of this follower.
+fn is_sent_by(follower: BrokerId, bytes: &[u8]) -> bool {
+    // After the length come the API key, its version, the correlation ID and the length of the client ID.
+    bytes.get(14..).is_some_and(|client_id| client_id.starts_with(format!("broker-{}-fetcher", follower.0).as_bytes()))
 }
 
 /// Returns whether these bytes are the beginning of an `AlterPartitionReassignments` that can change something.

@@ -19,7 +19,7 @@ use tokio::time;
 
 use crate::forward;
 use crate::reserved_port::ReservedPort;
-use crate::{Direction, LabError};
+use crate::{BrokerId, Direction, LabError};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gate {
@@ -49,6 +49,8 @@ pub struct LinkMode {
     pub limit_bytes_per_s: Option<NonZeroU64>,
     /// Whether requests for reassignments wait in the proxy. Other connections go on. This works only without TLS.
     pub holds_reassignments: bool,
+    /// The follower whose requests wait in the proxy.
+    pub held_follower: Option<BrokerId>,
 }
 
 #[derive(Debug)]
@@ -80,6 +82,7 @@ impl Link {
             delay: Duration::ZERO,
             limit_bytes_per_s: None,
             holds_reassignments: false,
+            held_follower: None,
         });
         let shared = Arc::new(LinkState {
             port,

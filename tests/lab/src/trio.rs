@@ -23,7 +23,7 @@ use crate::wait::Wait;
 use crate::{LabError, Listener, NodeId, secrets};
 use tanist::adapters::clock;
 use tanist_model::observation::Reachability;
-use tanist_model::operator::view::{BrokerView, StatusView};
+use tanist_model::operator::view::{BrokerView, IncidentState, StatusView};
 use tanist_model::snapshot::MissingData;
 
 pub const NODE_IDS: [u8; 3] = [1, 2, 3];
@@ -222,6 +222,19 @@ impl Trio {
     /// Runs `tanist status`. Returns `None` if the node does not answer.
     pub async fn status(&self, id: u8) -> Option<Value> {
         self.run_command(id, &["status", "-o", "json"]).await.ok()?.json().ok()
+    }
+
+    /// Approves a plan that waits for a person. Returns whether there was one.
+    pub async fn approve_pending(&self) -> Result<bool, LabError> {
+        let status = self.status(NODE_IDS[0]).await.and_then(|mut answer| answer.get_mut("status").map(Value::take));
+        let status = status.and_then(|status| serde_json::from_value::<StatusView>(status).ok());
+        let pending =
+            status.into_iter().flat_map(|status| status.incidents).find_map(|incident| match incident.state {
+                Some(IncidentState::PendingApproval(plan)) => Some(plan),
+                _ => None,
+            });
+        let Some(plan) = pending else { return Ok(false) };
+        Ok(self.run_command(NODE_IDS[0], &["approve", &plan.short()]).await?.exit_code == 0)
     }
 
     /// Waits until all running nodes name the same leader, and returns it.

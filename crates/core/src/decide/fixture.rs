@@ -32,7 +32,9 @@ use tanist_model::observation::{
     OffsetsReading, ProbeError, ProbeKind, Reachability, Report, TopologyReading,
 };
 use tanist_model::per_replica::PerReplica;
-use tanist_model::snapshot::{ActiveConstraints, CoolDown, MissingData, OpenIncident, ReceivedReport, Snapshot};
+use tanist_model::snapshot::{
+    ActiveConstraints, CoolDown, IsolationLimits, MissingData, OpenIncident, ReceivedReport, Snapshot,
+};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
@@ -271,6 +273,11 @@ impl SnapshotBuilder {
                 let request = OpenRequest { partitions, held_by: brokers(holder).collect() };
                 constraints.incidents.get_mut(&broker.parse().ok()?)?.open_requests.push(request);
             }
+            // The brokers that the controllers do not need.
+            ["isolate", after, dispensable] => {
+                let (after, dispensable) = (Duration::from_millis(ms(after)), brokers(dispensable).collect());
+                constraints.isolation = Some(IsolationLimits { after, dispensable });
+            }
             ["in-flight", incident] => constraints.in_flight = Some(incident.parse().ok()?),
             ["incident", broker, id, kind, acted] => {
                 let open_incident = OpenIncident {
@@ -436,6 +443,8 @@ impl SnapshotBuilder {
 
 fn healthy_observation() -> BrokerObservation {
     BrokerObservation {
+        gray_failure: None,
+        gray_failure_ago: None,
         listener: Listener("CLIENTS".into()),
         reachability: Reachability::Reachable,
         unchanged_for: span("60s"),

@@ -26,7 +26,7 @@ use self::waiting_writes::WaitingWrites;
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::fast_failover::KafkaRelease;
-use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
+use tanist_model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::lost_records::LostRecords;
 use tanist_model::observation::{
     BrokerSettings, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
@@ -35,6 +35,7 @@ use tanist_model::observation::{
 use tanist_model::operator::view::UnavailableProbe;
 use tanist_model::per_replica::{BrokerValues, PerReplica};
 use tanist_model::snapshot::BrokerLoad;
+use tanist_model::throttle::THROTTLED_REPLICAS;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{OngoingReassignment, Topology};
 
@@ -214,6 +215,14 @@ impl Readings {
     pub fn silent_controllers(&self) -> Vec<ControllerId> {
         let is_silent = |ago: &Option<Duration>| ago.is_none_or(|ago| SILENT_CONTROLLER_AFTER < ago);
         self.voters.iter().filter(|(_, ago)| is_silent(ago)).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the topics whose replication is slowed down.
+    pub fn throttled_topics(&self) -> impl Iterator<Item = &TopicId> {
+        let has_throttle = |settings: &BTreeMap<String, String>| {
+            THROTTLED_REPLICAS.iter().any(|name| settings.get(*name).is_some_and(|replicas| !replicas.is_empty()))
+        };
+        self.topic_settings.iter().filter(move |(_, settings)| has_throttle(settings)).map(|(id, _)| id)
     }
 
     /// Returns whether a majority of Kafka's controllers works without this one. `false` if they are not known.

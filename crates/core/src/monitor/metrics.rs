@@ -10,7 +10,6 @@ use super::Monitor;
 use super::changes::ChangeCounts;
 use super::durations::{DurationCounts, FailoverPhase};
 use super::replication::problems;
-use super::risks::throttled_topics;
 use crate::decide::partition_health::FreshFailures;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::{LogDirState, LogEnd, ProbeError, ProbeKind};
@@ -104,7 +103,7 @@ impl Monitor {
         let brokers = self.brokers(&BTreeSet::new(), now, log_end_age_max).map(|view| view.brokers).unwrap_or_default();
         let mut metrics = ReplicationMetrics {
             reassignment_idle: self.reassignments.stalled(now, Duration::ZERO).1,
-            throttled_topics: throttled_topics(&self.readings).count(),
+            throttled_topics: self.readings.throttled_topics().count(),
             metadata_lags: topology.brokers.keys().filter_map(|id| Some((*id, self.metadata_log.lag(*id)?))).collect(),
             log_dirs: self.log_dirs(topology),
             brokers,

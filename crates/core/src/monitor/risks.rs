@@ -10,14 +10,13 @@ use crate::decide::forecast::{Forecast, racks, single_brokers};
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::{CurrentTopology, Readings};
 use tanist_model::exact::Minus;
-use tanist_model::ids::{BrokerId, PartitionId, Rack, TopicId};
+use tanist_model::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::login::CertificateExpiry;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::impact::{Availability, Impact};
 use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
 use tanist_model::operator::view::StatusView;
 use tanist_model::similar::meant_rack;
-use tanist_model::throttle::THROTTLED_REPLICAS;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{BrokerState, Topic, Topology};
 
@@ -279,18 +278,10 @@ fn disks(readings: &Readings, topology: &Topology) -> Vec<Risk> {
     risks
 }
 
-/// Returns the topics whose replication is slowed down.
-pub(super) fn throttled_topics(readings: &Readings) -> impl Iterator<Item = &TopicId> {
-    let has_throttle = |settings: &BTreeMap<String, String>| {
-        THROTTLED_REPLICAS.iter().any(|name| settings.get(*name).is_some_and(|replicas| !replicas.is_empty()))
-    };
-    readings.topic_settings.iter().filter(move |(_, settings)| has_throttle(settings)).map(|(id, _)| id)
-}
-
 fn throttle_left_behind(readings: &Readings, topology: &Topology) -> Option<Risk> {
     let (_, reassigning) = readings.reassigning.as_ref()?;
     let topics: BTreeSet<String> =
-        throttled_topics(readings).filter_map(|id| Some(topology.topics.get(id)?.name.clone())).collect();
+        readings.throttled_topics().filter_map(|id| Some(topology.topics.get(id)?.name.clone())).collect();
     (reassigning.is_empty() && !topics.is_empty()).then_some(Risk::ThrottleLeftBehind { topics })
 }
 

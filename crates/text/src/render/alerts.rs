@@ -259,11 +259,12 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
             format!("{cause}, and the reassignment of {} waits for {them}", few_or_count(stuck, outage.topology))
         }
         None if has_failed_over && !down.is_empty() => {
-            let has_led = down.iter().any(|failed| failed.kind != FindingKind::SlowFollower);
-            format!(
-                "{cause}, and {}",
-                if has_led { "other brokers have taken over" } else { "writes no longer wait for it" }
-            )
+            let result = match down.as_slice() {
+                [FailedBroker { kind: FindingKind::SlowFollower, .. }] => "writes no longer wait for it",
+                [FailedBroker { kind: FindingKind::FollowersCutOff, .. }] => "they have taken over",
+                _ => "other brokers have taken over",
+            };
+            format!("{cause}, and {result}")
         }
         None => cause,
     };

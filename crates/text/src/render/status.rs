@@ -269,6 +269,9 @@ pub(super) fn failback_time(failback: &FailbackView) -> String {
 
 fn next_text(incident: &IncidentView, state: &IncidentState) -> Text {
     match state {
+        IncidentState::InFlight(_) if incident.failed_over || incident.kind == FindingKind::SlowFollower => {
+            "Tanist carries out a plan".into()
+        }
         IncidentState::InFlight(_) => "Tanist is moving the leadership of its partitions".into(),
         IncidentState::PendingApproval(plan) => {
             text!("a plan waits for your approval: {}", actions::show_plan(plan))
@@ -286,7 +289,12 @@ fn next_text(incident: &IncidentView, state: &IncidentState) -> Text {
                 FindingKind::BrokerCrashed => format!("Start {broker} again"),
                 _ => sentences::gray_remedy(*kind, *broker).unwrap_or_else(|| format!("Check {broker}")),
             };
-            text!("other brokers lead its partitions. {next}")
+            let done = if *kind == FindingKind::SlowFollower {
+                "Tanist has taken it out of the ISRs"
+            } else {
+                "other brokers lead its partitions"
+            };
+            text!("{done}. {next}")
         }
         IncidentState::NoAction(why) => {
             text!("Tanist does not act: {}", sentences::inaction(why, &TopicNames::default()))

@@ -6,7 +6,7 @@
 mod measurement;
 mod planned_run;
 mod report;
-mod testbed;
+pub(super) mod testbed;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -13,17 +13,20 @@ pub struct ClientStats {
     pub max: Duration,
     /// Longest time without an acknowledgement, for the worst partition.
     pub gap_max: Duration,
+    /// Time since the last acknowledgement, for the worst partition.
+    pub silent_for: Duration,
 }
 
 impl ClientStats {
-    pub(super) fn new(mut latencies: Vec<Duration>, gaps: BTreeMap<i32, Duration>) -> Self {
+    pub(super) fn new(mut latencies: Vec<Duration>, gaps: AckGaps, now: Instant) -> Self {
         latencies.sort_unstable();
         let at = |percent: usize| {
             let index = latencies.len().saturating_mul(percent).div_ceil(100).saturating_sub(1);
             latencies.get(index).copied().unwrap_or_default()
         };
-        let gap = gaps.into_values().max().unwrap_or_default();
-        Self { records: latencies.len(), p50: at(50), p99: at(99), max: at(100), gap_max: gap }
+        let silent_for = gaps.last.values().min().map(|last| now.saturating_duration_since(*last)).unwrap_or_default();
+        let gap = gaps.finish(now).into_values().max().unwrap_or_default();
+        Self { records: latencies.len(), p50: at(50), p99: at(99), max: at(100), gap_max: gap, silent_for }
     }
 }
 
@@ -64,8 +67,15 @@ mod tests {
     fn percentiles_are_taken_from_sorted_latencies() {
         let ms = Duration::from_millis;
         let latencies: Vec<Duration> = (1..=200).rev().map(ms).collect();
-        let stats = ClientStats::new(latencies, BTreeMap::from([(0, ms(7)), (1, ms(9))]));
-        assert_eq!(stats, ClientStats { records: 200, p50: ms(100), p99: ms(198), max: ms(200), gap_max: ms(9) });
-        assert_eq!(ClientStats::new(Vec::new(), BTreeMap::new()), ClientStats::default());
+        let (now, mut gaps) = (tanist::adapters::clock::now(), AckGaps::default());
+        for (partition, ago) in [(0, 7), (1, 10), (1, 1)] {
+            gaps.record(partition, now - ms(ago));
+        }
+        let stats = ClientStats::new(latencies, gaps, now);
+        assert_eq!(
+            stats,
+            ClientStats { records: 200, p50: ms(100), p99: ms(198), max: ms(200), gap_max: ms(9), silent_for: ms(7) }
+        );
+        assert_eq!(ClientStats::new(Vec::new(), AckGaps::default(), now), ClientStats::default());
     }
 }

@@ -150,7 +150,7 @@ impl SteadyLoad {
     /// Returns latencies and gaps since the last reset.
     pub fn stats(&self) -> ClientStats {
         let deliveries = self.deliveries.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        ClientStats::new(deliveries.latencies, deliveries.gaps.finish(clock::now()))
+        ClientStats::new(deliveries.latencies, deliveries.gaps, clock::now())
     }
 
     /// Stops both clients and returns what they experienced. Waits for records in flight and blocks the thread.

@@ -10,6 +10,7 @@ use super::problem::{
 use crate::control::changes::lost_replicas::replica_requests;
 use crate::decide::detect::detect_broker;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::observation::{ProbeError, ProbeKind};
@@ -59,6 +60,12 @@ pub(super) fn responsible_alert(partition: &UnhealthyPartition, situation: Situa
     let is_known = state.alerts.get(CLUSTER).is_some_and(|alert| alert.level != AlertLevel::Information);
     if is_known && matches!(partition.availability, Availability::NoLeader | Availability::RefusesWrites) {
         return None;
+    }
+    // If no follower copies, the leader is the reason.
+    if let Some((_, incident)) = partition.blame.leader.and_then(|leader| state.incident_of(leader))
+        && incident.finding.kind == FindingKind::FollowersCutOff
+    {
+        return Some(incident.alert);
     }
     // If a broker works but does not copy from the leader, the failures of others are not the reason.
     let works = |broker: BrokerId| snapshot.topology.is_active(broker);

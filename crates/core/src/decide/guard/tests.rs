@@ -5,12 +5,13 @@ use expect_test::expect;
 use super::{guard, recheck};
 use crate::decide::detect::detect;
 use crate::decide::fixture::{crashed, parse, partition, refused};
+use crate::decide::plan::plan_isolation;
 use crate::decide::plan::{plan_failback, plan_for};
 use crate::decide::policy::{Mode, Policy};
 use tanist_model::change::{ChangeStep, ReplicaChange};
 use tanist_model::finding::Finding;
-use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::plan::{Action, OriginalAssignment, Plan, Risk};
+use tanist_model::ids::{BrokerId, IncidentId, Person};
+use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, Risk};
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::PartitionSet;
@@ -276,6 +277,31 @@ fn objections_to_unregistration(change: &str) -> Vec<Objection> {
     held(guard(&plan, Some(&finding), &snapshot, &policy))
 }
 
+/// Returns the ruling about the isolation of b1, which hangs and leads nothing, if `change` is added to the fixture.
+fn isolation_ruling(change: &str) -> Ruling {
+    let votes: String = (1..=3).map(|node| format!("n{node} sees b1 timed-out 20s\n")).collect();
+    let hung = format!("{}p0..p5 led b2 of 2,3,1 isr 2,3 min 2\n{votes}isolate 10s 1,2,3\n", refused(""));
+    let (snapshot, policy) = parse(&format!("{hung}{change}"));
+    let origin = Origin::Isolation { broker: BrokerId(1), by: Person("alice".to_owned()) };
+    guard(&plan_isolation(origin, BrokerId(1), Vec::new()), None, &snapshot, &policy)
+}
+
+#[test]
+fn process_ended() {
+    let refuses: String = (1..=3).map(|node| format!("n{node} sees b1 refused 1s\n")).collect();
+    assert_eq!(held(isolation_ruling(&refuses)), [Objection::ProcessEnded(BrokerId(1))]);
+}
+
+#[test]
+fn isolation_needs_a_person_if_it_can_do_harm() {
+    assert_eq!(isolation_ruling(""), Ruling::Allowed);
+    for harmful in
+        ["p7 led b1 of 1 isr 1", "p7 led b2 of 1,2 isr 2 elr 1", "broker b3 rack c fenced", "isolate 10s 2,3"]
+    {
+        assert!(matches!(isolation_ruling(&format!("{harmful}\n")), Ruling::NeedsApproval { .. }), "{harmful}");
+    }
+}
+
 /// Returns the test that causes the objection, so that a new objection does not compile without a test.
 fn test_of(objection: &Objection) -> fn() {
     match objection {
@@ -301,6 +327,7 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::OnlyMember { .. } => only_member,
         Objection::TooManyMoves { .. } => too_many_moves,
         Objection::AtRisk { .. } => at_risk,
+        Objection::ProcessEnded(_) => process_ended,
         Objection::PlanInFlight(_) => plan_in_flight,
         Objection::ClusterStateChanged => cluster_state_changed,
     }

@@ -176,7 +176,7 @@ pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool
 /// Returns for how long a broker has answered a majority in time, without a gray failure. `None` if it does not now.
 pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
     let seen = snapshot.reports.values().filter_map(|received| received.report.brokers.get(&broker));
-    let healthy = seen.filter(|seen| seen.reachability == Reachability::Reachable);
+    let healthy = seen.filter(|seen| seen.reachability == Reachability::Reachable && seen.gray_failure.is_none());
     let mut times: Vec<Duration> =
         healthy.map(|seen| seen.unchanged_for.min(seen.gray_failure_ago.unwrap_or(Duration::MAX))).collect();
     times.sort_unstable();

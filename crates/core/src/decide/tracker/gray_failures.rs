@@ -48,6 +48,8 @@ pub(super) struct GrayFailures {
     /// Until then, high watermarks may stand still because leaders have changed.
     settles_at: Timestamp,
     lags: BTreeMap<BrokerId, LagEpisode>,
+    /// When each broker last had a lasting lag. Until then, that explains why it did not copy.
+    lagged_at: BTreeMap<BrokerId, Timestamp>,
     /// The brokers to which clients had stopped writing, according to their last regular reading.
     without_writes: BTreeMap<BrokerId, Judgement>,
     current: BTreeMap<BrokerId, Judgement>,
@@ -116,6 +118,9 @@ impl GrayFailures {
         for (broker, _) in signs.iter().filter(|(_, own)| own.metadata_lag.is_lagging()) {
             self.lags.entry(*broker).or_insert(LagEpisode { since: now, forwarded_at: None });
         }
+        self.lagged_at.retain(|broker, _| signs.contains_key(broker));
+        self.lagged_at
+            .extend(self.lags.iter().filter(|(_, lag)| lag.is_suspicious(now)).map(|(broker, _)| (*broker, now)));
     }
 
     fn judge(
@@ -135,7 +140,7 @@ impl GrayFailures {
             let is_settled = |broker: BrokerId, since: Timestamp| {
                 let has_just_started =
                     readings.unfenced_at.get(&broker).is_some_and(|at| since < at.plus(RECOVERS_WITHIN));
-                has_answered(broker, since) && !has_just_started && !self.has_lasting_lag(broker, now)
+                has_answered(broker, since) && !has_just_started && self.lagged_at.get(&broker) < Some(&since)
             };
             let stopped = self.without_writes.iter().filter(|(broker, stopped)| is_settled(**broker, stopped.since));
             judged.extend(stopped.map(|(broker, stopped)| (*broker, *stopped)));

@@ -140,7 +140,7 @@ async fn start_background_load(cluster: &Cluster) -> Result<JoinSet<()>, LabErro
 }
 
 /// Writes a record every 20 ms until the task is dropped.
-async fn send_background_records(address: SocketAddr, partition: TopicPartition) {
+pub(in crate::bench) async fn send_background_records(address: SocketAddr, partition: TopicPartition) {
     let records = [(partition, Bytes::from_static(b"beside"))];
     loop {
         if let Ok(connection) = admin::connect(address).await {

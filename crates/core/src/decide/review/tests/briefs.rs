@@ -53,6 +53,7 @@ fn world(chosen: &Chosen, brokers: i32, partitions: i32) -> (Finding, Plan, Snap
         candidates: Vec::new(),
     };
     let vote = Vote {
+        gray_failure: None,
         ballot: Ballot::Unreachable,
         age: Duration::from_millis(40),
         reachability: Some(Reachability::Refused),

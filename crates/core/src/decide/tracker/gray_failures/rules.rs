@@ -99,18 +99,25 @@ pub(super) fn stalled_disk(
 
 /// Judges the brokers because of which high watermarks have stood still for seconds.
 ///
-/// Only partitions count that have no other reason for it: Kafka does not move them, they wait for replicas in their ISR, and
-/// `is_settled` holds for the leader and for these replicas since the high watermark stopped. Who is to blame comes from
+/// Only partitions count that have no other reason for it. A throttle also slows down followers that are in sync, and one for a
+/// new reassignment may not have been read yet. A leader also waits for a replica that is about to join the ISR. And
+/// `is_settled` must hold for the leader and its followers since the high watermark stopped. Who is to blame comes from
 /// [`FreshFailures`]. If only one pair of brokers fails, or all of them do, it blames none, and people get an alert instead.
 pub(super) fn replication_failures(
     now: Timestamp,
     readings: &Readings,
     is_settled: impl Fn(BrokerId, Timestamp) -> bool,
 ) -> BTreeMap<BrokerId, Judgement> {
-    let has_no_other_reason = |waiting: &WaitingPartition<'_>| {
-        let mut brokers = waiting.followers.iter().chain(&waiting.partition.leader);
-        !waiting.partition.reassigning
-            && brokers.all(|broker| waiting.partition.isr.contains(broker) && is_settled(*broker, waiting.since))
+    let Some(topology) = readings.topology() else { return BTreeMap::new() };
+    let moving = readings.moving_partitions();
+    let throttled: BTreeSet<TopicId> =
+        readings.throttled_topics().copied().chain(moving.iter().map(|id| id.topic)).collect();
+    let has_no_other_reason = |WaitingPartition { id, partition, followers, since }: &WaitingPartition<'_>| {
+        let may_join = |broker: &BrokerId| !partition.isr.contains(broker) && topology.is_active(*broker);
+        !throttled.contains(&id.topic)
+            && !partition.reassigning
+            && !partition.replicas.iter().any(may_join)
+            && followers.iter().chain(&partition.leader).all(|broker| is_settled(*broker, *since))
     };
     let waiting: Vec<WaitingPartition<'_>> = readings.partitions_that_wait().filter(has_no_other_reason).collect();
     if waiting.is_empty() {
@@ -152,6 +159,10 @@ fn followers_cut_off(
         grown.filter_map(|replica| leader_of(&replica.id, readings)).filter(|leader| *leader != follower).collect()
     };
     let is_copied = readings.log_ends.keys().any(|follower| sources(*follower).contains(&broker));
+    // A follower that fails with other leaders too is the more likely cause.
+    if readings.broken_pairs().iter().any(|(leader, follower)| *leader != broker && followers.contains(follower)) {
+        return None;
+    }
     let is_certain = followers.iter().all(|follower| !sources(*follower).is_empty());
     let is_due = is_certain || PROOF_AWAITED_FOR <= now.since(since);
     let judgement = Judgement { kind: FindingKind::FollowersCutOff, since, partitions: led.len(), is_certain };

@@ -1,0 +1,24 @@
+import java.util.Map;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringSerializer;
+
+/**
+ * Writes 50 records a second to the partitions in turn, with the default settings, which include acks=all. Prints a line
+ * for each acknowledgement. Arguments: the brokers, the topic and its number of partitions.
+ */
+public class SteadyProducer {
+    public static void main(String[] arguments) throws InterruptedException {
+        Map<String, Object> settings = Map.of("bootstrap.servers", arguments[0]);
+        var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+        for (int count = 0; ; count++) {
+            var record = new ProducerRecord<String, String>(arguments[1], count % Integer.parseInt(arguments[2]), null, "java");
+            producer.send(record, (stored, error) -> {
+                if (error == null) {
+                    System.out.println("acknowledged " + stored.partition() + " " + System.currentTimeMillis());
+                }
+            });
+            Thread.sleep(20);
+        }
+    }
+}

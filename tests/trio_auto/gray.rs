@@ -1,0 +1,201 @@
+//! Failures that Kafka does not see. Each case checks that Tanist names the right kind, and no other broker.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use tanist_lab::client::SteadyLoad;
+use tanist_lab::trio::TrioOptions;
+use tanist_lab::{Acks, Cluster, Fault, TopicPlan};
+use tanist_model::finding::FindingKind;
+use tanist_model::record::Body;
+
+use crate::testbed::{LoadedTopic, PARTITIONS, Testbed, VICTIM, intents, mode_auto, opened, until};
+
+/// Kafka itself shrinks an ISR after 30 to 45 s.
+const BEFORE_KAFKA: Duration = Duration::from_secs(28);
+
+/// The nodes read all log ends every 5 s. They know that a log grows after two readings, and that it does so steadily after six.
+const SEEN_TO_GROW: Duration = Duration::from_secs(11);
+const SEEN_AS_STEADY: Duration = Duration::from_secs(31);
+
+/// A topic whose leaders are spread, and a second producer. The only request of a single producer may have reached all
+/// followers, so that the log ends do not show who holds it back.
+struct BusyTopic {
+    loaded: LoadedTopic,
+    second: SteadyLoad,
+}
+
+impl BusyTopic {
+    async fn start(testbed: &Testbed, name: &str) -> Self {
+        let plan = TopicPlan::spread(name, usize::try_from(PARTITIONS).unwrap(), &testbed.cluster.brokers());
+        let loaded = testbed.load_topic_as_planned(plan).await;
+        let second = testbed.load(&loaded.topic);
+        until("the second producer to write", async || (100 < second.acknowledged_count()).then_some(())).await;
+        Self { loaded, second }
+    }
+
+    async fn end(self, testbed: &Testbed) {
+        testbed.failed_back(&self.loaded).await;
+        tokio::task::spawn_blocking(|| self.second.stop()).await.unwrap().unwrap();
+        testbed.end(self.loaded).await;
+    }
+}
+
+fn inject(testbed: &Testbed, text: &str) -> (Fault, Instant) {
+    let fault = text.parse().unwrap();
+    let at = testbed.cluster.inject(&fault).unwrap();
+    (fault, at)
+}
+
+/// Checks that all findings of this case are about the victim, and of these kinds. The last kind must be among them.
+async fn has_found(testbed: &Testbed, loaded: &LoadedTopic, kinds: &[FindingKind]) {
+    let records = testbed.records(1, loaded).await;
+    let found = records.iter().filter_map(|entry| match &entry.record.body {
+        Body::IncidentOpened(found) | Body::FailedAgain(found) | Body::IncidentReclassified { to: found, .. } => {
+            Some((found.broker, found.kind))
+        }
+        _ => None,
+    });
+    let found: Vec<_> = found.collect();
+    assert!(found.iter().all(|(broker, kind)| *broker == VICTIM && kinds.contains(kind)), "{found:?}");
+    assert!(found.iter().any(|(_, kind)| Some(kind) == kinds.last()), "{found:?}");
+    let names_other = |title: &str| {
+        testbed.cluster.brokers().iter().any(|broker| *broker != VICTIM && title.contains(&broker.to_string()))
+    };
+    for entry in &records {
+        assert!(!matches!(&entry.record.body, Body::Alert { alert } if names_other(&alert.title)), "{entry:?}");
+    }
+}
+
+/// Waits until a plan has ended, and checks that writes with acks=all work before Kafka would have helped.
+async fn is_handled(testbed: &Testbed, loaded: &LoadedTopic, at: Instant) {
+    testbed
+        .await_records(1, loaded, "the outcome of a plan", |records| intents(records).first()?.outcome.clone())
+        .await;
+    let took = testbed.serves(loaded, Acks::All, at).await;
+    assert!(took < BEFORE_KAFKA, "{took:?}");
+}
+
+async fn approve(testbed: &Testbed) {
+    until("a plan to approve", async || testbed.trio.approve_pending().await.unwrap().then_some(())).await;
+}
+
+/// Ends the incident. These trios try the failback after a second. If the fault was not healed by then, only a person tries again.
+async fn undo(testbed: &Testbed) {
+    until("the end of the incident", async || {
+        let Some(incident) = testbed.status(1).await?.incidents.pop() else { return Some(()) };
+        testbed.trio.run_command(1, &["undo", &incident.id.to_string()]).await.unwrap();
+        None
+    })
+    .await;
+}
+
+pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
+    let busy = BusyTopic::start(testbed, "cut-off").await;
+    let (fault, at) = inject(testbed, "replication-freeze b1");
+    is_handled(testbed, &busy.loaded, at).await;
+    testbed.cluster.heal(&fault).unwrap();
+    has_found(testbed, &busy.loaded, &[FindingKind::FollowersCutOff]).await;
+    undo(testbed).await;
+    busy.end(testbed).await;
+}
+
+pub(crate) async fn follower_that_does_not_copy_leaves_the_isrs(testbed: &Testbed) {
+    let busy = BusyTopic::start(testbed, "slow-follower").await;
+    let (fault, at) = inject(testbed, "fetch-freeze b1");
+    is_handled(testbed, &busy.loaded, at).await;
+    let topic = testbed.cluster.topic(&busy.loaded.topic.name).await.unwrap();
+    assert_eq!(topic.partitions[0].leader, Some(VICTIM.0), "it can still lead");
+    has_found(testbed, &busy.loaded, &[FindingKind::SlowFollower]).await;
+    testbed.cluster.heal(&fault).unwrap();
+    busy.end(testbed).await;
+}
+
+/// The victim leads all partitions, so nothing shows whether its followers work.
+pub(crate) async fn without_other_traffic_a_person_decides(testbed: &Testbed) {
+    let loaded = testbed.load_topic("no-proof").await;
+    let (fault, at) = inject(testbed, "replication-freeze b1");
+    approve(testbed).await;
+    is_handled(testbed, &loaded, at).await;
+    testbed.cluster.heal(&fault).unwrap();
+    has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
+    undo(testbed).await;
+    testbed.failed_back(&loaded).await;
+    testbed.end(loaded).await;
+}
+
+pub(crate) async fn leader_without_clients_needs_a_person(testbed: &Testbed) {
+    let busy = BusyTopic::start(testbed, "no-clients").await;
+    tokio::time::sleep(SEEN_AS_STEADY).await;
+    let (fault, at) = inject(testbed, "client-freeze b1 from clients");
+    approve(testbed).await;
+    is_handled(testbed, &busy.loaded, at).await;
+    has_found(testbed, &busy.loaded, &[FindingKind::ClientWritesStopped]).await;
+    testbed.cluster.heal(&fault).unwrap();
+    // Tanist cannot see when clients reach the broker again, so the failback needs a person too.
+    approve(testbed).await;
+    busy.end(testbed).await;
+}
+
+pub(crate) async fn producers_that_stop_are_no_failure(testbed: &Testbed) {
+    let BusyTopic { mut loaded, second } = BusyTopic::start(testbed, "producers-stop").await;
+    tokio::time::sleep(SEEN_AS_STEADY).await;
+    tokio::task::spawn_blocking(|| [loaded.load, second].map(|load| load.stop().unwrap())).await.unwrap();
+    tokio::time::sleep(BEFORE_KAFKA).await;
+    loaded.load = testbed.load(&loaded.topic);
+    assert_eq!(opened(&testbed.records(1, &loaded).await), []);
+    tokio::task::spawn_blocking(|| loaded.load.stop()).await.unwrap().unwrap();
+    testbed.cluster.delete_topic(&loaded.topic.name).await.unwrap();
+}
+
+/// Returns the options of a trio whose `isolate.command` notes the broker in a file, and fails if that file has two lines.
+pub(crate) fn with_isolation(cluster: &Cluster) -> TrioOptions {
+    let script = "echo {broker} >>$0; test $(wc -l <$0) != 2 || { echo no route to host >&2; exit 255; }";
+    let file = cluster.folder().join("isolated");
+    mode_auto().with_setting("isolate.command", &format!("{:?}", ["sh", "-c", script, file.to_str().unwrap()]))
+}
+
+fn isolated(testbed: &Testbed) -> String {
+    fs::read_to_string(testbed.cluster.folder().join("isolated")).unwrap_or_default()
+}
+
+pub(crate) async fn stalled_disk_is_replaced_and_isolated(testbed: &Testbed) {
+    let busy = BusyTopic::start(testbed, "disk").await;
+    tokio::time::sleep(SEEN_TO_GROW).await;
+    let (fault, at) = inject(testbed, "disk-freeze b1");
+    is_handled(testbed, &busy.loaded, at).await;
+    until("the isolation", async || (isolated(testbed) == "1\n").then_some(())).await;
+    println!("disk: isolated after {:?}", at.elapsed());
+    has_found(testbed, &busy.loaded, &[FindingKind::MetadataLagging, FindingKind::DiskStalled]).await;
+    testbed.cluster.heal(&fault).unwrap();
+    busy.end(testbed).await;
+}
+
+pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
+    let file = testbed.cluster.folder().join("isolated");
+    fs::write(file, "earlier\n").unwrap();
+    let refusal = async |broker: &str| {
+        let output = testbed.trio.run_command(1, &["isolate", broker]).await.unwrap();
+        assert_eq!(output.exit_code, 1, "{}", output.stdout);
+        output.stdout + &output.stderr
+    };
+    assert!(refusal("b1").await.contains("sees no failure of b1"));
+    assert!(refusal("b9").await.contains("b9"));
+
+    let busy = BusyTopic::start(testbed, "isolate").await;
+    let (fault, _) = inject(testbed, "stop b1");
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    testbed.cluster.heal(&fault).unwrap();
+    testbed.failed_back(&busy.loaded).await;
+    assert_eq!(isolated(testbed), "earlier\n", "a pause is no reason");
+
+    testbed.cluster.inject(&fault).unwrap();
+    let has_failed = |text: &str| text.contains("isolate.command has failed for b1");
+    testbed.await_status("the alert about the command", |status| has_failed(&format!("{:?}", status.alerts))).await;
+    assert_eq!(isolated(testbed), "earlier\n1\n");
+    testbed.says(&["isolate", "b1"]).await;
+    until("the second attempt", async || (isolated(testbed) == "earlier\n1\n1\n").then_some(())).await;
+    print!("{}", testbed.trio.run_command(1, &["why", "b1", "--details"]).await.unwrap().stdout);
+    testbed.cluster.heal(&fault).unwrap();
+    busy.end(testbed).await;
+}
