@@ -155,7 +155,8 @@ impl Checks {
             .timeline
             .iter()
             .any(|mark| matches!(mark.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne));
-        if own && outcome.status == OutcomeStatus::Done && !verified {
+        // Kafka's metadata does not show what `isolate.command` has done.
+        if own && outcome.status == OutcomeStatus::Done && !verified && plan.isolated_broker().is_none() {
             let what = format!("{} is recorded as done but was not verified", outcome.plan.short());
             scene.fail("14", node, what)?;
         }
