@@ -18,7 +18,7 @@ use tanist_model::ids::BrokerId;
 use tanist_model::login::LoginFailure;
 use tanist_model::observation::{MetadataLagState, ProbeError, Reachability};
 use tanist_model::snapshot::{BrokerLoad, OpenIncident, Snapshot};
-use tanist_model::topology::BrokerState;
+use tanist_model::topology::{BrokerState, Partition};
 
 struct BrokerEvidence {
     votes: VoteCount,
@@ -227,6 +227,17 @@ pub fn detect_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> 
 /// Returns `true` if a majority sees the broker as unreachable and no node contradicts.
 pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
     votes::count_votes(broker, snapshot, policy).confirmed_unreachable()
+}
+
+/// Returns `true` if Kafka has shrunk an ISR to a leader whose followers are cut off. The high watermarks then show nothing any
+/// more, so the broker has no finding, but its failure lasts.
+pub fn has_lost_followers(finding: &Finding, snapshot: &Snapshot) -> bool {
+    let topology = &snapshot.topology;
+    let is_alone = |partition: &Partition| {
+        let running = partition.replicas.iter().filter(|replica| topology.is_active(**replica)).count();
+        partition.leader == Some(finding.broker) && partition.isr.len() == 1 && 1 < running
+    };
+    finding.kind == FindingKind::FollowersCutOff && topology.partitions.values().any(is_alone)
 }
 
 /// Returns `true` if a majority sees the failure of a finding now.

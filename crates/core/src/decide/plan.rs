@@ -68,7 +68,10 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
             // return: the broker has never left the ISR of a partition that these plans had to leave out.
             let was_planned = |id: PartitionId| incident.is_some_and(|incident| incident.planned.contains(&id));
             let repeats = |plan: &Plan| plan.partitions_in_undo().any(was_planned);
-            let needs_leaders = 0 < load.partitions_led && !draft.keeps_leadership();
+            // After a gray failure, the broker may still lead partitions for which it is the right leader, or the only one.
+            let elects = |plan: &Plan| plan.choices.iter().any(|choice| choice.chosen.is_some());
+            let needs_leaders =
+                if finding.kind.is_gray() { removal.as_ref().is_ok_and(elects) } else { 0 < load.partitions_led };
             let is_back_in_isr = !needs_leaders && removal.as_ref().is_ok_and(repeats);
             match finding.kind {
                 _ if !is_back_in_isr => removal,

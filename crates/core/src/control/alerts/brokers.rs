@@ -10,7 +10,8 @@ use super::problem::{
 };
 use crate::control::state::{Incident, Restored, State};
 use crate::decide::detect::{
-    answers, current_kind, detect_broker, has_paused, is_unreachable, keeps_pausing, new_connection_error, slow_answers,
+    answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable, keeps_pausing,
+    new_connection_error, slow_answers,
 };
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
 use tanist_model::exact::Minus;
@@ -119,7 +120,9 @@ fn failed_broker(incident: &Incident, Situation { snapshot, state, policy, .. }:
         // If it has paused again, it will answer soon.
         Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
         _ if keeps_pausing => Recovery::Pausing,
-        _ if hides_gray_failure(incident, snapshot) => Recovery::Down,
+        _ if hides_gray_failure(incident, snapshot) || has_lost_followers(&incident.finding, snapshot) => {
+            Recovery::Down
+        }
         _ if is_in_sync(broker, &snapshot.topology) && !state.lacks_replicas(broker, &snapshot.topology) => {
             Recovery::InSync
         }

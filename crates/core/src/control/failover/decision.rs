@@ -164,8 +164,8 @@ impl DecisionContext<'_, '_> {
         if !has_intent && has_failed_again(finding.broker, self.snapshot, &self.step.options.policy) {
             self.records.write(IncidentRef::Open(id), Body::FailedAgain(finding.clone()));
             // The new failure has attempts of its own, but only once it is recorded.
-            // A gray failure has lasted for seconds, and its plan can wait for that record.
-            if incident.attempts < ATTEMPTS_MAX && !finding.kind.is_gray() && !self.predates_last_plan() {
+            // Before that, the planner also takes a broker that leads nothing for one that has returned to its ISRs.
+            if incident.attempts < ATTEMPTS_MAX && 0 < finding.leaders_to_replace() && !self.predates_last_plan() {
                 self.decide(IncidentRef::Open(id), &proposal());
             }
             return;

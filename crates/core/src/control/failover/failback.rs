@@ -6,7 +6,7 @@ use super::decision::{DecisionContext, Proposal};
 use super::incident::{InactionLog, InactionUpdate};
 use crate::control::records::IncidentRef;
 use crate::control::state::{Incident, Restored};
-use crate::decide::detect::keeps_pausing;
+use crate::decide::detect::{has_lost_followers, keeps_pausing};
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback, plan_undo};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
@@ -19,7 +19,9 @@ const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 pub(crate) fn fail_back(round: &mut DecisionContext<'_, '_>, found: &[BrokerId]) {
     let state = round.step.state;
     for (id, incident) in &state.incidents {
-        if !found.contains(&incident.finding.broker) && !state.has_intent(*id) {
+        let still_fails =
+            found.contains(&incident.finding.broker) || has_lost_followers(&incident.finding, round.snapshot);
+        if !still_fails && !state.has_intent(*id) {
             restore_or_close(round, *id, incident);
         }
     }

@@ -13,8 +13,8 @@ use crate::control::failover::incident::IncidentMemories;
 use crate::control::failover::review::{PlanContext, review_outcome};
 use crate::control::planning::{NewPlan, RequestSender};
 use crate::control::records::{IncidentRef, RecordWriter};
-use crate::control::state::{PendingApproval, new_maintenance};
-use crate::decide::detect::detect_broker;
+use crate::control::state::{Incident, PendingApproval, new_maintenance};
+use crate::decide::detect::{detect_broker, has_lost_followers};
 use crate::decide::evaluate::evaluate_broker;
 use crate::decide::plan::{plan_failback, plan_isolation, plan_undo};
 use crate::decide::policy::Mode;
@@ -227,9 +227,9 @@ impl<'b> RequestContext<'_, 'b> {
             }
             Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &original, snapshot, policy),
             Origin::Undo { incident, by } => plan_undo(*incident, by, &original, snapshot, policy),
-            // The broker may have recovered since. Its incident then stays open for the failback.
             Origin::Isolation { broker, .. } => {
-                return detect_broker(*broker, snapshot, policy)
+                return self
+                    .ongoing_incident(*broker, snapshot)
                     .map(|_| Proposal::guarded(pending.plan.clone(), snapshot, policy));
             }
             // A change is approved as a whole, before its first step.
@@ -278,9 +278,7 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::NoIsolateCommand { node: options.me });
         }
         let snapshot = self.step.assemble();
-        let (Some((id, incident)), Some(_)) =
-            (self.step.state.incident_of(broker), detect_broker(broker, &snapshot, &options.policy))
-        else {
+        let Some((id, incident)) = self.ongoing_incident(broker, &snapshot) else {
             return refused(RequestRefusal::NotFailed(broker));
         };
         if incident.isolation == Some(Isolation::Done) {
@@ -288,6 +286,13 @@ impl<'b> RequestContext<'_, 'b> {
         }
         let plan = plan_isolation(Origin::Isolation { broker, by: self.request.by.clone() }, broker, Vec::new());
         self.run_or_await_approval(id, &Proposal::guarded(plan, &snapshot, &options.policy), &snapshot)
+    }
+
+    /// Returns the incident of a broker, unless it has recovered. Its incident then stays open until the failback.
+    fn ongoing_incident(&self, broker: BrokerId, snapshot: &Snapshot) -> Option<(IncidentId, &'b Incident)> {
+        let (id, incident) = self.step.state.incident_of(broker)?;
+        let has_finding = detect_broker(broker, snapshot, &self.step.options.policy).is_some();
+        (has_finding || has_lost_followers(&incident.finding, snapshot)).then_some((id, incident))
     }
 
     /// Records the intent to run a plan that a person has asked for, or that it waits for an approval.
