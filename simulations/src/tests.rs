@@ -170,9 +170,9 @@ fn restart_is_allowed_if_it_stops_nothing() {
         assert_eq!(restart(1, not_copied, seconds), (true, 3, 0));
         assert_eq!(restart(4, not_copied, seconds), (false, 3, 6));
     }
-    // At first, the cause is not clear.
+    // It would stop nothing more, but b1 has an open incident.
     assert_eq!(restart(2, not_copied, 10), (false, 3, 3));
-    assert_eq!(restart(2, not_copied, 45), (true, 3, 3));
+    assert_eq!(restart(2, not_copied, 45), (false, 3, 3));
     assert_eq!(restart(1, &["disk-freeze b1"], 45), (true, 3, 0));
     assert_eq!(restart(4, &["disk-freeze b1"], 45), (false, 3, 9));
     assert_eq!(restart(1, &["client-freeze b1"], 10), (true, 3, 0));

@@ -31,7 +31,7 @@ const PARTS: [(&str, &[&str]); 8] = [
     ("How this node connects to the other two", &["node."]),
     ("Who gets alerts", &["alerts."]),
     ("Who can use Tanist, and from where", &["api.", "http.", "metrics."]),
-    ("Failovers", &["act.", "detect.", "guard.", "score."]),
+    ("Failovers", &["act.", "detect.", "guard.", "score.", "isolate."]),
     ("Changes that people request", &["approval.", "change.", "risks."]),
     ("A language model", &["llm."]),
     ("History", &["events."]),

@@ -3,7 +3,6 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use tanist_lab::client::SteadyLoad;
 use tanist_lab::trio::TrioOptions;
 use tanist_lab::{Acks, Cluster, Fault, TopicPlan};
 use tanist_model::finding::FindingKind;
@@ -18,27 +17,15 @@ const BEFORE_KAFKA: Duration = Duration::from_secs(28);
 const SEEN_TO_GROW: Duration = Duration::from_secs(11);
 const SEEN_AS_STEADY: Duration = Duration::from_secs(31);
 
-/// A topic whose leaders are spread, and a second producer. The only request of a single producer may have reached all
-/// followers, so that the log ends do not show who holds it back.
-struct BusyTopic {
-    loaded: LoadedTopic,
-    second: SteadyLoad,
+/// Starts a load on a topic whose leaders are spread, so that Tanist can compare the brokers.
+async fn spread_load(testbed: &Testbed, name: &str) -> LoadedTopic {
+    let plan = TopicPlan::spread(name, usize::try_from(PARTITIONS).unwrap(), &testbed.cluster.brokers());
+    testbed.load_topic_as_planned(plan).await
 }
 
-impl BusyTopic {
-    async fn start(testbed: &Testbed, name: &str) -> Self {
-        let plan = TopicPlan::spread(name, usize::try_from(PARTITIONS).unwrap(), &testbed.cluster.brokers());
-        let loaded = testbed.load_topic_as_planned(plan).await;
-        let second = testbed.load(&loaded.topic);
-        until("the second producer to write", async || (100 < second.acknowledged_count()).then_some(())).await;
-        Self { loaded, second }
-    }
-
-    async fn end(self, testbed: &Testbed) {
-        testbed.failed_back(&self.loaded).await;
-        tokio::task::spawn_blocking(|| self.second.stop()).await.unwrap().unwrap();
-        testbed.end(self.loaded).await;
-    }
+async fn end(testbed: &Testbed, loaded: LoadedTopic) {
+    testbed.failed_back(&loaded).await;
+    testbed.end(loaded).await;
 }
 
 fn inject(testbed: &Testbed, text: &str) -> (Fault, Instant) {
@@ -91,24 +78,24 @@ async fn undo(testbed: &Testbed) {
 }
 
 pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
-    let busy = BusyTopic::start(testbed, "cut-off").await;
+    let loaded = spread_load(testbed, "cut-off").await;
     let (fault, at) = inject(testbed, "replication-freeze b1");
-    is_handled(testbed, &busy.loaded, at).await;
+    is_handled(testbed, &loaded, at).await;
     testbed.cluster.heal(&fault).unwrap();
-    has_found(testbed, &busy.loaded, &[FindingKind::FollowersCutOff]).await;
+    has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
     undo(testbed).await;
-    busy.end(testbed).await;
+    end(testbed, loaded).await;
 }
 
 pub(crate) async fn follower_that_does_not_copy_leaves_the_isrs(testbed: &Testbed) {
-    let busy = BusyTopic::start(testbed, "slow-follower").await;
+    let loaded = spread_load(testbed, "slow-follower").await;
     let (fault, at) = inject(testbed, "fetch-freeze b1");
-    is_handled(testbed, &busy.loaded, at).await;
-    let topic = testbed.cluster.topic(&busy.loaded.topic.name).await.unwrap();
+    is_handled(testbed, &loaded, at).await;
+    let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
     assert_eq!(topic.partitions[0].leader, Some(VICTIM.0), "it can still lead");
-    has_found(testbed, &busy.loaded, &[FindingKind::SlowFollower]).await;
+    has_found(testbed, &loaded, &[FindingKind::SlowFollower]).await;
     testbed.cluster.heal(&fault).unwrap();
-    busy.end(testbed).await;
+    end(testbed, loaded).await;
 }
 
 /// The victim leads all partitions, so nothing shows whether its followers work.
@@ -120,27 +107,26 @@ pub(crate) async fn without_other_traffic_a_person_decides(testbed: &Testbed) {
     testbed.cluster.heal(&fault).unwrap();
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
     undo(testbed).await;
-    testbed.failed_back(&loaded).await;
-    testbed.end(loaded).await;
+    end(testbed, loaded).await;
 }
 
 pub(crate) async fn leader_without_clients_needs_a_person(testbed: &Testbed) {
-    let busy = BusyTopic::start(testbed, "no-clients").await;
+    let loaded = spread_load(testbed, "no-clients").await;
     tokio::time::sleep(SEEN_AS_STEADY).await;
     let (fault, at) = inject(testbed, "client-freeze b1 from clients");
     approve(testbed).await;
-    is_handled(testbed, &busy.loaded, at).await;
-    has_found(testbed, &busy.loaded, &[FindingKind::ClientWritesStopped]).await;
+    is_handled(testbed, &loaded, at).await;
+    has_found(testbed, &loaded, &[FindingKind::ClientWritesStopped]).await;
     testbed.cluster.heal(&fault).unwrap();
     // Tanist cannot see when clients reach the broker again, so the failback needs a person too.
     approve(testbed).await;
-    busy.end(testbed).await;
+    end(testbed, loaded).await;
 }
 
 pub(crate) async fn producers_that_stop_are_no_failure(testbed: &Testbed) {
-    let BusyTopic { mut loaded, second } = BusyTopic::start(testbed, "producers-stop").await;
+    let mut loaded = spread_load(testbed, "producers-stop").await;
     tokio::time::sleep(SEEN_AS_STEADY).await;
-    tokio::task::spawn_blocking(|| [loaded.load, second].map(|load| load.stop().unwrap())).await.unwrap();
+    tokio::task::spawn_blocking(|| loaded.load.stop()).await.unwrap().unwrap();
     tokio::time::sleep(BEFORE_KAFKA).await;
     loaded.load = testbed.load(&loaded.topic);
     assert_eq!(opened(&testbed.records(1, &loaded).await), []);
@@ -160,15 +146,15 @@ fn isolated(testbed: &Testbed) -> String {
 }
 
 pub(crate) async fn stalled_disk_is_replaced_and_isolated(testbed: &Testbed) {
-    let busy = BusyTopic::start(testbed, "disk").await;
+    let loaded = spread_load(testbed, "disk").await;
     tokio::time::sleep(SEEN_TO_GROW).await;
     let (fault, at) = inject(testbed, "disk-freeze b1");
-    is_handled(testbed, &busy.loaded, at).await;
+    is_handled(testbed, &loaded, at).await;
     until("the isolation", async || (isolated(testbed) == "1\n").then_some(())).await;
     println!("disk: isolated after {:?}", at.elapsed());
-    has_found(testbed, &busy.loaded, &[FindingKind::MetadataLagging, FindingKind::DiskStalled]).await;
+    has_found(testbed, &loaded, &[FindingKind::MetadataLagging, FindingKind::DiskStalled]).await;
     testbed.cluster.heal(&fault).unwrap();
-    busy.end(testbed).await;
+    end(testbed, loaded).await;
 }
 
 pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
@@ -182,11 +168,11 @@ pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
     assert!(refusal("b1").await.contains("sees no failure of b1"));
     assert!(refusal("b9").await.contains("b9"));
 
-    let busy = BusyTopic::start(testbed, "isolate").await;
+    let loaded = spread_load(testbed, "isolate").await;
     let (fault, _) = inject(testbed, "stop b1");
     tokio::time::sleep(Duration::from_secs(6)).await;
     testbed.cluster.heal(&fault).unwrap();
-    testbed.failed_back(&busy.loaded).await;
+    testbed.failed_back(&loaded).await;
     assert_eq!(isolated(testbed), "earlier\n", "a pause is no reason");
 
     testbed.cluster.inject(&fault).unwrap();
@@ -197,5 +183,5 @@ pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
     until("the second attempt", async || (isolated(testbed) == "earlier\n1\n1\n").then_some(())).await;
     print!("{}", testbed.trio.run_command(1, &["why", "b1", "--details"]).await.unwrap().stdout);
     testbed.cluster.heal(&fault).unwrap();
-    busy.end(testbed).await;
+    end(testbed, loaded).await;
 }

@@ -19,6 +19,8 @@ mod racks;
 mod replicas;
 mod restarts;
 mod rolling;
+#[path = "../common/skip.rs"]
+mod skip;
 mod testbed;
 
 use std::future::Future;
@@ -29,7 +31,7 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use tanist::adapters::clock;
 use tanist_lab::trio::TrioOptions;
-use tanist_lab::{Cluster, ClusterOptions, DiskKind};
+use tanist_lab::{Cluster, ClusterOptions, DiskKind, LabError};
 use tanist_model::topology::BrokerState;
 
 use faults::OngoingFault;
@@ -135,8 +137,20 @@ async fn play_freezable_disks() -> Vec<&'static str> {
     if !FREEZABLE_DISKS.iter().any(|(name, _)| wanted(name)) {
         return Vec::new();
     }
-    let cluster = testbed::cluster(ClusterOptions { disk: DiskKind::Freezable, ..ClusterOptions::default() }).await;
-    play_with(&cluster, gray::with_isolation(&cluster), FREEZABLE_DISKS, "freezable-disks").await
+    let cluster = match Cluster::start(ClusterOptions { disk: DiskKind::Freezable, ..ClusterOptions::default() }).await
+    {
+        Err(LabError::Skipped(reason)) => {
+            skip::skip("disk, isolate", &reason);
+            return Vec::new();
+        }
+        started => Arc::new(started.unwrap()),
+    };
+    // Each case has a trio of its own, because a broker that has hung three times does not lead again for ten minutes.
+    let mut failed = Vec::new();
+    for case in FREEZABLE_DISKS.chunks(1) {
+        failed.extend(play_with(&cluster, gray::with_isolation(&cluster), case, case[0].0).await);
+    }
+    failed
 }
 
 async fn play_racks() -> Vec<&'static str> {

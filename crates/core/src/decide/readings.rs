@@ -162,6 +162,7 @@ impl Readings {
             _ => Arc::new(broker_loads(&topology)),
         };
         self.log_ends.retain(|broker, _| loads.contains_key(broker));
+        self.waiting_writes.iter_mut().for_each(|(leader, writes)| writes.retain_led(*leader, &topology));
         self.unfenced_at.retain(|broker, _| topology.is_active(*broker));
         if let Some(before) = &self.topology {
             let is_new = |broker: &&BrokerId| topology.is_active(**broker) && !before.topology.is_active(**broker);
@@ -319,10 +320,13 @@ impl Readings {
 
     /// Returns the partitions whose writes with acks=all wait for followers that do not copy.
     pub fn partitions_that_wait(&self) -> impl Iterator<Item = WaitingPartition<'_>> {
-        self.topology().into_iter().flat_map(|topology| {
+        let waiting = self.topology().into_iter().flat_map(|topology| {
             let by_leader = self.waiting_writes.iter();
             by_leader.flat_map(|(leader, writes)| writes.partitions(*leader, topology, &self.log_ends))
-        })
+        });
+        let mut waiting: Vec<WaitingPartition<'_>> = waiting.collect();
+        waiting_writes::blame_common_follower(&mut waiting);
+        waiting.into_iter()
     }
 
     /// Returns `true` if another broker has replicas without a known log end offset.

@@ -69,10 +69,8 @@ pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
 }
 
 fn outlooks(checkup: &Checkup, style: Style) -> Text {
-    let mut rows = table(
-        style,
-        &["failure", "without Tanist", "with Tanist: acks=all writes", "other requests", "connected producers"],
-    );
+    let mut rows =
+        table(style, &["failure", "without Tanist", "with Tanist: acks=all", "other requests", "connected producers"]);
     for outlook in checkup.outlooks() {
         let failure = match outlook.failure {
             BrokerFailure::Crash => "the process dies",
@@ -133,7 +131,7 @@ fn fast_failovers(checkup: &Checkup, style: Style) -> Text {
 fn outage_text(outage: Outage) -> String {
     match outage {
         Outage::About(time) | Outage::Measured(time) => format!("about {} s", time.as_secs_f64()),
-        Outage::UntilRepaired => "until it is repaired".to_owned(),
+        Outage::UntilRepaired => "until repaired".to_owned(),
     }
 }
 
@@ -251,15 +249,19 @@ mod tests {
               and changed nothing.
 
             If a broker fails, clients wait
-            FAILURE                       WITHOUT TANIST        WITH TANIST: ACKS=ALL WRITES  OTHER REQUESTS
-            the process dies              about 10 s            about 10 s                    about 0.4 s
-            the process or machine hangs  about 10 s            about 10 s                    about 3.4 s
-            clients cannot connect        until it is repaired  about 1.9 s                   about 1.9 s
-            the disk hangs                until it is repaired  until it is repaired          until it is repaired
+            FAILURE                   WITHOUT TANIST        WITH TANIST: ACKS=ALL    OTHER REQUESTS  CONNECTED PRODUCERS
+                                                            WRITES
+            the process dies          about 10 s            about 10 s               about 0.4 s     about 10 s
+            the process or machine    about 10 s            about 10 s               about 3.4 s     about 60 s
+            hangs
+            clients cannot connect    until it is repaired  about 1.9 s              about 1.9 s     about 1.9 s
+            the disk hangs            until it is repaired  about 43 s               about 3.4 s     about 60 s
+            followers cannot copy     until it is repaired  about 46 s               about 0 s       about 46 s
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
-            New connections work after these times. Producers that were connected to a broker that hangs first wait for
-              their own timeout: 30 s in Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms).
+            Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in
+              Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms). You can lower these settings. To free
+              them sooner, set isolate.command: a program that resets the connections of that broker, or ends it.
 
             A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with
               acks=all then continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late,
@@ -304,15 +306,19 @@ mod tests {
               and changed nothing.
 
             If a broker fails, clients wait
-            FAILURE                       WITHOUT TANIST        WITH TANIST: ACKS=ALL WRITES  OTHER REQUESTS
-            the process dies              about 10 s            about 10 s                    about 0.4 s
-            the process or machine hangs  about 10 s            about 10 s                    about 3.4 s
-            clients cannot connect        until it is repaired  about 1.9 s                   about 1.9 s
-            the disk hangs                until it is repaired  until it is repaired          until it is repaired
+            FAILURE                   WITHOUT TANIST        WITH TANIST: ACKS=ALL    OTHER REQUESTS  CONNECTED PRODUCERS
+                                                            WRITES
+            the process dies          about 10 s            about 10 s               about 0.4 s     about 10 s
+            the process or machine    about 10 s            about 10 s               about 3.4 s     about 60 s
+            hangs
+            clients cannot connect    until it is repaired  about 1.9 s              about 1.9 s     about 1.9 s
+            the disk hangs            until it is repaired  about 43 s               about 3.4 s     about 60 s
+            followers cannot copy     until it is repaired  about 46 s               about 0 s       about 46 s
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
-            New connections work after these times. Producers that were connected to a broker that hangs first wait for
-              their own timeout: 30 s in Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms).
+            Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in
+              Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms). You can lower these settings. To free
+              them sooner, set isolate.command: a program that resets the connections of that broker, or ends it.
             This cluster does not let Tanist take a failed broker out of the ISR (Duplicate partition). Tanist then only
               elects new leaders: reads and writes with acks=1 work again at once, but writes with acks=all wait until
               Kafka itself removes the broker.
@@ -326,15 +332,21 @@ mod tests {
               and changed nothing.
 
             If a broker fails, clients wait
-            FAILURE                       WITHOUT TANIST        WITH TANIST: ACKS=ALL WRITES  OTHER REQUESTS
-            the process dies              about 10 s            about 10 s                    about 10 s
-            the process or machine hangs  about 10 s            about 10 s                    about 10 s
-            clients cannot connect        until it is repaired  until it is repaired          until it is repaired
-            the disk hangs                until it is repaired  until it is repaired          until it is repaired
+            FAILURE           WITHOUT TANIST        WITH TANIST: ACKS=ALL  OTHER REQUESTS        CONNECTED PRODUCERS
+                                                    WRITES
+            the process dies  about 10 s            about 10 s             about 10 s            about 10 s
+            the process or    about 10 s            about 10 s             about 10 s            about 60 s
+            machine hangs
+            clients cannot    until it is repaired  until it is repaired   until it is repaired  until it is repaired
+            connect
+            the disk hangs    until it is repaired  until it is repaired   until it is repaired  until it is repaired
+            followers cannot  until it is repaired  until it is repaired   until it is repaired  until it is repaired
+            copy
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
-            New connections work after these times. Producers that were connected to a broker that hangs first wait for
-              their own timeout: 30 s in Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms).
+            Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in
+              Java (request.timeout.ms), 60 s in librdkafka (socket.timeout.ms). You can lower these settings. To free
+              them sooner, set isolate.command: a program that resets the connections of that broker, or ends it.
 
             A fast failover takes a failed broker out of the ISRs with a request that Kafka does not document. Writes with
               acks=all then continue at once, instead of waiting 9 s or more for Kafka. If the request reaches Kafka late,

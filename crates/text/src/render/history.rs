@@ -7,7 +7,9 @@ use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::finding_of;
 use tanist_model::operator::{AuditEntry, AuditVerification, ChainFault, HeadSource};
 use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, Record, StepOutcome};
+use tanist_model::record::{
+    Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, Record, StepOutcome, StepRefusal, StepStatus,
+};
 
 use super::Style;
 use super::alerts::{alert_text, level_name};
@@ -97,11 +99,14 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
             let open = open.map(|request| {
                 format!("; {}", fast_failover::open_request(request.partitions.len(), &request.held_by))
             });
-            // Tanist cannot verify what `isolate.command` has done.
-            let is_unverified = outcome.status == OutcomeStatus::Done
-                && !outcome.timeline.is_empty()
-                && outcome.verified_after().is_none();
-            let result = if is_unverified { "done" } else { sentences::outcome(outcome.status) };
+            // Tanist cannot see what `isolate.command` has done.
+            let has_failed =
+                outcome.steps.iter().any(|step| step.status == StepStatus::Refused(StepRefusal::CommandFailed));
+            let result = match outcome.status {
+                OutcomeStatus::Done if !outcome.timeline.is_empty() && outcome.verified_after().is_none() => "done",
+                _ if has_failed => "isolate.command has failed",
+                status => sentences::outcome(status),
+            };
             text!("{}: {result}{}", plan_name(&outcome.plan), open.collect::<String>())
         }
         Body::RequestEnded { request, why } => fast_failover::request_end(request.partitions.len(), *why).into(),

@@ -269,7 +269,9 @@ pub(super) fn failback_time(failback: &FailbackView) -> String {
 
 fn next_text(incident: &IncidentView, state: &IncidentState) -> Text {
     match state {
-        IncidentState::InFlight(_) if incident.failed_over || incident.kind == FindingKind::SlowFollower => {
+        IncidentState::InFlight(_)
+            if incident.failed_over && incident.kind.hangs() || incident.kind == FindingKind::SlowFollower =>
+        {
             "Tanist carries out a plan".into()
         }
         IncidentState::InFlight(_) => "Tanist is moving the leadership of its partitions".into(),

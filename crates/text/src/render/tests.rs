@@ -168,8 +168,8 @@ fn why_about_an_incident_shows_result_timeline_and_scores() {
     asks(
         "inc-4",
         expect![[r#"
-            inc-4: b1 has crashed; the new leaders were confirmed 210 ms after Tanist first failed to reach the broker;
-              the broker is healthy and leads its partitions again
+            inc-4: b1 has crashed; the new leaders were confirmed 210 ms after the first sign of the failure; the broker
+              is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
                 n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
                   follows the metadata log
@@ -217,8 +217,8 @@ fn why_about_a_broker_at_a_time_ignores_later_records() {
                 and the limit is 1: check the network first (record 12)
               2026-11-22 03:32:00.001 page: clients cannot reach the leader of 4 partitions: b3 does not respond. Tanist
                 does not act: Tanist is paused. Start b3 again, or replace it. (record 13)
-            inc-4: b1 has crashed; the new leaders were confirmed 210 ms after Tanist first failed to reach the broker;
-              the broker is healthy and leads its partitions again
+            inc-4: b1 has crashed; the new leaders were confirmed 210 ms after the first sign of the failure; the broker
+              is healthy and leads its partitions again
               2026-11-22 03:12:07.040 b1 is unreachable (LeaderUnreachable); it led 4 partitions (record 4)
                 n1 refused for 38 ms, n2 refused for 31 ms, n3 undecided, late for 20 ms; it is not known yet whether it
                   follows the metadata log

@@ -113,6 +113,10 @@ fn outcome_text(outcome: &Outcome, is_planned: bool) -> String {
 /// Returns the stages of one plan with the time since the leader first failed to reach the broker.
 fn stage_lines(outcome: &Outcome, decision: Option<&Decision>) -> Vec<String> {
     let mut entries = outcome.timeline.clone();
+    // No failure precedes a failback, or a plan that a person has asked for.
+    if decision.is_some_and(|decision| decision.finding.is_none()) {
+        entries.retain(|entry| !matches!(entry.stage, FailoverStage::Suspected | FailoverStage::Confirmed));
+    }
     entries.sort_by_key(|entry| (entry.after_us, entry.stage));
     let line = |entry: &tanist_model::record::TimelineEntry| {
         let after = format!("+{}", precise_duration_text(Duration::from_micros(entry.after_us)));
@@ -128,6 +132,7 @@ fn stage_text(stage: FailoverStage, decision: Option<&Decision>) -> String {
         step.map(|step| format!(" ({})", sentences::action(&step.action))).unwrap_or_default()
     };
     let is_gray = decision.and_then(|decision| decision.finding.as_ref()).is_some_and(|finding| finding.kind.is_gray());
+    let isolates = decision.and_then(|decision| decision.plan.as_ref()?.isolated_broker()).is_some();
     match stage {
         FailoverStage::Suspected if is_gray => "the first signs of the failure appear".to_owned(),
         FailoverStage::Suspected => "Tanist's leader cannot reach the broker".to_owned(),
@@ -138,6 +143,7 @@ fn stage_text(stage: FailoverStage, decision: Option<&Decision>) -> String {
         }
         FailoverStage::Committed => "two nodes have stored the plan".to_owned(),
         FailoverStage::Sent(number) => format!("step {number} sent{}", action(number)),
+        FailoverStage::Answered(_) if isolates => "the command has ended".to_owned(),
         FailoverStage::Answered(number) => format!("step {number} answered by Kafka"),
         FailoverStage::Verified => "two brokers show the new leaders".to_owned(),
         FailoverStage::VerifiedByOne => {

@@ -28,7 +28,24 @@ pub struct WaitingPartition<'a> {
     pub partition: &'a Partition,
     /// The followers for which the leader waits.
     pub followers: Vec<BrokerId>,
+    /// Whether they lack records. Otherwise, Tanist only knows that at least one of them has not asked for more.
+    pub are_behind: bool,
     pub since: Timestamp,
+}
+
+/// Names a single follower for the partitions whose log ends blame none, if its failure explains all that wait.
+///
+/// A follower that stops has usually asked for the next record already, and gets it. Its producer sends nothing more before the
+/// answer, so all replicas have the same records. If the followers were blamed together, each of their leaders would look cut off.
+pub(super) fn blame_common_follower(waiting: &mut [WaitingPartition<'_>]) {
+    let Some(first) = waiting.first() else { return };
+    let is_common = |broker: &&BrokerId| waiting.iter().all(|other| other.followers.contains(broker));
+    let common: Vec<BrokerId> = first.followers.iter().filter(is_common).copied().collect();
+    let has_evidence = waiting.iter().any(|other| other.are_behind || other.partition.leader != first.partition.leader);
+    let blames_other = waiting.iter().any(|other| other.are_behind && other.followers != common);
+    if common.len() == 1 && has_evidence && !blames_other {
+        waiting.iter_mut().for_each(|waiting| waiting.followers.clone_from(&common));
+    }
 }
 
 /// The partitions of one leader that have records after the high watermark.
@@ -80,6 +97,11 @@ impl WaitingWrites {
         self.0.extend(waiting);
     }
 
+    /// Forgets the partitions that the broker no longer leads. If it leads them again, their old writes are long gone.
+    pub(super) fn retain_led(&mut self, leader: BrokerId, topology: &Topology) {
+        self.0.retain(|id, _| topology.partitions.get(id).is_some_and(|partition| partition.leader == Some(leader)));
+    }
+
     pub(super) fn uncopied(&self, leader: BrokerId) -> impl Iterator<Item = UncopiedRecords> {
         self.0.iter().map(move |(id, WaitingWrite { since, confirmed_at, is_regular, .. })| UncopiedRecords {
             id: *id,
@@ -102,12 +124,23 @@ impl WaitingWrites {
             let partition = topology.partitions.get(id).filter(is_same)?;
             let log_end = |broker: BrokerId| log_ends.get(&broker).and_then(|own| own.get(id));
             let followers = write.delayed_by(leader, partition, log_end);
-            (!followers.is_empty()).then_some(WaitingPartition { id: *id, partition, followers, since: write.since })
+            let are_behind = followers.iter().any(|broker| write.is_lacked_at(log_end(*broker)));
+            (!followers.is_empty()).then_some(WaitingPartition {
+                id: *id,
+                partition,
+                followers,
+                are_behind,
+                since: write.since,
+            })
         })
     }
 }
 
 impl WaitingWrite {
+    fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {
+        log_end.is_none_or(|(end, _)| end.offset <= self.high_watermark)
+    }
+
     /// Returns the followers for which the leader waits. Empty until the log ends are new enough to tell.
     fn delayed_by(
         &self,
@@ -121,8 +154,7 @@ impl WaitingWrite {
         if may_be_read_soon && in_sync.iter().any(|broker| log_end(*broker).is_some_and(|end| !is_new(&end))) {
             return Vec::new();
         }
-        let lacks_records =
-            |broker: &BrokerId| log_end(*broker).is_none_or(|(end, _)| end.offset <= self.high_watermark);
+        let lacks_records = |broker: &BrokerId| self.is_lacked_at(log_end(*broker));
         let behind: Vec<BrokerId> = in_sync.iter().copied().filter(lacks_records).collect();
         if !behind.is_empty() {
             return behind;

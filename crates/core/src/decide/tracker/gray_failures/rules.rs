@@ -112,7 +112,7 @@ pub(super) fn replication_failures(
     let moving = readings.moving_partitions();
     let throttled: BTreeSet<TopicId> =
         readings.throttled_topics().copied().chain(moving.iter().map(|id| id.topic)).collect();
-    let has_no_other_reason = |WaitingPartition { id, partition, followers, since }: &WaitingPartition<'_>| {
+    let has_no_other_reason = |WaitingPartition { id, partition, followers, since, .. }: &WaitingPartition<'_>| {
         let may_join = |broker: &BrokerId| !partition.isr.contains(broker) && topology.is_active(*broker);
         !throttled.contains(&id.topic)
             && !partition.reassigning
