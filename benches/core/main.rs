@@ -105,6 +105,7 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
 
 fn report() -> Report {
     let observation = |broker: i32| BrokerObservation {
+        was_closed: false,
         gray_failure: None,
         gray_failure_ago: None,
         is_catching_up: false,

@@ -77,9 +77,11 @@ fn entry_text(entry: &Setting<'_>) -> String {
     format!("\n{help}{default}{line}\n")
 }
 
-/// Returns the value of each setting as it would stand in a file, by its full name.
+/// Returns the value of each setting as it would stand in a file, by its full name. Leaves out the arguments of
+/// `isolate.command`, because they may contain a password.
 pub fn values(settings: &Settings) -> BTreeMap<String, String> {
     let mut settings = settings.clone();
+    settings.isolate.command.iter_mut().skip(1).for_each(|argument| "...".clone_into(argument));
     let entries = settings.entries().into_iter().filter(|entry| !entry.value.is_null());
     entries.map(|entry| (entry.name, toml_text(&entry.value))).collect()
 }

@@ -358,6 +358,9 @@ pub struct BrokerObservation {
     /// Whether the broker has been in no ISR since it returned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_catching_up: bool,
+    /// Whether the broker has closed or refused a connection since its last answer. A process that hangs does neither.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_closed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gray_failure: Option<GrayFailure>,
     /// Time since this node last saw a gray failure of the broker. Zero while it does.

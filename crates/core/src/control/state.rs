@@ -311,13 +311,17 @@ impl State {
             }
             Body::IncidentOpened(finding) => self.open_incident(record, finding),
             Body::FailedAgain(finding) => self.update_incident(record.incident, |incident| {
+                // A broker whose disk hangs may be silent because it was isolated.
+                if !(incident.finding.kind.is_gray() && finding.kind.has_stopped()) {
+                    incident.isolation = None;
+                }
                 incident.failures = incident.failures.saturating_add(1);
                 incident.note_finding(finding);
                 (incident.failed_at, incident.attempts) = (record.at, 0);
                 incident.began_wall_ms = began_wall_ms(record, finding);
                 (incident.last_plan, incident.inaction, incident.failed_over_after) = (None, None, None);
                 (incident.failed_failback, incident.doubted, incident.planned) = (None, false, PartitionSet::default());
-                (incident.unanswered, incident.has_plan_failed, incident.isolation) = (false, false, None);
+                (incident.unanswered, incident.has_plan_failed) = (false, false);
             }),
             Body::IncidentReclassified { from, to } => self.update_incident(record.incident, |incident| {
                 incident.note_finding(to);
@@ -483,6 +487,9 @@ impl State {
         let incident = intent.incident;
         self.hold_change(Some(incident), None);
         self.pending_approvals.remove(&digest);
+        if let Origin::Finding { broker, .. } = &intent.plan.origin {
+            self.deprioritized.insert(*broker, CoolDown { incident, until: deprioritized_until });
+        }
         // An isolation is no attempt to replace the broker. It counts from its intent on, so that a new Raft leader does not
         // run the command a second time.
         if intent.plan.isolated_broker().is_some() {
@@ -490,7 +497,7 @@ impl State {
             self.intents.insert(digest, intent);
             return;
         }
-        if let Origin::Finding { broker, .. } = &intent.plan.origin {
+        if matches!(intent.plan.origin, Origin::Finding { .. }) {
             for order in &intent.plan.undo {
                 let original =
                     OriginalPartitionOrder { incident, replicas: order.replicas.clone(), leader: order.leader };
@@ -507,7 +514,6 @@ impl State {
                 let planned = intent.plan.partitions_in_undo();
                 incident.planned = incident.planned.iter().chain(planned).collect();
             });
-            self.deprioritized.insert(*broker, CoolDown { incident, until: deprioritized_until });
         }
         self.update_incident(Some(incident), |incident| {
             (incident.last_plan, incident.has_plan_failed) = (Some((digest, None)), false);

@@ -443,6 +443,7 @@ impl SnapshotBuilder {
 
 fn healthy_observation() -> BrokerObservation {
     BrokerObservation {
+        was_closed: false,
         gray_failure: None,
         gray_failure_ago: None,
         listener: Listener("CLIENTS".into()),

@@ -21,7 +21,7 @@ use tanist_model::ids::{BrokerId, PartitionId, Person};
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Risk, Step};
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::PartitionSet;
+use tanist_model::topology::{Partition, PartitionSet};
 
 /// How many different people must approve what can lose records.
 pub const DATA_LOSS_APPROVERS: u8 = 2;
@@ -122,9 +122,11 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
         let has_replicas = loads.get(other).is_some_and(|load| 0 < load.replicas);
         has_replicas && (!topology.is_active(*other) || context.reachable_votes(*other) < context.votes_needed())
     };
+    // Without ELR, Kafka keeps the last member in the ISR of a partition that has no leader.
+    let is_last_copy = |partition: &Partition| partition.elr.contains(&broker) || partition.isr.iter().eq([&broker]);
     let mut others = topology.brokers.keys().filter(|other| **other != broker);
     loads.get(&broker).is_none_or(|load| load.partitions_led == 0)
-        && !topology.partitions.values().any(|partition| partition.elr.contains(&broker))
+        && !topology.partitions.values().any(is_last_copy)
         && !others.any(|other| is_down(other) || context.is_lagging(*other) || 0 < context.gray_votes(*other, |_| true))
         && constraints.isolation.as_ref().is_some_and(|limits| limits.dispensable.contains(&broker))
 }

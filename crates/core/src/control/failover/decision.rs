@@ -254,6 +254,12 @@ impl DecisionContext<'_, '_> {
                 let verdict = self.approval_verdict(subject, *approvals_needed, *expires_in)?;
                 Some((verdict, Some(review_outcome(self.step, self.incidents, subject))))
             }
+            // It needed an approval because of a doubt that is gone by now. The person's answer still holds.
+            (_, Ruling::Allowed)
+                if incident.is_some_and(|incident| incident.rejected_plans.contains(&subject.digest)) =>
+            {
+                None
+            }
             (Mode::Approve | Mode::Auto, Ruling::Allowed) => {
                 let memory = subject.incident.and_then(|id| self.incidents.get(&id));
                 if memory.is_some_and(|memory| memory.is_backing_off(self.step.now.at)) {

@@ -18,6 +18,7 @@ use crate::decide::detect::{detect_broker, has_lost_followers};
 use crate::decide::evaluate::evaluate_broker;
 use crate::decide::plan::{plan_failback, plan_isolation, plan_undo};
 use crate::decide::policy::Mode;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::maintenance::MAINTENANCE_MAX;
 use tanist_model::operator::risk::FailureTarget;
@@ -291,7 +292,10 @@ impl<'b> RequestContext<'_, 'b> {
     /// Returns the incident of a broker, unless it has recovered. Its incident then stays open until the failback.
     fn ongoing_incident(&self, broker: BrokerId, snapshot: &Snapshot) -> Option<(IncidentId, &'b Incident)> {
         let (id, incident) = self.step.state.incident_of(broker)?;
-        let has_finding = detect_broker(broker, snapshot, &self.step.options.policy).is_some();
+        let found = detect_broker(broker, snapshot, &self.step.options.policy);
+        // A broker whose disk hangs while no client writes only lags.
+        let has_finding =
+            found.is_some_and(|found| found.kind.needs_failover() || found.kind == FindingKind::MetadataLagging);
         (has_finding || has_lost_followers(&incident.finding, snapshot)).then_some((id, incident))
     }
 

@@ -295,9 +295,13 @@ fn process_ended() {
 #[test]
 fn isolation_needs_a_person_if_it_can_do_harm() {
     assert_eq!(isolation_ruling(""), Ruling::Allowed);
-    for harmful in
-        ["p7 led b1 of 1 isr 1", "p7 led b2 of 1,2 isr 2 elr 1", "broker b3 rack c fenced", "isolate 10s 2,3"]
-    {
+    for harmful in [
+        "p7 led b1 of 1 isr 1",
+        "p7 led none of 1,2 isr 1",
+        "p7 led b2 of 1,2 isr 2 elr 1",
+        "broker b3 rack c fenced",
+        "isolate 10s 2,3",
+    ] {
         assert!(matches!(isolation_ruling(&format!("{harmful}\n")), Ruling::NeedsApproval { .. }), "{harmful}");
     }
 }

@@ -9,20 +9,22 @@ use crate::decide::policy::Policy;
 use crate::decide::votes::broker_observations;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::BrokerId;
-use tanist_model::observation::{BrokerObservation, Reachability};
+use tanist_model::observation::BrokerObservation;
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Step, StepCondition};
 use tanist_model::snapshot::Snapshot;
 
 /// Returns whether the broker of a finding has hung for `isolate.after`, and has not been isolated since it failed.
 ///
 /// A short pause must never end a process. So the time counts from the last answer that any node has got, and not from the
-/// beginning of the incident. An incident keeps its finding after the process has ended, so the votes must show a hang too.
+/// beginning of the incident. A broker that has closed its connections does not hang, however silent it is now: its host may
+/// be booting, or its pod is being replaced, and the command would end the new process.
 pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
     let incident = snapshot.constraints.incidents.get(&finding.broker);
     let (Some(limits), Some(incident)) = (&snapshot.constraints.isolation, incident) else { return false };
-    let silent_for = |seen: &BrokerObservation| match seen.reachability {
-        Reachability::Refused => Duration::ZERO,
-        _ => seen.last_success_sent_ago.unwrap_or(seen.unchanged_for),
+    let silent_for = |seen: &BrokerObservation| match seen.last_success_sent_ago {
+        Some(ago) if !seen.was_closed => ago,
+        // A node that has never got an answer has not seen how the silence began.
+        _ => Duration::ZERO,
     };
     let hangs_for = match finding.kind {
         FindingKind::BrokerUnresponsive => broker_observations(finding.broker, snapshot, policy).map(silent_for).min(),

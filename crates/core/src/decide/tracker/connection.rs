@@ -127,6 +127,7 @@ impl BrokerConnection {
             long_pauses: self.long_pauses(now),
             slow_answers: self.slow_answers(),
             is_catching_up: self.is_catching_up,
+            was_closed: self.was_closed,
             gray_failure: None,
             gray_failure_ago: None,
         }

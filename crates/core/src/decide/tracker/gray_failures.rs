@@ -84,6 +84,9 @@ impl GrayFailures {
             self.settles_at = self.settles_at.max(now.plus(needed));
             self.without_writes.clear();
         }
+        self.current.retain(|broker, judged| {
+            judged.kind == FindingKind::DiskStalled || led.get(broker) == self.led.get(broker)
+        });
         self.last_seen_at.retain(|broker, _| led.contains_key(broker));
         self.without_writes.retain(|broker, _| led.contains_key(broker));
         self.led = led;
@@ -145,12 +148,22 @@ impl GrayFailures {
             let stopped = self.without_writes.iter().filter(|(broker, stopped)| is_settled(**broker, stopped.since));
             judged.extend(stopped.map(|(broker, stopped)| (*broker, *stopped)));
             judged.extend(rules::replication_failures(now, readings, is_settled));
+        } else {
+            // That other brokers have new partitions does not repair this one. Its plan may still wait for a person.
+            let is_leader = |kind| matches!(kind, FindingKind::FollowersCutOff | FindingKind::ClientWritesStopped);
+            let known = self
+                .current
+                .iter()
+                .filter(|(broker, known)| is_leader(known.kind) && has_answered(**broker, known.since));
+            judged.extend(known.map(|(broker, known)| (*broker, Judgement { is_certain: false, ..*known })));
         }
         for (broker, lag) in self.lags.iter().filter(|(broker, lag)| has_answered(**broker, lag.since)) {
             // If several brokers that answer lag, the controller or its network is the more likely cause.
             let lags_too =
                 |other: &BrokerId| other != broker && has_answered(*other, now) && self.has_lasting_lag(*other, now);
-            if !self.lags.keys().any(lags_too) {
+            let is_known = self.current.get(broker).is_some_and(|known| known.kind == FindingKind::DiskStalled);
+            let lags_now = signs.get(broker).is_some_and(|own| own.metadata_lag.is_lagging());
+            if (is_known || lags_now) && !self.lags.keys().any(lags_too) {
                 judged.extend(rules::stalled_disk(*broker, *lag, now, readings).map(|stalled| (*broker, stalled)));
             }
         }

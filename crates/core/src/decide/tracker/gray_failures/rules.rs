@@ -81,7 +81,9 @@ pub(super) fn stalled_disk(
     if now.since(lag.since) < STALLED_AFTER || !reaches_controller {
         return None;
     }
-    if readings.replicas_of(broker).any(|replica| replica.has_grown_after(lag.since)) {
+    // The page cache can take records for a while after the lag has begun.
+    let grows = |replica: ReplicaLogEnd| replica.has_grown_after(lag.since) && replica.still_for() < STALLED_AFTER;
+    if readings.replicas_of(broker).any(grows) {
         return None;
     }
     let is_unreadable = readings.broker_probe_errors.get(&(ProbeKind::Offsets, broker)) == Some(&ProbeError::NoAnswer);
