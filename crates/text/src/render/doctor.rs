@@ -249,14 +249,12 @@ mod tests {
               and changed nothing.
 
             If a broker fails, clients wait
-            FAILURE                   WITHOUT TANIST        WITH TANIST: ACKS=ALL    OTHER REQUESTS  CONNECTED PRODUCERS
-                                                            WRITES
-            the process dies          about 10 s            about 10 s               about 0.4 s     about 10 s
-            the process or machine    about 10 s            about 10 s               about 3.4 s     about 60 s
-            hangs
-            clients cannot connect    until it is repaired  about 1.9 s              about 1.9 s     about 1.9 s
-            the disk hangs            until it is repaired  about 43 s               about 3.4 s     about 60 s
-            followers cannot copy     until it is repaired  about 46 s               about 0 s       about 46 s
+            FAILURE                       WITHOUT TANIST  WITH TANIST: ACKS=ALL  OTHER REQUESTS  CONNECTED PRODUCERS
+            the process dies              about 10 s      about 10 s             about 0.4 s     about 10 s
+            the process or machine hangs  about 10 s      about 10 s             about 3.4 s     about 60 s
+            clients cannot connect        until repaired  about 1.9 s            about 1.9 s     about 1.9 s
+            the disk hangs                until repaired  about 43 s             about 3.4 s     about 60 s
+            followers cannot copy         until repaired  about 46 s             about 0 s       about 46 s
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
             Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in
@@ -306,14 +304,12 @@ mod tests {
               and changed nothing.
 
             If a broker fails, clients wait
-            FAILURE                   WITHOUT TANIST        WITH TANIST: ACKS=ALL    OTHER REQUESTS  CONNECTED PRODUCERS
-                                                            WRITES
-            the process dies          about 10 s            about 10 s               about 0.4 s     about 10 s
-            the process or machine    about 10 s            about 10 s               about 3.4 s     about 60 s
-            hangs
-            clients cannot connect    until it is repaired  about 1.9 s              about 1.9 s     about 1.9 s
-            the disk hangs            until it is repaired  about 43 s               about 3.4 s     about 60 s
-            followers cannot copy     until it is repaired  about 46 s               about 0 s       about 46 s
+            FAILURE                       WITHOUT TANIST  WITH TANIST: ACKS=ALL  OTHER REQUESTS  CONNECTED PRODUCERS
+            the process dies              about 10 s      about 10 s             about 0.4 s     about 10 s
+            the process or machine hangs  about 10 s      about 10 s             about 3.4 s     about 60 s
+            clients cannot connect        until repaired  about 1.9 s            about 1.9 s     about 1.9 s
+            the disk hangs                until repaired  about 43 s             about 3.4 s     about 60 s
+            followers cannot copy         until repaired  about 46 s             about 0 s       about 46 s
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
             Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in
@@ -332,16 +328,12 @@ mod tests {
               and changed nothing.
 
             If a broker fails, clients wait
-            FAILURE           WITHOUT TANIST        WITH TANIST: ACKS=ALL  OTHER REQUESTS        CONNECTED PRODUCERS
-                                                    WRITES
-            the process dies  about 10 s            about 10 s             about 10 s            about 10 s
-            the process or    about 10 s            about 10 s             about 10 s            about 60 s
-            machine hangs
-            clients cannot    until it is repaired  until it is repaired   until it is repaired  until it is repaired
-            connect
-            the disk hangs    until it is repaired  until it is repaired   until it is repaired  until it is repaired
-            followers cannot  until it is repaired  until it is repaired   until it is repaired  until it is repaired
-            copy
+            FAILURE                       WITHOUT TANIST  WITH TANIST: ACKS=ALL  OTHER REQUESTS  CONNECTED PRODUCERS
+            the process dies              about 10 s      about 10 s             about 10 s      about 10 s
+            the process or machine hangs  about 10 s      about 10 s             about 10 s      about 60 s
+            clients cannot connect        until repaired  until repaired         until repaired  until repaired
+            the disk hangs                until repaired  until repaired         until repaired  until repaired
+            followers cannot copy         until repaired  until repaired         until repaired  until repaired
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
             Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in
