@@ -111,9 +111,7 @@ pub(super) fn replication_failures(
     is_settled: impl Fn(BrokerId, Timestamp) -> bool,
 ) -> BTreeMap<BrokerId, Judgement> {
     let Some(topology) = readings.topology() else { return BTreeMap::new() };
-    let moving = readings.moving_partitions();
-    let throttled: BTreeSet<TopicId> =
-        readings.throttled_topics().copied().chain(moving.iter().map(|id| id.topic)).collect();
+    let throttled = maybe_throttled(readings);
     let has_no_other_reason = |WaitingPartition { id, partition, followers, since, .. }: &WaitingPartition<'_>| {
         let may_join = |broker: &BrokerId| !partition.isr.contains(broker) && topology.is_active(*broker);
         !throttled.contains(&id.topic)
@@ -194,7 +192,10 @@ pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readin
     // Writes also stop if they wait for followers, or if Kafka refuses them.
     let topology = readings.topology()?;
     let is_whole = |id: &PartitionId| topology.partitions.get(id).is_some_and(|partition| partition.is_fully_in_sync());
-    if !stopped.iter().all(is_whole) || readings.uncopied_records().any(|uncopied| uncopied.leader == broker) {
+    let throttled = maybe_throttled(readings);
+    if !stopped.iter().all(|id| is_whole(id) && !throttled.contains(&id.topic))
+        || readings.uncopied_records().any(|uncopied| uncopied.leader == broker)
+    {
         return None;
     }
     let recently = now.minus(BUSY_WITHIN).max(since);
@@ -208,6 +209,10 @@ pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readin
         partitions,
         is_certain: false,
     })
+}
+
+fn maybe_throttled(readings: &Readings) -> BTreeSet<TopicId> {
+    readings.throttled_topics().copied().chain(readings.moving_partitions().iter().map(|id| id.topic)).collect()
 }
 
 pub(super) fn leader_of(id: &PartitionId, readings: &Readings) -> Option<BrokerId> {
