@@ -40,7 +40,14 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
     // An operator's undo leaves out the partitions whose order is right already.
     if original.is_empty() || incident.restored == Restored::ByOperator && is_all_restored(&original, snapshot) {
         // A broker that keeps pausing is not healthy yet.
-        if is_in_sync && !keeps_pausing(broker, snapshot, policy) {
+        // One that has lost its leadership for a gray failure shows no signs of it, although it may not be repaired. Another
+        // incident can hold the replica orders of its partitions.
+        let may_still_fail =
+            incident.finding.kind.is_gray() && incident.last_plan.is_some() && incident.restored == Restored::No;
+        if is_in_sync
+            && !keeps_pausing(broker, snapshot, policy)
+            && (!may_still_fail || is_stable(broker, snapshot, policy))
+        {
             round.close_incident(id, resolution);
         }
         return;
