@@ -34,6 +34,15 @@ fn inject(testbed: &Testbed, text: &str) -> (Fault, Instant) {
     (fault, at)
 }
 
+/// Also writes as a second producer. The only request of a single one may have reached a follower, which then seems to work.
+async fn cut_off_followers(testbed: &Testbed, loaded: &LoadedTopic) -> (Fault, Instant) {
+    let (fault, at) = inject(testbed, "replication-freeze b1");
+    for _ in 0..2 {
+        testbed.serves(loaded, Acks::Leader, at).await;
+    }
+    (fault, at)
+}
+
 /// Checks that all findings of this case are about the victim, and of these kinds. The last kind must be among them.
 async fn has_found(testbed: &Testbed, loaded: &LoadedTopic, kinds: &[FindingKind]) {
     let records = testbed.records(1, loaded).await;
@@ -79,7 +88,7 @@ async fn undo(testbed: &Testbed) {
 
 pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
     let loaded = spread_load(testbed, "cut-off").await;
-    let (fault, at) = inject(testbed, "replication-freeze b1");
+    let (fault, at) = cut_off_followers(testbed, &loaded).await;
     is_handled(testbed, &loaded, at).await;
     testbed.cluster.heal(&fault).unwrap();
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
@@ -101,7 +110,7 @@ pub(crate) async fn follower_that_does_not_copy_leaves_the_isrs(testbed: &Testbe
 /// The victim leads all partitions, so nothing shows whether its followers work.
 pub(crate) async fn without_other_traffic_a_person_decides(testbed: &Testbed) {
     let loaded = testbed.load_topic("no-proof").await;
-    let (fault, at) = inject(testbed, "replication-freeze b1");
+    let (fault, at) = cut_off_followers(testbed, &loaded).await;
     approve(testbed).await;
     is_handled(testbed, &loaded, at).await;
     testbed.cluster.heal(&fault).unwrap();

@@ -321,7 +321,7 @@ impl Checkup {
             ),
             outlook(
                 BrokerFailure::FollowersCutOff,
-                [blocked_for(CUT_OFF_FOLLOWERS_NOTICED_AFTER), Outage::About(Duration::ZERO)],
+                [Outage::About(CUT_OFF_FOLLOWERS_NOTICED_AFTER + others), Outage::About(Duration::ZERO)],
             ),
         ]
     }

@@ -52,12 +52,10 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
     match finding.kind {
         // The broker may still be alive. Tanist does not wait to find out, because writes with `acks=all` wait as long
         // as a dead broker is in the ISR. A live broker that is taken out by mistake is back within 2 s (decision 4).
-        // A leader without followers leaves the ISRs too, because it may not be able to copy from the new leaders either.
         FindingKind::LeaderUnreachable
         | FindingKind::BrokerCrashed
         | FindingKind::BrokerUnresponsive
         | FindingKind::DiskStalled
-        | FindingKind::FollowersCutOff
         | FindingKind::SlowFollower
             if 0 < load.partitions_led || 0 < load.shared_isrs =>
         {
@@ -81,7 +79,12 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
                 _ => Err(NoPlan::NothingAffected),
             }
         }
-        FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped if 0 < load.partitions_led => {
+        // These brokers can go on as followers. A leader without followers must not get a fast failover: Kafka is about to
+        // take its followers out of the ISR, and a request that arrives after that can cost a replica (decision 4). If an
+        // election comes too late, Kafka only refuses it.
+        FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped | FindingKind::FollowersCutOff
+            if 0 < load.partitions_led =>
+        {
             draft.elect()
         }
         _ => Err(NoPlan::NothingAffected),

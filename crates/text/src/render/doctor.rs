@@ -254,7 +254,7 @@ mod tests {
             the process or machine hangs  about 10 s      about 10 s             about 3.4 s     about 60 s
             clients cannot connect        until repaired  about 1.9 s            about 1.9 s     about 1.9 s
             the disk hangs                until repaired  about 43 s             about 3.4 s     about 60 s
-            followers cannot copy         until repaired  about 46 s             about 0 s       about 46 s
+            followers cannot copy         until repaired  about 6.4 s            about 0 s       about 6.4 s
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
             Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in
@@ -309,7 +309,7 @@ mod tests {
             the process or machine hangs  about 10 s      about 10 s             about 3.4 s     about 60 s
             clients cannot connect        until repaired  about 1.9 s            about 1.9 s     about 1.9 s
             the disk hangs                until repaired  about 43 s             about 3.4 s     about 60 s
-            followers cannot copy         until repaired  about 46 s             about 0 s       about 46 s
+            followers cannot copy         until repaired  about 6.4 s            about 0 s       about 6.4 s
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
               with 6 and 500 partitions.
             Producers that were connected to a broker that hangs wait for their own timeout, also without Tanist: 30 s in
