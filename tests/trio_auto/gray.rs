@@ -11,7 +11,7 @@ use tanist_model::record::Body;
 use crate::testbed::{LoadedTopic, PARTITIONS, Testbed, VICTIM, intents, mode_auto, opened, until};
 
 /// Kafka itself shrinks an ISR after 30 to 45 s.
-const BEFORE_KAFKA: Duration = Duration::from_secs(28);
+const BEFORE_KAFKA: Duration = Duration::from_secs(25);
 
 /// The nodes read all log ends every 5 s. They know that a log grows after two readings, and that it does so steadily after six.
 const SEEN_TO_GROW: Duration = Duration::from_secs(11);
