@@ -63,13 +63,14 @@ async fn has_found(testbed: &Testbed, loaded: &LoadedTopic, kinds: &[FindingKind
     }
 }
 
-/// Waits until a plan has ended, and checks that writes with acks=all work before Kafka would have helped.
+/// Checks that writes with acks=all work before Kafka would have helped, and that a plan has ended.
 async fn is_handled(testbed: &Testbed, loaded: &LoadedTopic, at: Instant) {
+    // The probe comes first. These trios try a failback after a second, which stops one partition again if the fault lasts.
+    let took = testbed.serves(loaded, Acks::All, at).await;
+    assert!(took < BEFORE_KAFKA, "{took:?}");
     testbed
         .await_records(1, loaded, "the outcome of a plan", |records| intents(records).first()?.outcome.clone())
         .await;
-    let took = testbed.serves(loaded, Acks::All, at).await;
-    assert!(took < BEFORE_KAFKA, "{took:?}");
 }
 
 async fn approve(testbed: &Testbed) {
