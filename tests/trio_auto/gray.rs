@@ -65,12 +65,21 @@ async fn has_found(testbed: &Testbed, loaded: &LoadedTopic, kinds: &[FindingKind
 
 /// Checks that writes with acks=all work before Kafka would have helped, and that a plan has ended.
 async fn is_handled(testbed: &Testbed, loaded: &LoadedTopic, at: Instant) {
-    // The probe comes first. These trios try a failback after a second, which stops one partition again if the fault lasts.
     let took = testbed.serves(loaded, Acks::All, at).await;
     assert!(took < BEFORE_KAFKA, "{took:?}");
     testbed
         .await_records(1, loaded, "the outcome of a plan", |records| intents(records).first()?.outcome.clone())
         .await;
+}
+
+/// Pauses Tanist after its failover. These trios would return the leadership a second later, before clients write again. Only
+/// their writes can show that the followers are still cut off.
+async fn is_handled_until_healed(testbed: &Testbed, loaded: &LoadedTopic, fault: &Fault, at: Instant) {
+    testbed.await_records(1, loaded, "an outcome", |records| intents(records).first()?.outcome.clone()).await;
+    testbed.says(&["pause", "--reason", "the fault lasts"]).await;
+    is_handled(testbed, loaded, at).await;
+    testbed.cluster.heal(fault).unwrap();
+    testbed.says(&["resume"]).await;
 }
 
 async fn approve(testbed: &Testbed) {
@@ -90,8 +99,7 @@ async fn undo(testbed: &Testbed) {
 pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
     let loaded = spread_load(testbed, "cut-off").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
-    is_handled(testbed, &loaded, at).await;
-    testbed.cluster.heal(&fault).unwrap();
+    is_handled_until_healed(testbed, &loaded, &fault, at).await;
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
     undo(testbed).await;
     end(testbed, loaded).await;
@@ -113,8 +121,7 @@ pub(crate) async fn without_other_traffic_a_person_decides(testbed: &Testbed) {
     let loaded = testbed.load_topic("no-proof").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
     approve(testbed).await;
-    is_handled(testbed, &loaded, at).await;
-    testbed.cluster.heal(&fault).unwrap();
+    is_handled_until_healed(testbed, &loaded, &fault, at).await;
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
     undo(testbed).await;
     end(testbed, loaded).await;
