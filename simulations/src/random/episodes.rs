@@ -183,8 +183,8 @@ pub(super) fn kafka_fault(rng: &mut SimRng, plan: &RandomWorld, at: Duration, la
         _ => Direction::Both,
     };
     let delay = Duration::from_millis(rng.below(900).saturating_add(20));
-    let kind = match rng.below(20) {
-        0..=2 => FaultKind::Kill,
+    let kind = match rng.below(21) {
+        0..=2 | 19 => FaultKind::Kill,
         3 => FaultKind::Terminate,
         4 | 5 => FaultKind::Stop,
         6 => FaultKind::ClientCut(listeners),
