@@ -12,7 +12,6 @@ use super::context::StepContext;
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::Incident;
 use crate::decide::guard::recheck;
-use crate::decide::plan::is_written;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, IncidentId, Person, Term};
 use tanist_model::observation::ProbeRequest;
@@ -39,6 +38,9 @@ const LATE_METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the followers of a new leader may take to copy a record from it. If they contact it too early, they wait for a
 /// second (`replica.fetch.backoff.ms`).
 const COPY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A partition without a record for this long cannot show whether followers copy. A shorter gap can come from the failure itself.
+const IDLE_AFTER: Duration = Duration::from_secs(30);
 
 /// How long after the removal of a broker the first read-back starts, for each changed partition. Before that, hardly any
 /// has its new leader, and a read-back costs the brokers time that they need for the failover.
@@ -379,10 +381,11 @@ impl PlanExecution {
         else {
             return Some(self.continue_or_finish());
         };
-        if requested_at.is_none() && !is_written(&id, old_leader, &context.assemble()) {
+        let (now, readings) = (context.now.at, context.observations.tracker.readings());
+        let still_for = old_leader.and_then(|old| readings.log_ends.get(&old)?.still_for(&id));
+        if requested_at.is_none() && Some(IDLE_AFTER) <= still_for {
             return Some(self.continue_or_finish());
         }
-        let (now, readings) = (context.now.at, context.observations.tracker.readings());
         let log_end = |broker: BrokerId| {
             let (end, requested_at) = readings.log_ends.get(&broker)?.get(&id)?;
             (since <= requested_at).then_some(end.offset.0)

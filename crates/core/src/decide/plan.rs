@@ -17,7 +17,7 @@ use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by,
 pub use self::isolate::plan_isolation;
 use self::remove::Removals;
 use self::restore::{RestoreCondition, restore};
-pub use self::restore::{healthy_for, is_all_restored, is_stable, is_written};
+pub use self::restore::{healthy_for, is_all_restored, is_stable};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::{Policy, digest_of};
 use tanist_model::finding::{Finding, FindingKind};

@@ -66,7 +66,7 @@ pub(super) fn restore(
 }
 
 /// Returns `true` if clients write to a partition at least twice a second.
-pub fn is_written(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> bool {
+fn is_written(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> bool {
     // Slower logs have a rate of 1, too.
     leader.and_then(|leader| snapshot.records_in_per_sec.get(id, leader)).is_some_and(|rate| 1 < rate)
 }

@@ -154,6 +154,11 @@ impl BrokerLogEnds {
         Some((self.log_ends.get(index)?.1, *self.requested_at.get(index)?))
     }
 
+    /// Returns for how long the readings have shown the same end of one replica.
+    pub fn still_for(&self, partition: &PartitionId) -> Option<Duration> {
+        self.replicas().find(|replica| replica.id == *partition).map(|replica| replica.still_for())
+    }
+
     /// Returns how fast each log grew in the newest interval in which it grew.
     pub fn rates(&self) -> BrokerValues<u64> {
         Arc::clone(&self.records_per_s)
