@@ -14,11 +14,11 @@ use super::policy::Policy;
 pub use super::votes::slow_answers;
 use super::votes::{self, VoteCount};
 use tanist_model::finding::{CatchUpResult, Finding, FindingKind};
-use tanist_model::ids::BrokerId;
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::login::LoginFailure;
 use tanist_model::observation::{MetadataLagState, ProbeError, Reachability};
 use tanist_model::snapshot::{BrokerLoad, OpenIncident, Snapshot};
-use tanist_model::topology::{BrokerState, Partition};
+use tanist_model::topology::{BrokerState, Partition, Topology};
 
 struct BrokerEvidence {
     votes: VoteCount,
@@ -232,12 +232,15 @@ pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) ->
 /// Returns `true` if Kafka has shrunk an ISR to a leader whose followers are cut off. The high watermarks then show nothing any
 /// more, so the broker has no finding, but its failure lasts.
 pub fn has_lost_followers(finding: &Finding, snapshot: &Snapshot) -> bool {
-    let topology = &snapshot.topology;
-    let is_alone = |partition: &Partition| {
-        let running = partition.replicas.iter().filter(|replica| topology.is_active(**replica)).count();
-        partition.leader == Some(finding.broker) && partition.isr.len() == 1 && 1 < running
-    };
-    finding.kind == FindingKind::FollowersCutOff && topology.partitions.values().any(is_alone)
+    finding.kind == FindingKind::FollowersCutOff && led_alone(finding.broker, &snapshot.topology).next().is_some()
+}
+
+/// Returns the partitions whose ISR is only this leader, although other replicas run.
+pub fn led_alone(leader: BrokerId, topology: &Topology) -> impl Iterator<Item = (&PartitionId, &Partition)> {
+    topology.partitions.iter().filter(move |(_, partition)| {
+        let running = partition.replicas.iter().filter(|replica| topology.is_active(**replica));
+        partition.leader == Some(leader) && partition.isr.len() == 1 && 1 < running.count()
+    })
 }
 
 /// Returns `true` if a majority sees the failure of a finding now.

@@ -81,6 +81,8 @@ pub struct FailedBroker {
     pub failures: u16,
     pub recovery: Recovery,
     pub isolation: Option<Isolation>,
+    /// If Kafka has shrunk ISRs to this broker: how many records only it has, at least.
+    pub unreplicated_records: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -446,6 +448,16 @@ fn isolation_text(FailedBroker { broker, isolation, .. }: &FailedBroker) -> Opti
     })
 }
 
+/// Says what the end of a leader without followers would cost. The number is rounded down to a power of ten, because each new
+/// text of an alert is a record and a notification.
+fn unreplicated_text(FailedBroker { broker, unreplicated_records, .. }: &FailedBroker) -> Option<Text> {
+    let records = match (*unreplicated_records)?.checked_ilog10() {
+        Some(digits @ 1..) => format!("At least {} exist", count_text(10_u64.pow(digits), "record")),
+        Some(0) | None => "The newest records may exist".to_owned(),
+    };
+    Some(text!("{records} only on {broker}. If you stop it, another replica can lead only without them."))
+}
+
 /// Says what the reader should do with the brokers.
 fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<Text> {
     let mut steps: Vec<Text> = Vec::new();
@@ -470,6 +482,7 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     }
     let remedies = down.iter().filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
     steps.extend(remedies.map(|remedy| text!("{remedy}.")));
+    steps.extend(down.iter().filter_map(|failed| unreplicated_text(failed)));
     steps.extend(down.iter().filter_map(|failed| isolation_text(failed)));
     let keeps_pausing = |broker: &FailedBroker| {
         broker.recovery == Recovery::Pausing || broker.recovery == Recovery::Down && stops_often(broker)

@@ -207,7 +207,7 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         Inaction::Held(all) => join_sentences(objections(all, names)).into(),
         Inaction::NoPlan(NoPlan::NothingAffected) => "the broker leads no partitions, and no writes wait for it".into(),
         Inaction::NoPlan(NoPlan::NoEligibleReplica(set)) => {
-            text!("no other replica can lead {}: bring the broker back", names.partitions(set))
+            text!("no other replica can lead {}: repair the broker", names.partitions(set))
         }
         Inaction::NoPlan(NoPlan::TopologyUnknown) => "Tanist does not have enough cluster metadata".into(),
         Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".into(),
@@ -491,7 +491,7 @@ pub(super) fn step_status(status: &StepStatus, names: &TopicNames) -> String {
         }
         StepStatus::NotSent(why) => format!("not sent: {}", not_sent(*why)),
         StepStatus::Refused(why) => format!("refused: {}", refusal(*why)),
-        StepStatus::Unanswered => "sent, but Kafka did not answer; Tanist read the result back instead".to_owned(),
+        StepStatus::Unanswered => "sent, but no answer came".to_owned(),
         StepStatus::NotConfirmed => "sent and answered, but Kafka's metadata does not show the change".to_owned(),
         StepStatus::DryRun => "not sent because the mode is observe".to_owned(),
     }

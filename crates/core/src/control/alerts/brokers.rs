@@ -10,7 +10,7 @@ use super::problem::{
 };
 use crate::control::state::{Incident, Restored, State};
 use crate::decide::detect::{
-    answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable, keeps_pausing,
+    answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable, keeps_pausing, led_alone,
     new_connection_error, slow_answers,
 };
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
@@ -22,7 +22,7 @@ use tanist_model::observation::ProbeError;
 use tanist_model::plan::Origin;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::{ActiveConstraints, Snapshot};
-use tanist_model::topology::{OngoingReassignment, PartitionSet, Topology};
+use tanist_model::topology::{OngoingReassignment, Partition, PartitionSet, Topology};
 use tanist_text::render::alerts::{
     AffectedPartitions, FailedBroker, Outage, Recovery, Response, controllers_down, new_connections_fail, outage,
     pauses, recovered, slow_brokers,
@@ -105,7 +105,8 @@ pub(super) fn outage_problem(
 }
 
 /// Returns how the broker of an incident has failed, and how far it has recovered.
-fn failed_broker(incident: &Incident, Situation { snapshot, state, policy, .. }: Situation<'_>) -> FailedBroker {
+fn failed_broker(incident: &Incident, situation: Situation<'_>) -> FailedBroker {
+    let Situation { snapshot, state, policy, .. } = situation;
     let broker = incident.finding.broker;
     let keeps_pausing = keeps_pausing(broker, snapshot, policy);
     let found = detect_broker(broker, snapshot, policy);
@@ -116,19 +117,36 @@ fn failed_broker(incident: &Incident, Situation { snapshot, state, policy, .. }:
             || matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning)
     };
     let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
+    let unreplicated_records =
+        has_lost_followers(&incident.finding, snapshot).then(|| unreplicated_records(broker, situation));
     let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
         // If it has paused again, it will answer soon.
         Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
         _ if keeps_pausing => Recovery::Pausing,
-        _ if hides_gray_failure(incident, snapshot) || has_lost_followers(&incident.finding, snapshot) => {
-            Recovery::Down
-        }
+        _ if hides_gray_failure(incident, snapshot) || unreplicated_records.is_some() => Recovery::Down,
         _ if is_in_sync(broker, &snapshot.topology) && !state.lacks_replicas(broker, &snapshot.topology) => {
             Recovery::InSync
         }
         _ => Recovery::CatchingUp,
     };
-    FailedBroker { broker, kind, failures: incident.failures, recovery, isolation: incident.isolation }
+    FailedBroker {
+        broker,
+        kind,
+        failures: incident.failures,
+        recovery,
+        isolation: incident.isolation,
+        unreplicated_records,
+    }
+}
+
+/// Returns how many records no other replica has, at least, in the partitions that a broker leads alone.
+fn unreplicated_records(leader: BrokerId, Situation { snapshot, readings, .. }: Situation<'_>) -> u64 {
+    let of_partition = |(id, partition): (&PartitionId, &Partition)| {
+        let end = |broker: &BrokerId| Some(readings.log_ends.get(broker)?.get(id)?.0.offset.0);
+        let copied = partition.replicas.iter().filter(|replica| **replica != leader).filter_map(end).max()?;
+        Some(end(&leader)?.saturating_sub(copied))
+    };
+    led_alone(leader, &snapshot.topology).filter_map(of_partition).fold(0, u64::saturating_add)
 }
 
 /// Returns whether a gray failure shows no signs only because of the failover. What is not known must not count as repaired.

@@ -31,7 +31,7 @@ fn topology() -> Topology {
 }
 
 fn failed(broker: i32, kind: FindingKind, failures: u16, recovery: Recovery) -> FailedBroker {
-    FailedBroker { broker: BrokerId(broker), kind, failures, recovery, isolation: None }
+    FailedBroker { broker: BrokerId(broker), kind, failures, recovery, isolation: None, unreplicated_records: None }
 }
 
 fn check(brokers: &[FailedBroker], partitions: AffectedPartitions, response: Response<'_>, expected: Expect) {
@@ -53,6 +53,7 @@ const CRASHED: FailedBroker = FailedBroker {
     failures: 1,
     recovery: Recovery::Down,
     isolation: None,
+    unreplicated_records: None,
 };
 
 #[test]
