@@ -12,6 +12,7 @@ use super::context::StepContext;
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::Incident;
 use crate::decide::guard::recheck;
+use crate::decide::plan::IDLE_AFTER;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, IncidentId, Person, Term};
 use tanist_model::observation::ProbeRequest;
@@ -38,9 +39,6 @@ const LATE_METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the followers of a new leader may take to copy a record from it. If they contact it too early, they wait for a
 /// second (`replica.fetch.backoff.ms`).
 const COPY_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A partition without a record for this long cannot show whether followers copy. A shorter gap can come from the failure itself.
-const IDLE_AFTER: Duration = Duration::from_secs(30);
 
 /// How long after the removal of a broker the first read-back starts, for each changed partition. Before that, hardly any
 /// has its new leader, and a read-back costs the brokers time that they need for the failover.

@@ -8,10 +8,12 @@ use crate::control::records::IncidentRef;
 use crate::control::state::{Incident, Restored};
 use crate::decide::detect::{has_lost_followers, keeps_pausing};
 use crate::decide::partition_health::is_in_sync;
-use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback, plan_undo};
+use crate::decide::plan::{IDLE_AFTER, healthy_for, is_all_restored, is_stable, is_written, plan_failback, plan_undo};
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::plan::OriginalAssignment;
 use tanist_model::record::{Body, Inaction, NoPlan, Resolution};
+use tanist_model::snapshot::Snapshot;
 
 const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 
@@ -57,7 +59,7 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
     {
         return;
     }
-    if !is_stable(broker, snapshot, policy) {
+    if !is_stable(broker, snapshot, policy) || awaits_traffic(incident, &original, snapshot) {
         return record_waiting(round, id, Inaction::NoPlan(NoPlan::NotStableYet));
     }
     match plan_failback(broker, id, &original, snapshot, policy) {
@@ -75,6 +77,19 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
         }
         Err(why) => record_waiting(round, id, Inaction::NoPlan(why)),
     }
+}
+
+/// Returns whether it is too early to choose the first partition of a failback.
+///
+/// A leader whose followers were cut off looks healthy as soon as it leads nothing. Only new records in that partition can show
+/// whether it is. Soon after the failover, Tanist does not know which partitions get any.
+fn awaits_traffic(incident: &Incident, original: &[OriginalAssignment], snapshot: &Snapshot) -> bool {
+    let has_traffic = |id: PartitionId| {
+        snapshot.topology.partitions.get(&id).is_some_and(|partition| is_written(&id, partition.leader, snapshot))
+    };
+    incident.finding.kind == FindingKind::FollowersCutOff
+        && healthy_for(incident.finding.broker, snapshot) < Some(IDLE_AFTER)
+        && !original.iter().flat_map(|original| original.partitions.iter()).any(has_traffic)
 }
 
 /// Returns whether partitions of an incident lack replicas that they had before. The incident then stays open, because only it

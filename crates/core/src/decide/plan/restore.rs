@@ -20,6 +20,9 @@ use tanist_model::record::NoPlan;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{Partition, has_same_brokers};
 
+/// A partition without a record for this long cannot show whether followers copy. A shorter gap can come from the failure itself.
+pub const IDLE_AFTER: Duration = Duration::from_secs(30);
+
 /// Which replicas must be in sync before the order is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RestoreCondition {
@@ -66,7 +69,7 @@ pub(super) fn restore(
 }
 
 /// Returns `true` if clients write to a partition at least twice a second.
-fn is_written(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> bool {
+pub fn is_written(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> bool {
     // Slower logs have a rate of 1, too.
     leader.and_then(|leader| snapshot.records_in_per_sec.get(id, leader)).is_some_and(|rate| 1 < rate)
 }
