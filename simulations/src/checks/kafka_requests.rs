@@ -167,7 +167,10 @@ impl Checks {
             if !is_right {
                 scene.fail("8", Some(node), format!("may drop {broker} from the replicas of {id}: {lists:?}"))?;
             }
-            let needs_broker = truth.isr(id).zip(truth.min_isr(id)).is_some_and(|(isr, min_isr)| isr.len() <= min_isr);
+            let needs_broker = truth
+                .isr(id)
+                .zip(truth.min_isr(id))
+                .is_some_and(|(isr, min_isr)| isr.contains(&broker) && isr.len() <= min_isr);
             if needs_broker && would_stay_active(scene, broker) {
                 let what = format!("takes {broker}, which is healthy, out of the ISR of {id}, which needs it");
                 scene.fail("8", Some(node), what)?;
