@@ -173,6 +173,9 @@ impl Checks {
             // New leaders are a harmless reason for the signs of a gray failure.
             let is_gray = expected.deadlines.iter().flat_map(|deadline| deadline.kinds).all(|kind| kind.is_gray());
             let undisturbed = undisturbed && !(is_gray && has_seen_plans);
+            if next(FindingKind::FollowersCutOff) && has_lost_all_followers(scene, *broker) {
+                return false;
+            }
             undisturbed && !is_ignored && local_health.quorum_votes() && !needs_no_warning && !may_go_unreported
         });
     }
@@ -262,10 +265,30 @@ impl Checks {
         let Some(state) = leader.and_then(|id| scene.state_of(*id)) else {
             return scene.violation("L1", "no Tanist node leads".to_owned());
         };
-        let incident = state.incidents.iter().next().and_then(|(id, incident)| {
+        let mut open =
+            state.incidents.iter().filter(|(_, incident)| !needs_unclean_election(scene, incident.finding.broker));
+        let incident = open.next().and_then(|(id, incident)| {
             let what = format!("incident {id} ({} of {}) stays open", incident.finding.kind, incident.finding.broker);
             scene.violation("L3", what)
         });
         incident.or_else(|| Self::unfinished_change(scene, state)).or_else(|| self.missing_replica(scene))
     }
+}
+
+/// Returns whether Kafka has shrunk an ISR to this leader. With `replica.lag.time.max.ms=5000`, that can happen before Tanist knows
+/// the cause. No failover is possible then, and people get the page about the partitions.
+fn has_lost_all_followers(scene: Scene<'_>, leader: BrokerId) -> bool {
+    let truth = scene.kafka.truth();
+    truth.partitions().any(|id| truth.isr(id) == Some(&[leader]))
+}
+
+/// Returns whether a partition of this broker has no leader, and only former replicas in its ELR. Kafka then never elects one by
+/// itself (`docs/kafka-behaviour.md`), so the broker cannot get in sync.
+fn needs_unclean_election(scene: Scene<'_>, broker: BrokerId) -> bool {
+    let truth = scene.kafka.truth();
+    truth.partitions().filter_map(|id| truth.partition(id)).any(|partition| {
+        let is_stuck =
+            !partition.elr.is_empty() && !partition.elr.iter().any(|member| partition.replicas.contains(member));
+        partition.leader.is_none() && is_stuck && partition.replicas.contains(&broker)
+    })
 }
