@@ -6,19 +6,20 @@ use std::time::{Duration, Instant};
 use tanist_lab::trio::TrioOptions;
 use tanist_lab::{Acks, Cluster, Fault, TopicPlan};
 use tanist_model::finding::FindingKind;
+use tanist_model::notification::Notification;
 use tanist_model::record::Body;
 
-use crate::testbed::{LoadedTopic, PARTITIONS, Testbed, VICTIM, intents, mode_auto, opened, until};
+use crate::testbed::{LoadedTopic, PARTITIONS, Testbed, VICTIM, intents, mode_auto, until};
 
 /// Kafka itself shrinks an ISR after 30 to 45 s.
 const BEFORE_KAFKA: Duration = Duration::from_secs(25);
 
 /// The nodes read all log ends every 5 s. They know that a log grows after two readings, and that it does so steadily after six.
 const SEEN_TO_GROW: Duration = Duration::from_secs(11);
-const SEEN_AS_STEADY: Duration = Duration::from_secs(31);
+pub(crate) const SEEN_AS_STEADY: Duration = Duration::from_secs(31);
 
 /// Starts a load on a topic whose leaders are spread, so that Tanist can compare the brokers.
-async fn spread_load(testbed: &Testbed, name: &str) -> LoadedTopic {
+pub(crate) async fn spread_load(testbed: &Testbed, name: &str) -> LoadedTopic {
     let plan = TopicPlan::spread(name, usize::try_from(PARTITIONS).unwrap(), &testbed.cluster.brokers());
     testbed.load_topic_as_planned(plan).await
 }
@@ -72,36 +73,30 @@ async fn is_handled(testbed: &Testbed, loaded: &LoadedTopic, at: Instant) {
         .await;
 }
 
-/// Pauses Tanist after its failover. These trios would return the leadership a second later, before clients write again. Only
-/// their writes can show that the followers are still cut off.
-async fn is_handled_until_healed(testbed: &Testbed, loaded: &LoadedTopic, fault: &Fault, at: Instant) {
-    testbed.await_records(1, loaded, "an outcome", |records| intents(records).first()?.outcome.clone()).await;
-    testbed.says(&["pause", "--reason", "the fault lasts"]).await;
-    is_handled(testbed, loaded, at).await;
+/// Checks that Tanist takes its failback back while the followers are still cut off. These trios try it after a second. Then
+/// heals the fault, and returns the leadership as the ticket says.
+async fn fails_back_only_when_healed(testbed: &Testbed, fault: &Fault) {
+    let is_ticket = |alert: &Notification| alert.details.iter().any(|line| line.contains("and took it back"));
+    let status = testbed.await_status("the failed failback", |status| status.alerts.iter().any(is_ticket)).await;
     testbed.cluster.heal(fault).unwrap();
-    testbed.says(&["resume"]).await;
+    let incident = status.incidents.first().expect("the incident is open").id.to_string();
+    until("the end of the incident", async || {
+        testbed.trio.run_command(1, &["undo", &incident]).await.unwrap();
+        testbed.status(1).await?.incidents.is_empty().then_some(())
+    })
+    .await;
 }
 
 async fn approve(testbed: &Testbed) {
     until("a plan to approve", async || testbed.trio.approve_pending().await.unwrap().then_some(())).await;
 }
 
-/// Ends the incident. These trios try the failback after a second. If the fault was not healed by then, only a person tries again.
-async fn undo(testbed: &Testbed) {
-    until("the end of the incident", async || {
-        let Some(incident) = testbed.status(1).await?.incidents.pop() else { return Some(()) };
-        testbed.trio.run_command(1, &["undo", &incident.id.to_string()]).await.unwrap();
-        None
-    })
-    .await;
-}
-
 pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
     let loaded = spread_load(testbed, "cut-off").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
-    is_handled_until_healed(testbed, &loaded, &fault, at).await;
+    is_handled(testbed, &loaded, at).await;
+    fails_back_only_when_healed(testbed, &fault).await;
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
-    undo(testbed).await;
     end(testbed, loaded).await;
 }
 
@@ -121,9 +116,9 @@ pub(crate) async fn without_other_traffic_a_person_decides(testbed: &Testbed) {
     let loaded = testbed.load_topic("no-proof").await;
     let (fault, at) = cut_off_followers(testbed, &loaded).await;
     approve(testbed).await;
-    is_handled_until_healed(testbed, &loaded, &fault, at).await;
+    is_handled(testbed, &loaded, at).await;
+    fails_back_only_when_healed(testbed, &fault).await;
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
-    undo(testbed).await;
     end(testbed, loaded).await;
 }
 
@@ -140,15 +135,21 @@ pub(crate) async fn leader_without_clients_needs_a_person(testbed: &Testbed) {
     end(testbed, loaded).await;
 }
 
-pub(crate) async fn producers_that_stop_are_no_failure(testbed: &Testbed) {
-    let mut loaded = spread_load(testbed, "producers-stop").await;
-    tokio::time::sleep(SEEN_AS_STEADY).await;
-    tokio::task::spawn_blocking(|| loaded.load.stop()).await.unwrap().unwrap();
-    tokio::time::sleep(BEFORE_KAFKA).await;
-    loaded.load = testbed.load(&loaded.topic);
-    assert_eq!(opened(&testbed.records(1, &loaded).await), []);
-    tokio::task::spawn_blocking(|| loaded.load.stop()).await.unwrap().unwrap();
-    testbed.cluster.delete_topic(&loaded.topic.name).await.unwrap();
+pub(crate) async fn ticket_about_a_slow_broker_demotes_it(testbed: &Testbed) {
+    let loaded = spread_load(testbed, "slow").await;
+    let (fault, _) = inject(testbed, "client-delay b1 300ms");
+    let status =
+        testbed.await_status("a ticket", |status| status.alerts.iter().any(|alert| alert.key == "slow-answers")).await;
+    assert!(intents(&testbed.records(1, &loaded).await).is_empty(), "the broker still works");
+    let ticket = status.alerts.iter().find(|alert| alert.key == "slow-answers").unwrap();
+    assert!(ticket.title.starts_with("requests to b1 take"), "{ticket:?}");
+    let command: Vec<&str> = ticket.actions[0].action.command.split(' ').skip(1).collect();
+    testbed.says(&command).await;
+    let topic = testbed.cluster.topic("slow").await.unwrap();
+    assert!(topic.partitions.iter().all(|partition| partition.leader != Some(VICTIM.0)), "{topic:?}");
+    testbed.cluster.heal(&fault).unwrap();
+    testbed.says(&["promote", "b1"]).await;
+    end(testbed, loaded).await;
 }
 
 /// Returns the options of a trio whose `isolate.command` notes the broker in a file, and fails if that file has two lines.
@@ -158,7 +159,7 @@ pub(crate) fn with_isolation(cluster: &Cluster) -> TrioOptions {
     mode_auto().with_setting("isolate.command", &format!("{:?}", ["sh", "-c", script, file.to_str().unwrap()]))
 }
 
-fn isolated(testbed: &Testbed) -> String {
+pub(crate) fn isolated(testbed: &Testbed) -> String {
     fs::read_to_string(testbed.cluster.folder().join("isolated")).unwrap_or_default()
 }
 

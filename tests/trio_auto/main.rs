@@ -13,6 +13,7 @@ mod attacks;
 mod drain;
 mod faults;
 mod gray;
+mod harmless;
 mod late_requests;
 mod limits;
 mod racks;
@@ -52,7 +53,7 @@ const FULL: Cases = cases! {
     "slow-follower" => gray::follower_that_does_not_copy_leaves_the_isrs,
     "no-proof" => gray::without_other_traffic_a_person_decides,
     "no-clients" => gray::leader_without_clients_needs_a_person,
-    "producers-stop" => gray::producers_that_stop_are_no_failure,
+    "slow" => gray::ticket_about_a_slow_broker_demotes_it,
     "kill" => faults::killed_leader_is_replaced_until_it_returns,
     "stop" => faults::frozen_leader_is_replaced_until_it_returns,
     "client-cut" => faults::broker_without_clients_is_replaced,
@@ -87,6 +88,16 @@ const TWO_DISKS: Cases = cases! { "new-topic" => limits::failure_right_after_a_t
 const FREEZABLE_DISKS: Cases = cases! {
     "disk" => gray::stalled_disk_is_replaced_and_isolated,
     "isolate" => gray::only_a_long_hang_is_isolated,
+};
+
+/// For a trio with an `isolate.command`. Restarts come last, because Tanist judges no broker by its traffic just after one.
+const HARMLESS: Cases = cases! {
+    "producers-stop" => harmless::producers_stop,
+    "saturated" => harmless::brokers_are_saturated,
+    "reassigned" => harmless::everything_is_reassigned,
+    "starved" => harmless::nodes_are_starved,
+    "pauses" => harmless::brokers_pause,
+    "rolling" => harmless::brokers_are_restarted,
 };
 
 /// Runs one case. If it fails, prints the logs and the state of the trio.
@@ -153,6 +164,14 @@ async fn play_freezable_disks() -> Vec<&'static str> {
     failed
 }
 
+async fn play_harmless() -> Vec<&'static str> {
+    if !HARMLESS.iter().any(|(name, _)| wanted(name)) {
+        return Vec::new();
+    }
+    let cluster = testbed::cluster(ClusterOptions::default()).await;
+    play_with(&cluster, gray::with_isolation(&cluster), HARMLESS, "harmless").await
+}
+
 async fn play_racks() -> Vec<&'static str> {
     if !RACKS.iter().any(|(name, _)| wanted(name)) {
         return Vec::new();
@@ -166,6 +185,7 @@ async fn trio_handles_failures_without_losing_records() {
     let _turn = alone::alone();
     let mut failed = play_two_disks().await;
     failed.extend(play_freezable_disks().await);
+    failed.extend(play_harmless().await);
     let cluster = testbed::cluster(ClusterOptions::default()).await;
     let testbed = Testbed::start(&cluster, mode_auto()).await;
     failed.extend(play(&testbed, FULL).await);

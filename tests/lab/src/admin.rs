@@ -258,8 +258,8 @@ impl AdminClient {
         self.reassign(&orders).await
     }
 
-    /// Sets the topic's replica lists to those in `topic`. This alone changes no leader.
-    pub async fn restore_replica_order(&self, topic: &TopicView) -> Result<(), LabError> {
+    /// Sets the topic's replica lists to those in `topic`. A new order alone changes no leader.
+    pub async fn assign_replicas(&self, topic: &TopicView) -> Result<(), LabError> {
         self.reassign(&reassignments(topic, <[i32]>::to_vec)).await
     }
 

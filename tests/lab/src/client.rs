@@ -8,10 +8,12 @@ mod java_producer;
 mod leader_map;
 mod lost_records;
 mod probe;
+mod raw_producer;
 mod steady_load;
 
 pub use client_stats::ClientStats;
 pub(crate) use java_producer::JavaProducer;
 pub use lost_records::{FinalRead, RecordLocation, final_read};
 pub use probe::{Probe, Recovery};
+pub use raw_producer::RawProducer;
 pub use steady_load::{LoadOptions, LoadReport, SteadyLoad};

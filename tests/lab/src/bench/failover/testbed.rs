@@ -7,22 +7,20 @@
 //! half a second for the answer to a fetch request for an idle partition. Only then does it fetch the partitions of the
 //! new leader.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Bytes;
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
-use tokio::time;
 
-use crate::admin::{self, TopicPlan};
+use crate::admin::TopicPlan;
 use crate::bench::environment::BenchEnvironment;
+use crate::client::RawProducer;
 use crate::cluster::Cluster;
 use crate::options::{ClusterOptions, KafkaTimeouts};
 use crate::wait::Wait;
-use crate::{Acks, BrokerId, Fault, LabError, LabRequests, Listener};
+use crate::{BrokerId, Fault, LabError, Listener};
 use tanist::adapters::kafka::wire::{TopicPartition, TopicView};
 
 /// The broker that fails. It leads all partitions of the topic.
@@ -33,9 +31,6 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The topic of the other brokers, each of which leads one partition.
 const BACKGROUND_TOPIC: &str = "beside";
-/// Much shorter than the half second that an idle fetch request waits.
-const BACKGROUND_RECORD_INTERVAL: Duration = Duration::from_millis(20);
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Requirements {
@@ -105,7 +100,7 @@ impl Testbed {
         self.cluster.await_ready(VICTIM).await?;
         self.cluster.await_in_sync(TOPIC, RECOVERY_TIMEOUT).await?;
         let admin = self.cluster.admin_client().await?;
-        admin.restore_replica_order(&self.topic).await?;
+        admin.assign_replicas(&self.topic).await?;
         let wait = Wait::begin(format!("{VICTIM} to lead all partitions of {TOPIC} again"), RECOVERY_TIMEOUT);
         loop {
             // Kafka refuses the election until the first replica of each partition is in sync. The next round tries
@@ -133,21 +128,8 @@ async fn start_background_load(cluster: &Cluster) -> Result<JoinSet<()>, LabErro
     let mut tasks = JoinSet::new();
     for (partition, leader) in (0..).zip(others) {
         if let Some(address) = cluster.broker_address(leader, Listener::Clients) {
-            tasks.spawn(send_background_records(address, TopicPartition::new(BACKGROUND_TOPIC, partition)));
+            tasks.spawn(RawProducer::LIGHT.run(address, TopicPartition::new(BACKGROUND_TOPIC, partition)));
         }
     }
     Ok(tasks)
-}
-
-/// Writes a record every 20 ms until the task is dropped.
-pub(in crate::bench) async fn send_background_records(address: SocketAddr, partition: TopicPartition) {
-    let records = [(partition, Bytes::from_static(b"beside"))];
-    loop {
-        if let Ok(connection) = admin::connect(address).await {
-            while connection.produce(&records, Acks::Leader, ANSWER_TIMEOUT).await.is_ok() {
-                time::sleep(BACKGROUND_RECORD_INTERVAL).await;
-            }
-        }
-        time::sleep(POLL_INTERVAL).await;
-    }
 }

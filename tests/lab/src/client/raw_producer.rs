@@ -1,0 +1,39 @@
+//! A producer that only causes load. It has one connection, and does not follow leaders.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time;
+
+use crate::{Acks, LabRequests, admin};
+use tanist::adapters::kafka::wire::TopicPartition;
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Clone, Copy)]
+pub struct RawProducer {
+    record_bytes: usize,
+    pause: Duration,
+}
+
+impl RawProducer {
+    /// Its pause is much shorter than the half second that an idle fetch request waits.
+    pub const LIGHT: Self = Self { record_bytes: 6, pause: Duration::from_millis(20) };
+    /// As fast as the broker answers.
+    pub const FLOOD: Self = Self { record_bytes: 4_000, pause: Duration::ZERO };
+
+    /// Writes records with acks=1 until the task is dropped.
+    pub async fn run(self, address: SocketAddr, partition: TopicPartition) {
+        let records = [(partition, Bytes::from(vec![b'x'; self.record_bytes]))];
+        loop {
+            if let Ok(connection) = admin::connect(address).await {
+                while connection.produce(&records, Acks::Leader, ANSWER_TIMEOUT).await.is_ok() {
+                    time::sleep(self.pause).await;
+                }
+            }
+            time::sleep(RECONNECT_DELAY).await;
+        }
+    }
+}
