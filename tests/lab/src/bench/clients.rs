@@ -11,10 +11,9 @@ use tokio::task::JoinSet;
 use tokio::time;
 
 use super::environment::{BenchEnvironment, WARM_UP_TIMEOUT, millis, start_load};
-use super::failover::testbed::send_background_records;
 use super::page;
 use super::results::{self, BenchArgs, Results, RunConditions};
-use crate::client::{ClientStats, JavaProducer, LoadOptions};
+use crate::client::{ClientStats, JavaProducer, LoadOptions, RawProducer};
 use crate::folder::Folder;
 use crate::options::DiskKind;
 use crate::trio::{NODE_IDS, Trio};
@@ -23,6 +22,7 @@ use crate::{BrokerId, Cluster, ClusterOptions, Fault, LabError, Listener, TopicP
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicPartition;
 use tanist_model::finding::FindingKind;
+use tanist_model::notification::Notification;
 use tanist_model::record::{Body, DecisionVerdict};
 
 const VICTIM: BrokerId = BrokerId(1);
@@ -74,6 +74,8 @@ enum BrokerFault {
     SlowFollower,
     #[strum(to_string = "only clients cannot reach it")]
     Clients,
+    #[strum(to_string = "its answers take 0.6 s")]
+    Slow,
     #[strum(to_string = "it dies")]
     Kill,
     #[strum(to_string = "it dies with 2,000 idle partitions")]
@@ -88,6 +90,7 @@ impl BrokerFault {
             Self::Followers => "replication-freeze b1",
             Self::SlowFollower => "fetch-freeze b1",
             Self::Clients => "client-freeze b1 from clients",
+            Self::Slow => "client-delay b1 300ms",
             Self::Kill | Self::KillLarge => "kill b1",
         };
         text.parse().map_err(|error| LabError::Usage(format!("{text}: {error}")))
@@ -154,7 +157,7 @@ async fn measure(arm: Arm, fault: BrokerFault, environment: &BenchEnvironment) -
     let options = LoadOptions { brokers, topic, partitions: PARTITIONS, consumed_partitions: 0, records_per_s: 100 };
     let mut crowd = JoinSet::new();
     if let (BrokerFault::CrowdedDisk, Some(address)) = (fault, cluster.broker_address(VICTIM, Listener::Clients)) {
-        (0..16).for_each(|_| drop(crowd.spawn(send_background_records(address, TopicPartition::new(TOPIC, 0)))));
+        (0..16).for_each(|_| drop(crowd.spawn(RawProducer::LIGHT.run(address, TopicPartition::new(TOPIC, 0)))));
     }
     // The folder must outlive the processes that write to it.
     let folder = Folder::make(None, None)?;
@@ -179,7 +182,9 @@ async fn measure(arm: Arm, fault: BrokerFault, environment: &BenchEnvironment) -
         if stats.iter().any(|stats| OUTAGE_MIN <= stats.silent_for) {
             waited_at = clock::now();
         }
-        if WORKS_AGAIN_AFTER <= waited_at.elapsed() || environment.watch_time <= began.elapsed() {
+        // A slow broker stops no producer, and its ticket comes after a minute.
+        let is_over = WORKS_AGAIN_AFTER <= waited_at.elapsed() && fault != BrokerFault::Slow;
+        if is_over || environment.watch_time <= began.elapsed() {
             break stats;
         }
     };
@@ -241,10 +246,18 @@ async fn add_decisions(measured: &mut Measurement, trio: &Trio, began_wall_ms: u
                     measured.first_plan_ms = Some(entry.record.wall_ms.saturating_sub(began_wall_ms));
                 }
             }
+            Body::Alert { alert } if measured.first_plan_ms.is_none() && offers_demotion(&alert) => {
+                measured.needed_approval = true;
+                measured.first_plan_ms = Some(entry.record.wall_ms.saturating_sub(began_wall_ms));
+            }
             _ => {}
         }
     }
     Ok(())
+}
+
+fn offers_demotion(alert: &Notification) -> bool {
+    alert.actions.iter().any(|placed| placed.action.command.starts_with("tanist demote"))
 }
 
 fn section(measurements: &[&Measurement]) -> String {
