@@ -54,7 +54,8 @@ fn failback(failover: Option<ReviewVerdict>, failback: Option<ReviewVerdict>) ->
     if let Some(verdict) = failback {
         world.review(says(verdict));
     }
-    world.live(Duration::from_secs(5));
+    // No records arrive, so the check of the copies takes its full five seconds.
+    world.live(Duration::from_secs(7));
     world
 }
 
