@@ -25,8 +25,9 @@ use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::{
     AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
 };
-use tanist_model::plan::{Origin, PlanDigest};
+use tanist_model::plan::{Origin, PlanDigest, Risk};
 use tanist_model::record::{Body, DecisionVerdict, Withdrawal};
+use tanist_model::review::{NoReview, ProceedReason, ReviewOutcome};
 use tanist_model::ruling::Ruling;
 use tanist_model::snapshot::{Isolation, Snapshot};
 
@@ -326,7 +327,13 @@ impl<'b> RequestContext<'_, 'b> {
         if let Some((plan, digest)) = proposal.plan() {
             let subject =
                 PlanContext { incident: Some(id), finding: proposal.finding(), plan, digest, snapshot, change: None };
-            review = Some(review_outcome(self.step, self.incidents, subject));
+            review = Some(match review_outcome(self.step, self.incidents, subject) {
+                // Such a plan would wait for its review, but the person was faster.
+                ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview) if Risk::Reversible < plan.risk => {
+                    ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline))
+                }
+                outcome => outcome,
+            });
             parent = parent_plan(self.step.state, Some(id), digest);
         }
         Body::Decided(Box::new(proposal.decision(snapshot, verdict, review, parent)))
