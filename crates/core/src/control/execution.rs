@@ -32,6 +32,10 @@ const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
 /// When the leader stops reading the result back. Kafka's own failover would have ended by then.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The same for a step of a change that got no answer. The broker that had the request may just have died, and its failover must
+/// not wait for long. The change continues from what the metadata shows.
+const UNANSWERED_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The same if Kafka has confirmed all steps, so that the brokers only show them late. On a busy machine with thousands of
 /// partitions, they take more than 5 s. Another plan would then be based on outdated metadata.
 const LATE_METADATA_TIMEOUT: Duration = Duration::from_secs(30);
@@ -239,8 +243,13 @@ impl PlanExecution {
         let is_verified = result.is_complete() && missing.as_ref().is_some_and(MissingEffects::is_complete);
         let is_confirmed = self.unverified().all(|outcome| matches!(outcome.status, StepStatus::Done { .. }));
         let shows_old_state = missing.as_ref().is_some_and(|missing| !missing.is_complete());
-        let is_late = is_confirmed && shows_old_state && !self.delays_a_failover(context);
-        let timeout = if is_late { LATE_METADATA_TIMEOUT } else { VERIFY_TIMEOUT };
+        let is_late =
+            is_confirmed && shows_old_state && !self.delays_a_failover(context) && !self.has_lost_a_leader(context);
+        let timeout = match self.plan.origin {
+            _ if is_late => LATE_METADATA_TIMEOUT,
+            Origin::Change { .. } if !is_confirmed => UNANSWERED_CHANGE_TIMEOUT,
+            _ => VERIFY_TIMEOUT,
+        };
         if !is_verified && now.since(since) < timeout {
             self.phase = ExecutionPhase::Verifying { operation: None, since, due_at: now.plus(VERIFY_INTERVAL) };
             return None;
@@ -421,6 +430,12 @@ impl PlanExecution {
         let waiting = context.state.incidents.values().filter(waits);
         let waiting: BTreeSet<BrokerId> = waiting.map(|incident| incident.finding.broker).collect();
         context.observations.tracker.unreachable_brokers().any(|broker| waiting.contains(&broker))
+    }
+
+    /// Returns whether a new leader of this plan has stopped since. The brokers will then never show the result.
+    fn has_lost_a_leader(&self, context: &StepContext<'_>) -> bool {
+        let mut moves = self.plan.steps.iter().flat_map(|step| step.action.moves());
+        context.topology().is_some_and(|topology| moves.any(|moved| !topology.is_active(moved.new_leader)))
     }
 
     /// Asks for the record that lets the next steps be sent. Its commit proves that this node still leads.
