@@ -17,7 +17,7 @@ use tanist_model::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::observation::{LogEnd, Reachability};
 use tanist_model::plan::{Candidate, CandidateResult, FailedRack, Ineligible, Promotion, Score};
 use tanist_model::snapshot::Snapshot;
-use tanist_model::topology::{BrokerState, Partition, Topology};
+use tanist_model::topology::{BrokerState, Partition};
 
 /// Scores candidates, and counts the partitions that the plan has assigned to each broker so far.
 #[derive(Debug, Clone)]
@@ -101,7 +101,7 @@ impl<'a> LeaderScorer<'a> {
             }
         }
         let is_topology_stale = policy.limits.topology_age_max < snapshot.topology_age;
-        let even_share = even_share(&brokers, topology);
+        let even_share = even_share(&brokers);
         Self { snapshot, failed_broker, brokers, leaders_by_rack, even_share, is_topology_stale }
     }
 
@@ -275,11 +275,10 @@ fn excess_permille(held: u64, even: u64) -> u32 {
     permille(held.saturating_sub(even), limit)
 }
 
-fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>, topology: &Topology) -> EvenShare {
+fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
     let eligible: Vec<&BrokerCandidate> = brokers.values().filter(|candidate| candidate.ineligible.is_none()).collect();
-    let total = u64::try_from(topology.partitions.len()).unwrap_or(u64::MAX);
-    // Count the leaders of the whole cluster, because the snapshot may contain only the affected partitions.
-    let total = total.max(brokers.values().map(|candidate| candidate.leaders).sum());
+    // Do not count the partitions of the snapshot. A record contains only the affected ones, and a replay would differ.
+    let total: u64 = brokers.values().map(|candidate| candidate.leaders).sum();
     let count = u64::try_from(eligible.len()).unwrap_or(u64::MAX).max(1);
     let mut per_rack: BTreeMap<Rack, u64> = BTreeMap::new();
     for rack in eligible.iter().filter_map(|candidate| candidate.rack.as_ref()) {
