@@ -62,9 +62,11 @@ impl Inbox {
         let mut messages = Vec::new();
         for (key, versions) in &listed {
             let known = self.active.get(*key);
-            let Some(newest) = versions.first().filter(|_| known.is_none_or(|known| !versions.contains(&known))) else {
-                continue;
-            };
+            // A node that is cut off keeps its old version. That does not stop a higher level from another node.
+            let is_higher = |version: &&&Notification| known.is_some_and(|known| known.level < version.level);
+            let is_outdated = known.is_none_or(|known| !versions.contains(&known));
+            let newest = versions.iter().find(is_higher).or(if is_outdated { versions.first() } else { None });
+            let Some(newest) = newest else { continue };
             messages.push(match known {
                 Some(known) => AlertMessage::Changed(known.clone(), (*newest).clone()),
                 None => AlertMessage::Begun((*newest).clone()),
