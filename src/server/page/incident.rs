@@ -138,7 +138,7 @@ fn kafka_alone(alone: Outage, session_timeout: Duration, scale: &Scale) -> Marku
     let note = match alone {
         Outage::About(_) => format!("Calculated for a session timeout of {} s.", session_timeout.as_secs_f64()),
         Outage::Measured(_) => "Measured: Kafka has replaced the leaders itself.".to_owned(),
-        Outage::UntilRepaired => "It cannot replace this broker. Clients wait until somebody repairs it.".to_owned(),
+        Outage::UntilRepaired => "Clients wait until the broker is repaired.".to_owned(),
     };
     let width = alone.time().map_or_else(|| "100%".to_owned(), |time| scale.percent(time));
     html! {
@@ -261,6 +261,7 @@ fn details(story: &IncidentStory) -> Markup {
         div.halves id="details" {
             section.part {
                 (parts::heading("How the nodes voted", "More than half of them must agree."))
+                @if let Some(signs) = &story.signs { p { (signs) } }
                 table.table {
                     thead { tr {
                         th scope="col" { "Node" }

@@ -42,6 +42,8 @@ pub struct IncidentStory {
     /// The stages of the failover. Empty if there was none.
     pub stages: Vec<Stage>,
     pub votes: Vec<VoteText>,
+    /// By what the nodes have recognised a gray failure.
+    pub signs: Option<String>,
     pub plan: Option<PlanFacts>,
     /// The candidates for each group of partitions.
     pub choices: Vec<ChoiceText>,
@@ -135,6 +137,9 @@ pub fn incident_story(entries: &[AuditEntry], now_wall_ms: u64, session_timeout:
             .map(|outcome| stages(outcome, finding, report.broker, decision.map(silence_before)))
             .unwrap_or_default(),
         votes: finding.map(votes).unwrap_or_default(),
+        signs: finding
+            .and_then(sentences::gray_evidence)
+            .map(|signs| format!("The signs of {}: {signs}.", report.broker)),
         plan: decision.and_then(|decision| plan_facts(decision, entries, &names)),
         choices: choices.into_iter().flatten().map(|choice| choice_text(choice, &names)).collect(),
         records: record_texts(entries, now_wall_ms),

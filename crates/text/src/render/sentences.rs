@@ -306,11 +306,15 @@ fn vote(node: NodeId, vote: &Vote) -> String {
 
 /// Says what a node has seen of a gray failure.
 pub(super) fn gray_vote(seen: GrayFailure) -> String {
-    format!("sees it in {} for {}", count_text(seen.partitions, "partition"), duration_text(seen.lasts))
+    format!(
+        "sees signs of the failure in {} for {}",
+        count_text(seen.partitions, "partition"),
+        duration_text(seen.lasts)
+    )
 }
 
 /// Says by what Tanist has recognised a gray failure.
-fn gray_evidence(finding: &Finding) -> Option<&'static str> {
+pub(super) fn gray_evidence(finding: &Finding) -> Option<&'static str> {
     let is_certain = finding.votes.values().filter_map(|vote| vote.gray_failure).any(|seen| seen.is_certain);
     Some(match finding.kind {
         FindingKind::DiskStalled => "it answers and reaches the controllers, but none of its logs grows",
