@@ -7,6 +7,7 @@ mod chat;
 mod client;
 mod demotion;
 mod doctor;
+mod dry_run;
 mod help;
 mod import;
 mod init;
@@ -59,6 +60,7 @@ pub fn main() -> ExitStatus {
         Ok(runtime) => runtime,
         Err(error) => return print_error(&anyhow::Error::new(error).context("cannot start the async runtime"), output),
     };
+    let (style, out) = (OutputStyle::for_stdout(output), &mut std::io::stdout());
     let result = runtime.block_on(async {
         match command {
             Command::CheckConfig(file) => check_config(&file, output),
@@ -82,9 +84,12 @@ pub fn main() -> ExitStatus {
                 init::init(&settings, output).await
             }
             Command::Rejoin(config) => init::rejoin(&load(&config)?, output).await,
-            Command::Ask { query, target } => {
-                run_query(query, find_endpoint(target)?, OutputStyle::for_stdout(output), &mut std::io::stdout()).await
+            Command::Ask { query, target } => run_query(query, find_endpoint(target)?, style, out).await,
+            Command::AskOwnNode { query, servers, properties } => {
+                watch::ask_own_node(query, &servers, properties.as_deref(), style, out).await
             }
+            Command::WhatIfInFile { file, question } => style.print(&dry_run::what_if_in(&file, &question)?, out),
+            Command::ReplayInFile { file, question } => style.print(&dry_run::replay_in(&file, &question)?, out),
         }
     });
     // A task that hangs on a dead disk must not keep the process alive.

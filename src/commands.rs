@@ -7,6 +7,7 @@ pub mod assistant;
 mod change;
 pub mod conversation;
 mod demotion;
+pub mod dry_run;
 pub mod exit;
 pub mod output;
 pub mod people;

@@ -102,7 +102,7 @@ pub(super) async fn run(settings: Settings, output: OutputFormat) -> anyhow::Res
         http_server =
             http_server.with_tls(acceptors.context("http.tls needs api.tls.cert, api.tls.key and api.tls.ca")?);
     }
-    exit_status(run_node(&settings, cluster, http_server, None).await?)
+    exit_status(run_node(&settings, cluster, http_server, None, PollIntervals::default()).await?)
 }
 
 /// What is different in a node of `tanist watch`.
@@ -139,6 +139,7 @@ pub(super) async fn run_node(
     cluster: ClusterId,
     mut http: HttpServer,
     watching: Option<Watching>,
+    intervals: PollIntervals,
 ) -> anyhow::Result<StopReason> {
     // Bind the socket first, so that a second node with the same settings fails before it opens any files.
     let socket = SocketServer::bind(&settings.api.socket).await?;
@@ -157,7 +158,7 @@ pub(super) async fn run_node(
     let pause_path = data_dir.join("PAUSE");
     let pause_seen = pause_file::check(&pause_path).await;
     let controller = Controller::new(controller_options(settings, review, pause_seen), State::default());
-    let probe = KafkaProbe::start(kafka_options(settings, &kafka, cluster.clone(), role.clone()));
+    let probe = KafkaProbe::start(kafka_options(settings, &kafka, cluster.clone(), role.clone(), intervals));
     let client = Arc::clone(&probe.client);
     let actuator = Arc::new(Isolator { kafka: probe.start_actuator(), command: settings.isolate.command.clone() });
     let ports = Ports { probe, actuator, roles, ledger: started.ledger, reviewer: Arc::new(model.clone()) };
@@ -231,6 +232,7 @@ pub(super) async fn run_node(
         mode: modes,
         people: people.clone(),
         events,
+        reviewer: model.clone(),
         chat_model: if settings.llm.chat { model } else { None },
     });
     tracing::info!(node = %me, mode = ?settings.policy.mode, "node started");
@@ -382,9 +384,10 @@ fn kafka_options(
     kafka: &KafkaAccess,
     cluster: ClusterId,
     role: watch::Receiver<NodeRole>,
+    intervals: PollIntervals,
 ) -> KafkaOptions {
     let KafkaAccess { brokers: bootstrap, connect, .. } = kafka.clone().with_rights(rights(settings.policy.mode));
-    let intervals = PollIntervals { ping_timeout: settings.policy.detect.timeout_max(), ..PollIntervals::default() };
+    let intervals = PollIntervals { ping_timeout: settings.policy.detect.timeout_max(), ..intervals };
     KafkaOptions { bootstrap, connect, cluster: Some(cluster), intervals, role }
 }
 

@@ -185,6 +185,9 @@ fn simulated_nodes_answer_the_command_line() {
     for (question, part) in [
         (&["status"][..], "b1 has crashed"),
         (&["risks"], "if one broker or rack fails now"),
+        (&["whatif", "b2"], "If b2 fails now"),
+        (&["whatif", "--all"], "Details of the worst"),
+        (&["replay", "inc-4"], "the same plan"),
         (&["partitions", "--topic", "orders"], "orders-5"),
         (&["why", "b1"], "b1"),
         (&["audit", "verify"], "complete and unchanged"),
@@ -282,7 +285,7 @@ fn commands_of_the_readme_work() {
                 continue;
             }
             ["tanist", "simulate" | "config", _, ..] | ["tanist", "node", "certificates", ..] => String::new(),
-            ["tanist", "why" | "audit" | "status" | "report" | "advise" | "groups" | "partitions", ..] => {
+            ["tanist", "why" | "audit" | "status" | "report" | "advise" | "groups" | "partitions" | "replay", ..] => {
                 format!("--server {server}")
             }
             ["tanist", ..] => "--help".to_owned(),

@@ -15,6 +15,7 @@ from playwright.sync_api import Browser, Page, expect, sync_playwright
 DEMO, NODE, FOLDER = sys.argv[1], sys.argv[2], Path(sys.argv[3])
 
 PAGES = {
+    "what-if": f"{NODE}/whatif?what=rack:a,b3",
     "demo": DEMO,
     "cluster": f"{NODE}/",
     "alerts": f"{NODE}/alerts",
@@ -85,6 +86,20 @@ def check_each_page(browser: Browser) -> None:
                     f"{name} at {width} px, {scheme}: {one['help']}: {one['nodes'][0]['html'][:160]}" for one in found
                 )
             page.close()
+
+
+def ask_what_if_a_rack_burns_down(browser: Browser) -> None:
+    page = open_page(browser, f"{NODE}/")
+    page.locator(".rack", has_text="Rack b").locator("header").get_by_role("link", name="What if?").click()
+    expect(page.locator("h1")).to_have_text("If rack b fails now, no topic stops.")
+    page.get_by_label("What if").select_option(label="b1")
+    page.get_by_label("How it fails").select_option(label="has a disk that hangs")
+    page.get_by_role("button", name="Show").click()
+    expect(page.locator("#comparison")).to_contain_text("until repaired")
+    page.get_by_role("link", name="Compare all single failures").click()
+    page.locator("#failures").get_by_role("link", name="rack a").click()
+    expect(page.locator("h1")).to_contain_text("If rack a has a disk that hangs")
+    page.close()
 
 
 def pause_with_the_keyboard(browser: Browser) -> None:
@@ -197,6 +212,7 @@ def main() -> None:
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
         watch_a_failover(browser)
         check_each_page(browser)
+        ask_what_if_a_rack_burns_down(browser)
         pause_with_the_keyboard(browser)
         change_a_topic_without_script(browser)
         follow_advice_and_numbers(browser)

@@ -7,6 +7,7 @@
 //! The benchmark measures the CPU time of its thread, so that a busy machine does not change the result.
 
 mod table;
+mod what_if;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use tanist_model::observation::{
 };
 use tanist_model::record::Inaction;
 use tanist_model::ruling::Ruling;
-use tanist_model::snapshot::ActiveConstraints;
+use tanist_model::snapshot::{ActiveConstraints, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
@@ -103,14 +104,15 @@ fn tracker(topology: &Arc<Topology>, policy: &Policy) -> BrokerTracker {
     tracker
 }
 
-fn report() -> Report {
+/// Returns a report about the brokers 1 to `count`.
+fn report(count: i32, dead: Option<i32>) -> Report {
     let observation = |broker: i32| BrokerObservation {
         was_closed: false,
         gray_failure: None,
         gray_failure_ago: None,
         is_catching_up: false,
         listener: Listener("CLIENTS".into()),
-        reachability: if broker == 1 { Reachability::Refused } else { Reachability::Reachable },
+        reachability: if Some(broker) == dead { Reachability::Refused } else { Reachability::Reachable },
         unchanged_for: Duration::from_millis(60),
         last_success_sent_ago: Some(Duration::from_millis(200)),
         silent_for: Some(Duration::from_millis(200)),
@@ -126,15 +128,14 @@ fn report() -> Report {
         long_pauses: 0,
         slow_answers: None,
     };
-    let brokers = (1..=BROKERS).map(|broker| (BrokerId(broker), observation(broker))).collect();
+    let brokers = (1..=count).map(|broker| (BrokerId(broker), observation(broker))).collect();
     Report { local_health: 0, reaches_controller: true, brokers, no_vote_on: BTreeSet::new() }
 }
 
-/// Makes a decision from the tracker's data. Returns the reason if Tanist would not act.
-fn decide(tracker: &BrokerTracker, policy: &Policy) -> Option<Inaction> {
+/// Returns the snapshot in which all nodes have this report.
+fn snapshot(tracker: &BrokerTracker, report: &Report, policy: &Policy) -> Snapshot {
     let voters: BTreeSet<NodeId> = (1..=3).map(NodeId).collect();
-    let report = report();
-    let reports: BTreeMap<NodeId, (Timestamp, &Report)> = voters.iter().map(|node| (*node, (NOW, &report))).collect();
+    let reports: BTreeMap<NodeId, (Timestamp, &Report)> = voters.iter().map(|node| (*node, (NOW, report))).collect();
     let constraints = ActiveConstraints::default();
     let inputs = SnapshotInputs {
         now: NOW,
@@ -145,7 +146,12 @@ fn decide(tracker: &BrokerTracker, policy: &Policy) -> Option<Inaction> {
         readings: tracker.readings(),
         constraints: &constraints,
     };
-    let mut proposals = evaluate(&assemble(&inputs, policy), policy);
+    assemble(&inputs, policy)
+}
+
+/// Makes a decision from the tracker's data. Returns the reason if Tanist would not act.
+fn decide(tracker: &BrokerTracker, policy: &Policy) -> Option<Inaction> {
+    let mut proposals = evaluate(&snapshot(tracker, &report(BROKERS, Some(1)), policy), policy);
     assert_eq!(proposals.len(), 1, "there must be one finding");
     let proposal = proposals.remove(0);
     assert!(proposal.inaction.is_some() || proposal.ruling == Some(Ruling::Allowed));
@@ -160,5 +166,9 @@ fn cpu_time() -> anyhow::Result<Duration> {
 const PARTITION_COUNTS: [i32; 4] = [10_000, 50_000, 100_000, 200_000];
 
 fn main() -> anyhow::Result<()> {
-    table::write()
+    // `cargo bench --bench core -- whatif` measures only the dry runs.
+    if !std::env::args().any(|argument| argument == "whatif") {
+        table::write()?;
+    }
+    what_if::write()
 }

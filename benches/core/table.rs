@@ -15,9 +15,6 @@ use super::{LAYOUTS, PARTITION_COUNTS, ReplicaLayout, cpu_time, decide, topology
 
 const RUNS: usize = 21;
 
-const BEGIN_MARKER: &str = "<!-- core: written by make bench -->";
-const END_MARKER: &str = "<!-- end of core -->";
-
 /// One cell of the table and one line of the results file.
 #[derive(Debug, Serialize)]
 struct TableCell {
@@ -45,13 +42,7 @@ pub(super) fn write() -> anyhow::Result<()> {
     }
     let results = root.join("benches/results/core.ndjson");
     fs::write(&results, lines).with_context(|| format!("cannot write {}", results.display()))?;
-    print!("{rows}");
-    let page = root.join("BENCHMARKS.md");
-    let old = fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
-    let new = replace_table(&old, &rows).with_context(|| {
-        format!("{} has no place for the table: add a line {BEGIN_MARKER:?} and a line {END_MARKER:?}", page.display())
-    })?;
-    fs::write(&page, new).with_context(|| format!("cannot write {}", page.display()))
+    replace_table("core", &rows)
 }
 
 fn measure(
@@ -101,8 +92,16 @@ fn row(layout_name: &str, cells: &[TableCell]) -> String {
     format!("| {layout_name} |{cells} {}.{:02} x |\n", growth / 100, growth % 100)
 }
 
-fn replace_table(page: &str, rows: &str) -> Option<String> {
-    let (before, rest) = page.split_once(BEGIN_MARKER)?;
-    let (_, after) = rest.split_once(END_MARKER)?;
-    Some(format!("{before}{BEGIN_MARKER}\n\n{rows}{END_MARKER}{after}"))
+/// Prints a table, and writes it between the markers with this name in BENCHMARKS.md.
+pub(super) fn replace_table(name: &str, rows: &str) -> anyhow::Result<()> {
+    print!("{rows}");
+    let (begin, end) = (format!("<!-- {name}: written by make bench -->"), format!("<!-- end of {name} -->"));
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("BENCHMARKS.md");
+    let old = fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
+    let around = old.split_once(&begin).and_then(|(before, rest)| Some((before, rest.split_once(&end)?.1)));
+    let (before, after) = around.with_context(|| {
+        format!("{} has no place for the table: add a line {begin:?} and a line {end:?}", page.display())
+    })?;
+    fs::write(&page, format!("{before}{begin}\n\n{rows}{end}{after}"))
+        .with_context(|| format!("cannot write {}", page.display()))
 }

@@ -144,8 +144,8 @@ mod tests {
         // What the model does, what the chat must show, and how many requests the node gets.
         let cases: [(&str, &str, usize); 25] = [
             ("> status\nAll 12 partitions work.", "All 12 partitions work.", 1),
-            ("> status\n> risks\nb3 is the weak spot.", "> risks\nb3 is the weak spot.", 2),
-            ("> status & risks & advise\nBalance the leaders.", "> advise\nBalance the leaders.", 3),
+            ("> status\n> whatif\nb3 is the weak spot.", "> whatif\nb3 is the weak spot.", 2),
+            ("> status & whatif & advise\nBalance the leaders.", "> advise\nBalance the leaders.", 3),
             ("> restart_check {\"broker\":\"b2\"}\nYes.", "> restart_check{\"broker\":\"b2\"}\nYes.", 1),
             ("> why {\"question\":\"b2\"}\nIt crashed.", "It crashed.", 1),
             ("> why {\"question\":\"orders-3 5 min ago\"}\nb1 led it.", "b1 led it.", 1),
@@ -156,7 +156,7 @@ mod tests {
             ("> suggest_change {\"change\":\"replicas orders 3\"}\nApprove chg-4.", "Approve chg-4.", 1),
             // Mistakes go back to the model.
             ("> restart_check {\"broker\":\"x\"}\nWhich broker?", "Which broker?", 0),
-            ("> risks {broken\nWhich broker?", "Which broker?", 0),
+            ("> whatif {broken\nWhich broker?", "Which broker?", 0),
             ("> approve {\"change\":\"chg-4\"}\nI cannot do that.", "I cannot do that.", 0),
             ("> suggest_change {\"change\":\"approve chg-4\"}\nI cannot do that.", "I cannot do that.", 0),
             // The chat goes on without the model.

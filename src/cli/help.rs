@@ -5,9 +5,9 @@ use clap::{Command, CommandFactory as _};
 use crate::commands::arguments::Arguments;
 
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Try Tanist, without changing Kafka", &["demo", "simulate", "watch", "doctor"]),
+    ("Try Tanist, without changing Kafka", &["demo", "simulate", "watch", "doctor", "whatif", "snapshot"]),
     ("Run the trio", &["config", "node", "run", "status", "pause", "resume", "people"]),
-    ("Review and approve decisions", &["audit", "why", "report", "plan", "approve", "reject", "undo"]),
+    ("Review and approve decisions", &["audit", "why", "replay", "report", "plan", "approve", "reject", "undo"]),
     ("Monitor Kafka", &["brokers", "partitions", "groups", "alerts", "events", "risks", "capacity"]),
     ("Change Kafka", &["advise", "change", "demote", "promote", "maintenance", "restart-check", "restart", "isolate"]),
     ("Ask in plain English", &["ask", "chat", "mcp"]),

@@ -9,8 +9,8 @@ use tokio::time::MissedTickBehavior;
 use super::chat::{Prompt, ask, chat};
 use super::client::{ApiEndpoint, is_unavailable};
 use super::demotion::{await_maintenance, follow_change};
-use super::mcp;
 use super::repeat::watch;
+use super::{dry_run, mcp};
 use crate::commands::address::AskError;
 use crate::commands::arguments::{ListAmount, Listing, Query};
 use crate::commands::exit::{CommandError, ExitStatus};
@@ -101,6 +101,8 @@ pub(super) async fn run_query(
             }
         }
         Query::Export { from } => return export(&mut node, from, style, out).await,
+        Query::SingleFailures(question) => dry_run::single_failures(&mut node, &question).await?,
+        Query::Snapshot { file, anonymous } => return dry_run::save(&mut node, &file, anonymous, style, out).await,
     };
     style.print(&answer, out)
 }

@@ -1,9 +1,9 @@
-//! `tanist watch`: a single node in a temporary folder, for a first look at a cluster.
+//! A single node in a temporary folder: for `tanist watch`, a first look at a cluster, and for one question about it.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{IsTerminal as _, Write as _};
-use std::net::SocketAddr;
+use std::io::{IsTerminal as _, Write};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
@@ -13,21 +13,29 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
+use super::client::ApiEndpoint;
 use super::import::{Properties, settings_of};
 use super::init;
-use crate::commands::arguments::WatchClusterArguments;
+use super::query::run_query;
+use crate::commands::address::ApiAddress;
+use crate::commands::arguments::{Query, WatchClusterArguments};
 use crate::commands::exit::{CommandError, ExitStatus};
-use crate::commands::output::OutputFormat;
+use crate::commands::output::{OutputFormat, OutputStyle};
 use crate::commands::people::create_token;
+use crate::commands::respondent::Respondent as _;
 use crate::config::Settings;
 use crate::config::sections::SecurityProtocol;
 use crate::demo::open_browser;
+use crate::node::data_dir::TemporaryFolder;
 use crate::node::kafka_access::KafkaAccess;
 use crate::node::{Watching, checkup, exit_status, logging, run_node, stop_signal};
 use crate::server::access::StartToken;
 use crate::server::http::HttpServer;
 use tanist_core::decide::policy::Mode;
+use tanist_core::kafka::timing::PollIntervals;
 use tanist_model::ids::ClusterId;
+use tanist_model::operator::replication::BrokerReplicasView;
+use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render;
 use tanist_text::render::formatting::shell_word;
 
@@ -38,6 +46,10 @@ const KAFKA_UI_CLUSTER: &str = "KAFKA_CLUSTERS_0_";
 const KAFKA_UI_PORT: u16 = 8080;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+
+/// A node for one question reads the sizes of the logs this often, so that it soon knows how fast they grow.
+const FIRST_READINGS_INTERVAL: Duration = Duration::from_secs(2);
+const FIRST_READINGS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The cluster that somebody wants to see.
 struct NamedCluster {
@@ -55,13 +67,9 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
     // Ctrl+C or a closed terminal must not leave the folder with the secrets behind.
     let (stopped, mut terminal_closed) = (stop_signal()?, signal(SignalKind::hangup())?);
     let named = named_cluster(&arguments)?;
-    let (mut settings, folder) = settings_of(&named.servers, named.properties.as_ref())?;
+    let (mut settings, folder) = single_node_settings(&named.servers, named.properties.as_ref())?;
     let first_host = settings.kafka.bootstrap_servers.first().map(|server| server.host.clone());
     settings.alerts.cluster = named.name.or(first_host).unwrap_or_default();
-    settings.peers.clear();
-    settings.policy.mode = Mode::Observe;
-    (settings.node.data_dir, settings.api.socket) = (folder.0.join("data"), folder.0.join("socket"));
-    settings.http.read_without_login = false;
 
     let listen = SocketAddr::new(arguments.bind, arguments.port.or(named.port).unwrap_or(settings.http.listen.port()));
     let http = HttpServer::bind(listen)
@@ -85,8 +93,66 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
     let arguments = format!("--bootstrap-server {}{}", shell_word(&named.servers), login.unwrap_or_default());
     let watching = Watching { token: StartToken::of(&token), arguments };
     tokio::select! {
-        stopped = run_node(&settings, cluster, http, Some(watching)) => exit_status(stopped?),
+        stopped = run_node(&settings, cluster, http, Some(watching), PollIntervals::default()) => exit_status(stopped?),
         _ = terminal_closed.recv() => Ok(ExitStatus::Yes),
+    }
+}
+
+/// Returns the settings of a node that only reads. Keep the folder as long as it runs.
+fn single_node_settings(servers: &str, properties: Option<&Properties>) -> anyhow::Result<(Settings, TemporaryFolder)> {
+    let (mut settings, folder) = settings_of(servers, properties)?;
+    settings.peers.clear();
+    settings.policy.mode = Mode::Observe;
+    (settings.node.data_dir, settings.api.socket) = (folder.0.join("data"), folder.0.join("socket"));
+    settings.http.read_without_login = false;
+    Ok((settings, folder))
+}
+
+/// Starts a node, lets it read the cluster, sends it the query, and ends it.
+pub(super) async fn ask_own_node(
+    query: Query,
+    servers: &str,
+    properties: Option<&Path>,
+    style: OutputStyle,
+    out: &mut (impl Write + Send),
+) -> anyhow::Result<ExitStatus> {
+    // Ctrl+C must not leave the folder with the secrets behind.
+    let stopped = stop_signal()?;
+    let (settings, _folder) = single_node_settings(servers, properties.map(Properties::read).transpose()?.as_ref())?;
+    let answered = async {
+        let cluster = find_cluster(&KafkaAccess::from_settings(&settings), false).await?;
+        init::prepare_new(&settings, &cluster, *Uuid::new_v4().as_bytes())?;
+        let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into()).await.context("cannot listen on a local port")?;
+        // No person gets this token, so other users of the machine cannot read the cluster through the port.
+        let token = StartToken::of(&create_token().context("the system has no random numbers")?);
+        let watching = Watching { token, arguments: String::new() };
+        let intervals = PollIntervals { background: FIRST_READINGS_INTERVAL, ..PollIntervals::default() };
+        let mut node =
+            ApiEndpoint { address: ApiAddress::Unix(settings.api.socket.clone()), tls: None, others: Vec::new() };
+        let asked = async {
+            // A broker that is down never gives readings. The answer says what is missing.
+            let _ = tokio::time::timeout(FIRST_READINGS_TIMEOUT, await_first_readings(&mut node)).await;
+            run_query(query, node, style, out).await
+        };
+        tokio::select! {
+            biased;
+            stopped = run_node(&settings, cluster, http, Some(watching), intervals) => Err(anyhow::Error::new(stopped?)),
+            status = asked => status,
+        }
+    };
+    tokio::select! {
+        status = answered => status,
+        () = stopped => anyhow::bail!("stopped before the end"),
+    }
+}
+
+/// Waits until the node knows the traffic of each broker. That takes two readings, and it has all other facts by then.
+async fn await_first_readings(node: &mut ApiEndpoint) {
+    let is_known = |broker: &BrokerReplicasView| broker.bytes_in_per_s.is_some() || broker.unreachable;
+    let mut ticks = tokio::time::interval(FIRST_READINGS_INTERVAL / 10);
+    while !matches!(node.ask(&RequestBody::Brokers).await, Ok(OperatorResponse::Brokers(view)) if view.brokers.iter().all(is_known))
+    {
+        ticks.tick().await;
     }
 }
 
@@ -157,7 +223,7 @@ fn property_value(value: &str) -> String {
 /// Prints the address of the page, and opens it.
 fn announce(settings: &Settings, token: &str, folder: &Path, output: OutputFormat) -> std::io::Result<()> {
     let listen = settings.http.listen;
-    let is_here = listen.ip().is_unspecified() || listen.ip() == std::net::Ipv4Addr::LOCALHOST;
+    let is_here = listen.ip().is_unspecified() || listen.ip() == Ipv4Addr::LOCALHOST;
     let host = if is_here { format!("localhost:{}", listen.port()) } else { listen.to_string() };
     let address = format!("http://{host}/sign-in?token={token}");
     let server = format!("unix:{}", settings.api.socket.display());

@@ -12,6 +12,7 @@ use strum::VariantNames as _;
 use super::address::{ApiAddress, TlsFiles};
 use super::change::{ChangeArguments, size};
 use super::demotion::{DemoteArguments, PromoteArguments};
+use super::dry_run::{ReplayArguments, SnapshotArguments, WhatIfArguments};
 use super::output::OutputFormat;
 use super::people::{PersonName, role_request, token_request};
 use super::restart::{RestartArguments, RestartCall};
@@ -23,12 +24,12 @@ use tanist_model::maintenance::MAINTENANCE_MAX;
 use tanist_model::notification::AlertLevel;
 use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::chat::Sentence;
+use tanist_model::operator::dry_run::{Replay, WhatIf};
 use tanist_model::operator::event::{EventFilter, PastPartition};
 use tanist_model::operator::group::GroupQuery;
 use tanist_model::operator::question::{Detail, Moment, NamedPartition, QuestionError, WhyQuestion};
 use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
-use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::{DigestPrefix, Reason, RequestBody, TopicName, UserRole};
 use tanist_text::actions::{LISTED_PARTITIONS, LISTED_RECORDS};
 
@@ -151,12 +152,8 @@ enum CommandArguments {
     /// It only asks Kafka, changes nothing, and needs no running node. Name the cluster with --bootstrap-server, or use the
     /// settings of a node (--config FILE).
     Doctor {
-        /// Addresses of brokers, as in Kafka's own tools
-        #[arg(long, value_name = "HOST:PORT", conflicts_with = "config")]
-        bootstrap_server: Option<String>,
-        /// Properties with the login, as in Kafka's own tools
-        #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
-        command_config: Option<PathBuf>,
+        #[command(flatten)]
+        cluster: ClusterArguments,
         /// Print the commands that grant the rights that Tanist needs
         #[arg(long)]
         acls: bool,
@@ -186,11 +183,17 @@ enum CommandArguments {
     /// The assistant starts this command itself. A change that it suggests waits until a person approves it.
     Mcp,
     /// Show what would hurt next, the worst first, and how to prevent it
-    Risks {
-        /// Show only what stops if these brokers or racks fail together, for example `b3` or `b1,rack:a`
-        #[arg(long, value_name = "BROKER|rack:NAME", value_delimiter = ',')]
-        if_fails: Vec<FailureTarget>,
-    },
+    Risks,
+    /// Try a failure of brokers or racks in a dry run on your cluster: what stops, who leads then, and how long clients wait
+    ///
+    /// It runs Tanist's real detection, scoring and guard on the cluster as it is now, and changes nothing. Exit status 1 means
+    /// that partitions would stop, or that this is not known.
+    #[command(name = "whatif")]
+    WhatIf(WhatIfArguments),
+    /// Save the cluster as Tanist sees it, for `tanist whatif --snapshot FILE`
+    Snapshot(SnapshotArguments),
+    /// Make the decisions of an incident again from the audit log, also with other settings
+    Replay(ReplayArguments),
     /// Show how large the topics are, how much arrives, their own settings, and when disks are full
     Capacity {
         /// Forecast for this many times the present traffic
@@ -281,6 +284,27 @@ enum CommandArguments {
     /// Decide what people and programs may do, and create their tokens
     #[command(subcommand)]
     People(PeopleArguments),
+}
+
+/// Names a Kafka cluster, for commands that also work without a node.
+#[derive(Debug, Args)]
+pub(super) struct ClusterArguments {
+    /// Addresses of brokers, as in Kafka's own tools
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["config", "server"])]
+    bootstrap_server: Option<String>,
+    /// Properties with the login, as in Kafka's own tools
+    #[arg(long, value_name = "FILE", requires = "bootstrap_server")]
+    command_config: Option<PathBuf>,
+}
+
+impl ClusterArguments {
+    /// Sends the query to a node of its own if the arguments name a cluster, and otherwise to `target`.
+    pub(super) fn ask(self, query: Query, target: Target) -> Command {
+        match self.bootstrap_server {
+            Some(servers) => Command::AskOwnNode { query, servers, properties: self.command_config },
+            None => Command::Ask { query, target },
+        }
+    }
 }
 
 /// The arguments of `tanist watch`.
@@ -560,6 +584,12 @@ pub enum Command {
     Simulate(Simulation),
     /// Send a request to a node.
     Ask { query: Query, target: Target },
+    /// Start a node for these brokers, send it a request, and end it. `properties` is the file of a Kafka client.
+    AskOwnNode { query: Query, servers: String, properties: Option<PathBuf> },
+    /// Try a failure on the snapshot in this file.
+    WhatIfInFile { file: PathBuf, question: WhatIf },
+    /// Replay decisions from this export of the audit log.
+    ReplayInFile { file: PathBuf, question: Replay },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -604,6 +634,10 @@ pub enum Query {
     NewToken(Person),
     /// Export all records page by page.
     Export { from: RecordIndex },
+    /// Get a snapshot, and try each single failure on it.
+    SingleFailures(WhatIf),
+    /// Write a snapshot into this file.
+    Snapshot { file: PathBuf, anonymous: bool },
 }
 
 /// A list that changes all the time.
@@ -660,6 +694,7 @@ impl Arguments {
         let CommonArguments { config, server, tls_cert, tls_key, tls_ca, output: _ } = self.common;
         let tls = tls_cert.zip(tls_key).zip(tls_ca).map(|((cert, key), ca)| TlsFiles { cert, key, ca });
         let config_for = |command| config.clone().ok_or(UsageError::NoConfig(command));
+        let target = Target { server, config: config.clone(), tls };
         let query = match self.command {
             CommandArguments::Watch(arguments) => return Ok(Command::Watch(arguments)),
             CommandArguments::Run => return config_for("run").map(Command::Run),
@@ -682,7 +717,7 @@ impl Arguments {
                 let existing = if force { ExistingFiles::Replace } else { ExistingFiles::Keep };
                 return Ok(Command::ImportConfig { file, secrets, existing });
             }
-            CommandArguments::Doctor { bootstrap_server, command_config, acls } => {
+            CommandArguments::Doctor { cluster: ClusterArguments { bootstrap_server, command_config }, acls } => {
                 let kafka = match (bootstrap_server, config) {
                     (Some(servers), _) => KafkaSource::Servers { servers, properties: command_config },
                     (None, Some(config)) => KafkaSource::Settings(config),
@@ -723,10 +758,10 @@ impl Arguments {
             CommandArguments::Ask { sentence } => Query::Ask(sentence.join(" ").parse()?),
             CommandArguments::Chat => Query::Chat,
             CommandArguments::Mcp => Query::Mcp,
-            CommandArguments::Risks { if_fails } if if_fails.is_empty() => Query::Single(RequestBody::Risks),
-            CommandArguments::Risks { if_fails } => {
-                Query::Single(RequestBody::Forecast { failed: if_fails.into_iter().collect() })
-            }
+            CommandArguments::Risks => Query::Single(RequestBody::Risks),
+            CommandArguments::WhatIf(arguments) => return Ok(arguments.into_command(target)),
+            CommandArguments::Snapshot(arguments) => return Ok(arguments.into_command(target)),
+            CommandArguments::Replay(arguments) => return Ok(arguments.into_command(target)),
             CommandArguments::Capacity { times, new_topic } => {
                 Query::Single(RequestBody::Capacity(Traffic { times, new_topic_bytes_per_s: new_topic }))
             }
@@ -750,7 +785,7 @@ impl Arguments {
             CommandArguments::Maintenance(command) => Query::Single(command.request_body()),
             CommandArguments::People(command) => command.into_query(),
         };
-        Ok(Command::Ask { query, target: Target { server, config, tls } })
+        Ok(Command::Ask { query, target })
     }
 }
 
@@ -767,6 +802,7 @@ pub(crate) fn read_request(command: &str) -> anyhow::Result<RequestBody> {
 pub(super) fn read_words<'a>(words: impl Iterator<Item = &'a str> + Clone) -> anyhow::Result<RequestBody> {
     match Arguments::try_parse_from(words.clone())?.into_command()? {
         Command::Ask { query: Query::Single(request), .. } => Ok(request),
+        Command::Ask { query: Query::SingleFailures(question), .. } => Ok(RequestBody::WhatIf(question)),
         Command::Ask { query: Query::RestartCheck { check, .. }, .. } => Ok(RequestBody::RestartCheck(check)),
         Command::Ask { query: Query::List(Listing::Brokers), .. } => Ok(RequestBody::Brokers),
         Command::Ask { query: Query::List(Listing::Partitions { topic, problem, filter, .. }), .. } => {
@@ -860,7 +896,7 @@ mod tests {
         assert_eq!(request("risks"), RequestBody::Risks);
         assert_eq!(request("advise"), RequestBody::Change(ChangeCommand::Advise));
         let failed = ["b3", "rack:a"].map(|target| target.parse().unwrap()).into();
-        assert_eq!(request("risks --if-fails 3,rack:a"), RequestBody::Forecast { failed });
+        assert_eq!(request("whatif 3 rack:a"), RequestBody::WhatIf(WhatIf { failed, ..WhatIf::default() }));
         let filter = EventFilter {
             since: Duration::from_secs(7200),
             topic: None,
@@ -977,7 +1013,10 @@ mod tests {
             "restart resume",
             "restart-check",
             "restart-check b2 --wait 10",
-            "risks --if-fails rack:",
+            "whatif rack:",
+            "whatif b1 --all",
+            "whatif b1 --fault fire",
+            "replay inc-4 --set detect.timeout",
             "events --at 03:12",
             "events --partition orders-7 --at yesterday",
             "events --since soon",

@@ -7,7 +7,7 @@ use tanist_model::change::ChangeStatus;
 use tanist_model::operator::chat::{Meaning, ModelTurn};
 use tanist_model::operator::event::PastState;
 use tanist_model::operator::view::Quorum;
-use tanist_model::operator::{AnswerFound, OperatorResponse, RequestRefusal};
+use tanist_model::operator::{AnswerFound, NotFound, OperatorResponse, RequestRefusal};
 use tanist_model::restart::RestartStatus;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,6 +68,7 @@ impl ExitStatus {
             | OperatorResponse::Events(_)
             | OperatorResponse::Changes(_)
             | OperatorResponse::Advice(_)
+            | OperatorResponse::Snapshot(_)
             | OperatorResponse::Done { .. } => Self::Yes,
             OperatorResponse::Change(view) => match view.summary.status {
                 // A preview has no ID and waits for nothing.
@@ -84,7 +85,11 @@ impl ExitStatus {
             OperatorResponse::Verified(verification) if verification.faults.is_empty() => Self::Yes,
             OperatorResponse::Explained(explanation) if explanation.found == AnswerFound::Yes => Self::Yes,
             OperatorResponse::Risks(view) if view.risks.is_empty() && view.impacts.is_empty() => Self::Yes,
-            OperatorResponse::Forecast(forecast) if !forecast.stops_writes() => Self::Yes,
+            OperatorResponse::WhatIf(view) if view.is_safe() => Self::Yes,
+            OperatorResponse::SingleFailures(view) if view.is_safe() => Self::Yes,
+            OperatorResponse::Replayed(view) if view.is_repeatable() => Self::Yes,
+            // Status 1 would say that partitions stop.
+            OperatorResponse::NotFound(NotFound::FailureTarget { .. }) => Self::Usage,
             OperatorResponse::Said(ModelTurn::Message(_)) => Self::Yes,
             OperatorResponse::Interpreted(view) => match view.meaning {
                 Meaning::Command(_) => Self::Yes,
@@ -99,7 +104,9 @@ impl ExitStatus {
             | OperatorResponse::Verified(_)
             | OperatorResponse::Explained(_)
             | OperatorResponse::Risks(_)
-            | OperatorResponse::Forecast(_)
+            | OperatorResponse::WhatIf(_)
+            | OperatorResponse::SingleFailures(_)
+            | OperatorResponse::Replayed(_)
             | OperatorResponse::PastPartition(_)
             | OperatorResponse::Superseded { .. }
             | OperatorResponse::NotFound(_) => Self::No,
@@ -130,7 +137,7 @@ impl ExitStatus {
             | RequestRefusal::NoPlan(_)
             | RequestRefusal::PausedByFile { .. } => Self::Held,
             RequestRefusal::Busy | RequestRefusal::NoMetadata | RequestRefusal::Unanswered => Self::Unreachable,
-            RequestRefusal::UnsupportedVersion { .. } => Self::Usage,
+            RequestRefusal::UnsupportedVersion { .. } | RequestRefusal::Replay(_) => Self::Usage,
         }
     }
 

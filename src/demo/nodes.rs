@@ -208,6 +208,7 @@ impl SimulatedNode {
             mode: watch::channel(demo.mode()).1,
             people: people.clone(),
             events,
+            reviewer: None,
             chat_model: None,
         });
         let monitoring = MonitoringPages::new(handler, Box::new(BTreeMap::new), settings.metrics.topics);

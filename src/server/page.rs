@@ -26,6 +26,7 @@ pub mod site;
 mod tests;
 mod topic;
 mod topics;
+mod what_if;
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -121,6 +122,8 @@ async fn show(
         });
     }
     match site.show(&screen).await {
+        // A forecast is for one moment, and its form must keep what people choose.
+        Ok(page) if matches!(screen, Screen::WhatIf(_)) => Html(page.html(None)).into_response(),
         Ok(page) => Html(page.html(uri.path_and_query().map(|path| path.as_str()))).into_response(),
         Err(problem) => problem.into_response(),
     }

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use tanist_core::decide::evaluate::{ReplayResult, replay};
 use tanist_core::decide::policy::Policy;
+use tanist_core::decide::replay::{ReplayResult, replay};
 use tanist_model::canonical_json::from_canonical_bytes;
 use tanist_model::chain::export::{from_line, read_lines, verify_export};
 use tanist_model::finding::FindingKind;
@@ -57,4 +57,20 @@ fn recorded_decisions_give_the_same_result() {
     let wanted = [FindingKind::BrokerCrashed, FindingKind::BrokerUnresponsive, FindingKind::ClientListenerUnreachable];
     assert!(wanted.iter().all(|kind| kinds.contains(kind)), "{kinds:?}");
     assert!(3 <= acted, "too few decisions started a plan: {acted}");
+}
+
+#[test]
+fn export_can_be_replayed_unless_it_was_changed() {
+    let replay = |file: &Path| {
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_tanist"));
+        let output = command.args(["replay", "inc-4", "--export"]).arg(file).output().unwrap();
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    let file = recorded().remove(0);
+    let (status, text) = replay(&file);
+    assert!(status == Some(0) && text.contains("the replay gives the same plan"), "{text}");
+    let changed = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&changed, fs::read_to_string(file).unwrap().replace(r#""paused":false"#, r#""paused":true"#)).unwrap();
+    let (status, text) = replay(changed.path());
+    assert!(status == Some(2) && text.contains("broken"), "{text}");
 }

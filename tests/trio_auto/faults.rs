@@ -11,6 +11,7 @@ use tanist_model::plan::Origin;
 use tanist_model::record::{Body, OutcomeStatus, Resolution};
 use tanist_model::topology::BrokerState;
 
+use crate::dry_runs::Forecast;
 use crate::testbed::{Intent, LoadedTopic, Testbed, VICTIM, intents, opened, until};
 
 /// Kafka alone needs 7 to 10 s after a kill or a freeze. If the recovery is faster, Tanist caused it.
@@ -23,10 +24,12 @@ const CUT_FOR: Duration = Duration::from_secs(60);
 
 pub(crate) async fn killed_leader_is_replaced_until_it_returns(testbed: &Testbed) {
     let loaded = testbed.load_topic("kill").await;
+    let forecast = Forecast::make(testbed, &loaded.topic, "b1").await;
     let fault = Fault::kill(VICTIM);
     let at = testbed.cluster.inject(&fault).unwrap();
     let took = testbed.serves(&loaded, Acks::All, at).await;
     assert!(took < KILL_WITHIN, "acks=all after {took:?}");
+    forecast.has_leaders(testbed, &loaded.topic.name).await;
     for id in NODE_IDS {
         let intent = await_done(testbed, &loaded, id).await;
         println!("kill: stages {}", stages(&intent));

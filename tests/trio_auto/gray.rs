@@ -15,7 +15,7 @@ use crate::testbed::{LoadedTopic, PARTITIONS, Testbed, VICTIM, intents, mode_aut
 const BEFORE_KAFKA: Duration = Duration::from_secs(25);
 
 /// The nodes read all log ends every 5 s. They know that a log grows after two readings, and that it does so steadily after six.
-const SEEN_TO_GROW: Duration = Duration::from_secs(11);
+pub(crate) const SEEN_TO_GROW: Duration = Duration::from_secs(11);
 pub(crate) const SEEN_AS_STEADY: Duration = Duration::from_secs(31);
 
 /// Starts a load on a topic whose leaders are spread, so that Tanist can compare the brokers.
@@ -77,14 +77,9 @@ async fn is_handled(testbed: &Testbed, loaded: &LoadedTopic, at: Instant) {
 /// heals the fault, and returns the leadership as the ticket says.
 async fn fails_back_only_when_healed(testbed: &Testbed, fault: &Fault) {
     let is_ticket = |alert: &Notification| alert.details.iter().any(|line| line.contains("and took it back"));
-    let status = testbed.await_status("the failed failback", |status| status.alerts.iter().any(is_ticket)).await;
+    testbed.await_status("the failed failback", |status| status.alerts.iter().any(is_ticket)).await;
     testbed.cluster.heal(fault).unwrap();
-    let incident = status.incidents.first().expect("the incident is open").id.to_string();
-    until("the end of the incident", async || {
-        testbed.trio.run_command(1, &["undo", &incident]).await.unwrap();
-        testbed.status(1).await?.incidents.is_empty().then_some(())
-    })
-    .await;
+    testbed.undo_all().await;
 }
 
 async fn approve(testbed: &Testbed) {

@@ -11,6 +11,7 @@
 mod alone;
 mod attacks;
 mod drain;
+mod dry_runs;
 mod faults;
 mod gray;
 mod harmless;
@@ -100,6 +101,13 @@ const HARMLESS: Cases = cases! {
     "rolling" => harmless::brokers_are_restarted,
 };
 
+/// For six brokers whose disks can hang, and a trio that leaves the failback to a person.
+const FORECASTS: Cases = cases! {
+    "forecast-one" => dry_runs::forecasts_for_one_broker_come_true,
+    "forecast-several" => dry_runs::forecasts_for_several_brokers_come_true,
+    "forecast-few" => dry_runs::forecast_for_few_replicas_comes_true,
+};
+
 /// Runs one case. If it fails, prints the logs and the state of the trio.
 async fn attempt<T>(testbed: &Testbed, name: &str, case: impl Future<Output = T>) -> Option<T> {
     let began = clock::now();
@@ -144,18 +152,28 @@ async fn play_two_disks() -> Vec<&'static str> {
     play_with(&cluster, mode_auto(), TWO_DISKS, "two-disks").await
 }
 
-async fn play_freezable_disks() -> Vec<&'static str> {
-    if !FREEZABLE_DISKS.iter().any(|(name, _)| wanted(name)) {
-        return Vec::new();
+/// Returns a cluster whose disks can hang. Returns `None` if none of the cases is selected, or this machine cannot run them.
+async fn freezable_cluster(brokers: i32, cases: Cases) -> Option<Arc<Cluster>> {
+    let names: Vec<&str> = cases.iter().map(|(name, _)| *name).filter(|name| wanted(name)).collect();
+    if names.is_empty() {
+        return None;
     }
-    let cluster = match Cluster::start(ClusterOptions { disk: DiskKind::Freezable, ..ClusterOptions::default() }).await
-    {
+    match Cluster::start(ClusterOptions { brokers, disk: DiskKind::Freezable, ..ClusterOptions::default() }).await {
         Err(LabError::Skipped(reason)) => {
-            skip::skip("disk, isolate", &reason);
-            return Vec::new();
+            skip::skip(&names.join(", "), &reason);
+            None
         }
-        started => Arc::new(started.unwrap()),
-    };
+        started => Some(Arc::new(started.unwrap())),
+    }
+}
+
+async fn play_forecasts() -> Vec<&'static str> {
+    let Some(cluster) = freezable_cluster(6, FORECASTS).await else { return Vec::new() };
+    play_with(&cluster, mode_auto().with_setting("act.failback_after", "\"1h\""), FORECASTS, "forecasts").await
+}
+
+async fn play_freezable_disks() -> Vec<&'static str> {
+    let Some(cluster) = freezable_cluster(3, FREEZABLE_DISKS).await else { return Vec::new() };
     // Each case has a trio of its own, because a broker that has hung three times does not lead again for ten minutes.
     let mut failed = Vec::new();
     for case in FREEZABLE_DISKS.chunks(1) {
@@ -186,6 +204,7 @@ async fn trio_handles_failures_without_losing_records() {
     let mut failed = play_two_disks().await;
     failed.extend(play_freezable_disks().await);
     failed.extend(play_harmless().await);
+    failed.extend(play_forecasts().await);
     let cluster = testbed::cluster(ClusterOptions::default()).await;
     let testbed = Testbed::start(&cluster, mode_auto()).await;
     failed.extend(play(&testbed, FULL).await);

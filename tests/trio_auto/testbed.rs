@@ -6,8 +6,6 @@ use std::time::{Duration, Instant};
 
 use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicView;
-use tanist::config;
-use tanist_core::decide::evaluate::{ReplayResult, replay};
 use tanist_lab::client::{LoadOptions, LoadReport, Probe, SteadyLoad, final_read};
 use tanist_lab::trio::{NODE_IDS, Trio, TrioOptions};
 use tanist_lab::{Acks, BrokerId, Cluster, ClusterOptions, Fault, FaultKind, Listener, TopicPlan};
@@ -165,16 +163,26 @@ impl Testbed {
         self.verified().await;
     }
 
-    /// Replays the decisions of this case from their audit records. Each one must give the same result.
+    /// Replays the incidents of this case from the audit log. Each decision must give the same result.
     async fn decisions_are_repeatable(&self, loaded: &LoadedTopic) {
-        let policy = config::load(self.trio.config(1).unwrap(), []).unwrap().policy;
-        let mut decisions = 0;
-        for entry in self.records(1, loaded).await {
-            let Body::Decided(decision) = &entry.record.body else { continue };
-            assert_eq!(replay(decision, &policy), ReplayResult::Same, "record {}: {decision:#?}", entry.index);
-            decisions += 1;
+        let records = self.records(1, loaded).await;
+        let decided: Vec<_> = records.iter().filter(|entry| matches!(entry.record.body, Body::Decided(_))).collect();
+        for incident in decided.iter().filter_map(|entry| entry.record.incident).collect::<BTreeSet<_>>() {
+            self.says(&["replay", &incident.to_string()]).await;
         }
-        println!("{}: {decisions} decisions give the same result again", loaded.topic.name);
+        println!("{}: {} decisions give the same result again", loaded.topic.name, decided.len());
+    }
+
+    /// Ends all incidents with `tanist undo`, as soon as that is possible.
+    pub(crate) async fn undo_all(&self) {
+        until("the end of all incidents", async || {
+            let incidents = self.status(1).await?.incidents;
+            for incident in &incidents {
+                self.trio.run_command(1, &["undo", &incident.id.to_string()]).await.unwrap();
+            }
+            incidents.is_empty().then_some(())
+        })
+        .await;
     }
 
     /// Exports the audit log for tests/fixtures (see CONTRIBUTING.md).

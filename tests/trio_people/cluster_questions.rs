@@ -25,11 +25,11 @@ fn failed_broker_appears_in_risks_and_events() {
         let nodes = TestTrio::open(testbed, options("auto")).await;
         let (_, follower) = nodes.await_ready().await;
         let (broker, partition) = (VICTIM.to_string(), format!("{}-0", topic.name));
-        let forecast = ["risks", "--if-fails", &broker];
+        let forecast = ["whatif", &broker];
         await_output(&nodes, follower, &forecast, &["no topic stops"]).await;
-        nodes.run_expecting(follower, &["risks", "--if-fails", "b77"], 1).await;
+        nodes.run_expecting(follower, &["whatif", "b77"], 2).await;
         let question = format!("which topics stop if {broker} fails?");
-        let command = format!("> tanist risks --if-fails {broker}");
+        let command = format!("> tanist whatif {broker}");
         await_output(&nodes, follower, &["ask", &question], &[&command, "no topic stops"]).await;
         // The recorder compares the cluster once a second.
         await_output(&nodes, follower, &["events"], &["began to record"]).await;

@@ -47,7 +47,7 @@ async fn ask_while_healthy(nodes: &TestTrio, follower: u8, name: &str) {
             (ask("is everything all right?"), ("status", json!({})), &["clients can use all partitions"]),
             (ask("may I restart b2?"), ("restart_check", json!({ "broker": "2" })), &["yes, b2 may be restarted now"]),
             (ask("why does b1 lead so much?"), ("why", json!({ "question": "b1" })), &["b1 leads "]),
-            (ask("what if b3 fails?"), ("risks", json!({ "if_fails": "b3" })), &["no topic stops"]),
+            (ask("what if b3 fails?"), ("whatif", json!({ "failed": "b3" })), &["no topic stops"]),
             (ask("which settings are dangerous?"), ("advise", json!({})), &["would help most"]),
             (ask("how full are the disks?"), ("capacity", json!({})), &[name, "present traffic"]),
             (
@@ -107,7 +107,7 @@ async fn ask_while_followers_are_cut_off(testbed: &Testbed, nodes: &TestTrio, fo
         &[
             (ask("is everything all right?"), ("status", json!({})), &["NOW: ", name, "other brokers do not"]),
             (ask("may I restart b1?"), ("restart_check", json!({ "broker": "b1" })), &["yes, b1 may be restarted now"]),
-            (ask("what if b1 fails?"), ("risks", json!({ "if_fails": "b1" })), &["writes again then"]),
+            (ask("what if b1 fails?"), ("whatif", json!({ "failed": "b1" })), &["writes again then"]),
         ],
     )
     .await;

@@ -114,6 +114,37 @@ fn watch_shows_a_failure_only_to_those_with_its_token() {
     });
 }
 
+#[test]
+fn dry_runs_need_no_node() {
+    with_testbed(async |testbed| {
+        let (topic, temporary) = (testbed.topic().await, tempfile::tempdir().unwrap());
+        let (file, server) =
+            (temporary.path().join("cluster"), testbed.cluster.bootstrap(Listener::Tanist(NodeId(1)))[0]);
+        let run = |command: String, exit_code| {
+            let output =
+                tanist(&command.split(' ').collect::<Vec<_>>()).env("TMPDIR", temporary.path()).output().unwrap();
+            assert_eq!(output.status.code(), Some(exit_code), "{command}: {}", text(&output));
+            text(&output)
+        };
+        let forecast = run(format!("whatif b1 b2 --bootstrap-server {server}"), 1);
+        println!("{forecast}");
+        assert!(forecast.contains(&topic.name) && !forecast.contains("not known"), "{forecast}");
+
+        run(format!("snapshot --anonymous --out {} --bootstrap-server {server}", file.display()), 0);
+        let content = std::fs::read_to_string(&file).unwrap();
+        for name in [&topic.name, testbed.cluster.cluster_id(), "127.0.0.1", "localhost", r#""rack":"a""#] {
+            assert!(!content.contains(name), "{name} is in {content}");
+        }
+        let what_if =
+            |question: &str, exit_code| run(format!("whatif {question} --snapshot {}", file.display()), exit_code);
+        assert!(what_if("--all --fault disk", 1).contains("rack r1"));
+        assert!(what_if("rack:x", 2).contains("only b1, b2, b3, rack:r1"));
+        std::fs::write(&file, &content[..content.len() - 10]).unwrap();
+        assert!(what_if("b1", 2).contains("cut off or was changed"));
+        assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 1, "a folder is left");
+    });
+}
+
 /// Kafka's numbers for the kinds of resources, and for the operations Describe and `ClusterAction`.
 const TOPIC: i8 = 2;
 const CLUSTER: i8 = 4;

@@ -2,9 +2,9 @@
 //!
 //! Reading order: [`policy`] (all settings), [`tracker`] (what one node observes of each broker), [`assemble`] (all
 //! nodes' reports become a snapshot), [`detect`] (snapshot to findings), [`score`] and [`plan`] (finding to plan),
-//! [`guard`] (checks the plan and shares no code with `plan`) and [`evaluate`] (detect, plan and guard together, also for
-//! a recorded decision). [`forecast`] says what stops if brokers fail, and [`balance`] spreads leaders and replicas over
-//! the brokers. [`change`] plans what people request, and advises what would help.
+//! [`guard`] (checks the plan and shares no code with `plan`) and [`evaluate`] (detect, plan and guard together).
+//! [`what_if`] runs these for an invented failure, and [`replay`] for a recorded decision. [`forecast`] says what stops if brokers
+//! fail, and [`balance`] spreads leaders and replicas over the brokers. [`change`] plans what people request, and advises what would help.
 
 pub mod assemble;
 pub mod balance;
@@ -20,6 +20,7 @@ pub mod partition_health;
 pub mod plan;
 pub mod policy;
 pub mod readings;
+pub mod replay;
 pub mod review;
 pub mod score;
 mod settings;
@@ -28,6 +29,7 @@ pub mod throttled_copies;
 pub mod tracker;
 pub mod transfer_target;
 mod votes;
+pub mod what_if;
 
 /// Converts a number of things for records and answers, which use 32 bits.
 fn count(number: usize) -> u32 {

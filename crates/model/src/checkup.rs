@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use clap::ValueEnum as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -95,13 +96,19 @@ pub enum Access {
 }
 
 /// A failure of one broker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema, clap::ValueEnum,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum BrokerFailure {
+    #[default]
     Crash,
     Hang,
+    #[value(name = "clients")]
     ClientsCutOff,
+    #[value(name = "disk")]
     DiskStalled,
+    #[value(name = "followers")]
     FollowersCutOff,
 }
 
@@ -142,7 +149,7 @@ impl Outage {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Outlook {
     pub failure: BrokerFailure,
     /// For writes with acks=all, if Tanist's mode is `auto`.
@@ -153,6 +160,31 @@ pub struct Outlook {
     pub connected: Outage,
     /// For all clients, if Kafka is left alone.
     pub without_tanist: Outage,
+}
+
+impl Outlook {
+    /// Returns how long producers that were connected to the broker wait if Kafka is left alone.
+    pub fn connected_without_tanist(&self) -> Outage {
+        match (self.failure, self.without_tanist) {
+            (BrokerFailure::Hang, Outage::About(time)) => Outage::About(time.max(CLIENT_TIMEOUT)),
+            (_, outage) => outage,
+        }
+    }
+}
+
+/// What the time that clients wait depends on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OutageFactors {
+    /// Of the failed broker, as leader or follower.
+    pub partitions: u64,
+    /// Kafka's `broker.session.timeout.ms`.
+    pub session_timeout: Duration,
+    pub moves_leadership: bool,
+    pub has_fast_failover: bool,
+    /// `detect.timeout`
+    pub timeout: Duration,
+    /// `isolate.after`, if `isolate.command` is set.
+    pub isolate_after: Option<Duration>,
 }
 
 /// What `tanist doctor` has found out, and what follows from it.
@@ -239,6 +271,21 @@ impl BrokerFailure {
         }
     }
 
+    /// Returns its name on the command line.
+    pub fn word(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// Returns whether the process no longer works at all. Only then does Kafka itself replace the broker.
+    pub fn stops_process(self) -> bool {
+        matches!(self, Self::Crash | Self::Hang)
+    }
+
+    /// Returns whether the broker no longer copies from other leaders.
+    pub fn stops_copying(self) -> bool {
+        self.stops_process() || self == Self::DiskStalled
+    }
+
     /// Estimates how long writes with acks=all wait after a crash, if Tanist's mode is `auto` and it has all rights.
     pub fn crash_with_tanist(partitions: u64) -> Duration {
         Duration::from_millis(CrashOutage::of(partitions).acks_all_ms)
@@ -283,47 +330,15 @@ impl Checkup {
 
     /// Returns how long clients wait after each failure, without Tanist and in its mode `auto`.
     pub fn outlooks(&self) -> Vec<Outlook> {
-        let may_act = self.may(Ability::MoveLeadership);
-        let times = CrashOutage::of(self.partitions_per_broker);
-        // A failed broker blocks writes with acks=all until it has left the ISR.
-        let kafka_alone = times.kafka_alone(self.session_timeout);
-        let [acks_all, others] = [times.acks_all_ms, times.others_ms].map(Duration::from_millis);
-        let is_fast = self.may(Ability::RemoveFromIsr) && self.no_fast_failover().is_none();
-        let acks_all = if is_fast { acks_all } else { kafka_alone };
-        // Kafka does not wait for Tanist.
-        let after = |detection: Duration, time: Duration| Outage::About((detection + time).min(kafka_alone));
-        let outlook = |failure: BrokerFailure, [acks_all, others]: [Outage; 2]| {
-            let without_tanist = failure.outage_without_tanist(self.partitions_per_broker, self.session_timeout);
-            let [acks_all, others] = if may_act { [acks_all, others] } else { [without_tanist; 2] };
-            // New leaders do not free a producer that waits for an answer of a broker that hangs.
-            let freed_after =
-                self.settings.isolate_after.map_or(CLIENT_TIMEOUT, |after| CLIENT_TIMEOUT.min(after + RECONNECT_TIME));
-            let connected = match (failure, acks_all) {
-                (BrokerFailure::Hang | BrokerFailure::DiskStalled, Outage::About(time)) => {
-                    Outage::About(time.max(freed_after))
-                }
-                _ => acks_all,
-            };
-            Outlook { failure, acks_all, others, connected, without_tanist }
+        let factors = OutageFactors {
+            partitions: self.partitions_per_broker,
+            session_timeout: self.session_timeout,
+            moves_leadership: self.may(Ability::MoveLeadership),
+            has_fast_failover: self.may(Ability::RemoveFromIsr) && self.no_fast_failover().is_none(),
+            timeout: self.settings.timeout,
+            isolate_after: self.settings.isolate_after,
         };
-        let broker_is_down = |detection| [after(detection, acks_all), after(detection, others)];
-        // Tanist first makes sure that no client still reaches the broker. It remains in the ISR.
-        let clients_are_cut_off = after(Duration::from_millis(1_500), others);
-        // Without a fast failover, the new leaders remove the broker from the ISRs after `replica.lag.time.max.ms`.
-        let blocked_for = |detection| Outage::About(detection + if is_fast { acks_all } else { ISR_SHRINKS_AFTER });
-        vec![
-            outlook(BrokerFailure::Crash, broker_is_down(Duration::ZERO)),
-            outlook(BrokerFailure::Hang, broker_is_down(self.settings.timeout)),
-            outlook(BrokerFailure::ClientsCutOff, [clients_are_cut_off; 2]),
-            outlook(
-                BrokerFailure::DiskStalled,
-                [blocked_for(DISK_STALL_NOTICED_AFTER), Outage::About(DISK_STALL_NOTICED_AFTER + others)],
-            ),
-            outlook(
-                BrokerFailure::FollowersCutOff,
-                [Outage::About(CUT_OFF_FOLLOWERS_NOTICED_AFTER + others), Outage::About(Duration::ZERO)],
-            ),
-        ]
+        BrokerFailure::value_variants().iter().map(|failure| factors.outlook(*failure)).collect()
     }
 
     /// Returns what would shorten outages. Leaves out what this cluster does not offer.
@@ -335,6 +350,47 @@ impl Checkup {
             found.insert(Improvement::SetModeAuto);
         }
         found
+    }
+}
+
+impl OutageFactors {
+    /// Estimates how long clients wait after a failure.
+    pub fn outlook(&self, failure: BrokerFailure) -> Outlook {
+        let without_tanist = failure.outage_without_tanist(self.partitions, self.session_timeout);
+        let [acks_all, others] =
+            if self.moves_leadership { self.with_tanist(failure).map(Outage::About) } else { [without_tanist; 2] };
+        // New leaders do not free a producer that waits for an answer of a broker that hangs.
+        let freed_after = self.isolate_after.map_or(CLIENT_TIMEOUT, |after| CLIENT_TIMEOUT.min(after + RECONNECT_TIME));
+        let connected = match (failure, acks_all) {
+            (BrokerFailure::Hang | BrokerFailure::DiskStalled, Outage::About(time)) => {
+                Outage::About(time.max(freed_after))
+            }
+            _ => acks_all,
+        };
+        Outlook { failure, acks_all, others, connected, without_tanist }
+    }
+
+    /// Returns the time for writes with acks=all, and that for other requests.
+    fn with_tanist(&self, failure: BrokerFailure) -> [Duration; 2] {
+        let times = CrashOutage::of(self.partitions);
+        let kafka_alone = times.kafka_alone(self.session_timeout);
+        let [fast, others] = [times.acks_all_ms, times.others_ms].map(Duration::from_millis);
+        // A failed broker blocks writes with acks=all until it has left the ISR.
+        let acks_all = if self.has_fast_failover { fast } else { kafka_alone };
+        // Kafka does not wait for Tanist.
+        let after = |detection: Duration, time: Duration| (detection + time).min(kafka_alone);
+        match failure {
+            BrokerFailure::Crash => [acks_all, others].map(|time| after(Duration::ZERO, time)),
+            BrokerFailure::Hang => [acks_all, others].map(|time| after(self.timeout, time)),
+            // Tanist first makes sure that no client still reaches the broker. It remains in the ISR.
+            BrokerFailure::ClientsCutOff => [after(Duration::from_millis(1_500), others); 2],
+            BrokerFailure::DiskStalled => {
+                // Without a fast failover, the new leaders remove the broker from the ISRs after `replica.lag.time.max.ms`.
+                let blocked_for = if self.has_fast_failover { fast } else { ISR_SHRINKS_AFTER };
+                [DISK_STALL_NOTICED_AFTER + blocked_for, DISK_STALL_NOTICED_AFTER + others]
+            }
+            BrokerFailure::FollowersCutOff => [CUT_OFF_FOLLOWERS_NOTICED_AFTER + others, Duration::ZERO],
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 
 pub mod capacity;
 pub mod chat;
+pub mod dry_run;
 pub mod event;
 pub mod group;
 pub mod impact;
@@ -38,6 +39,7 @@ use super::restart::{RestartCommand, RestartRefusal, RestartView};
 use super::time::Millis;
 use capacity::{CapacityView, Traffic};
 use chat::{ChatMessage, Focus, Interpretation, ModelTurn, Sentence};
+use dry_run::{Replay, ReplayRefusal, ReplayView, SingleFailuresView, WhatIf, WhatIfView};
 use event::{EventFilter, EventsView, PastPartition, PastPartitionView};
 use group::{GroupQuery, GroupsView};
 use impact::Impact;
@@ -46,7 +48,7 @@ pub use input::{DigestPrefix, REASON_CHARS_MAX, Reason, TopicName};
 use question::{NamedPartition, WhyQuestion};
 use replication::{BrokersView, PartitionQuery, PartitionsView};
 use restart_check::{RestartCheck, RestartCheckView};
-use risk::{FailureForecast, FailureTarget, RisksView};
+use risk::{FailureTarget, RisksView};
 pub use verification::{AuditVerification, ChainFault, HeadCopy, HeadSource};
 use view::{PlanDifference, PlanView, StatusView};
 
@@ -116,10 +118,16 @@ pub enum RequestBody {
         incident: IncidentId,
     },
     Risks,
-    /// Forecasts what stops if these brokers and racks fail together.
-    Forecast {
-        failed: BTreeSet<FailureTarget>,
+    /// Tries a failure on the cluster as it is now. This changes nothing.
+    WhatIf(WhatIf),
+    /// Returns the cluster as Tanist sees it, as the content of a file for `tanist whatif --snapshot`.
+    Snapshot {
+        /// Whether to replace the names of topics, racks, listeners and the cluster.
+        #[serde(default)]
+        anonymous: bool,
     },
+    /// Makes the decisions of an incident again from their records. This changes nothing.
+    Replay(Replay),
     /// Returns sizes and free space, with a forecast for this traffic.
     Capacity(Traffic),
     Events(EventFilter),
@@ -242,7 +250,10 @@ pub enum OperatorResponse {
     /// The brokers in maintenance.
     Maintenance(Maintenances),
     Risks(Box<RisksView>),
-    Forecast(Box<FailureForecast>),
+    WhatIf(Box<WhatIfView>),
+    SingleFailures(Box<SingleFailuresView>),
+    Snapshot(String),
+    Replayed(Box<ReplayView>),
     Capacity(Box<CapacityView>),
     Events(Box<EventsView>),
     PastPartition(Box<PastPartitionView>),
@@ -397,6 +408,7 @@ pub enum RequestRefusal {
     /// The requested change is not possible or not allowed.
     Change(ChangeRefusal),
     Restart(RestartRefusal),
+    Replay(ReplayRefusal),
     /// It is not possible to make the requested plan.
     NoPlan(super::record::NoPlan),
     /// The settings file of Tanist's leader has no `isolate.command`.
@@ -470,9 +482,12 @@ pub struct RequestRule {
 }
 
 impl RequestBody {
-    /// Returns whether Tanist has to plan a change before it can answer.
+    /// Returns whether the answer comes from a thread that makes plans, which can take long.
     pub fn needs_plan(&self) -> bool {
-        matches!(self, Self::Change(command) if command.needs_plan())
+        match self {
+            Self::Change(command) => command.needs_plan(),
+            other => matches!(other, Self::WhatIf(_) | Self::Snapshot { .. }),
+        }
     }
 
     /// Returns whether the request changes nothing, neither in Kafka nor in Tanist.
@@ -501,6 +516,8 @@ impl RequestBody {
             | Self::PlanShow { .. }
             | Self::Maintenance
             | Self::People
+            | Self::WhatIf(_)
+            | Self::Snapshot { .. }
             | Self::Checkup => (AnsweredBy::AnyController, UserRole::Reader),
             Self::Impacts
             | Self::Brokers
@@ -509,7 +526,6 @@ impl RequestBody {
             | Self::RestartCheck(_)
             | Self::RestartStatus
             | Self::Risks
-            | Self::Forecast { .. }
             | Self::Capacity(_) => (AnsweredBy::LeadersMonitor, UserRole::Reader),
             Self::AuditList { .. }
             | Self::AuditShow { .. }
@@ -517,6 +533,7 @@ impl RequestBody {
             | Self::AuditExport { .. }
             | Self::Incidents { .. }
             | Self::ConsumerGroups { .. }
+            | Self::Replay(_)
             | Self::Why { .. } => (AnsweredBy::AuditLog, UserRole::Reader),
             Self::Events(_) | Self::PastPartition(_) => (AnsweredBy::RecordedEvents, UserRole::Reader),
             Self::Interpret { .. } | Self::Converse { .. } => (AnsweredBy::Chat, UserRole::Reader),

@@ -8,8 +8,10 @@ use crate::Text;
 use crate::render::formatting::{escape, shell_word};
 use tanist_model::action::Action;
 use tanist_model::change::{BalanceGoal, ChangeCommand, ChangeId, ChangeRequest, PartitionCount};
+use tanist_model::checkup::BrokerFailure;
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::group::GroupQuery;
 use tanist_model::operator::question::{Detail, WhyQuestion};
 use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
@@ -45,6 +47,16 @@ pub fn status() -> Text {
 
 pub fn risks() -> Text {
     tanist("risks", RequestBody::Risks)
+}
+
+pub fn what_if(question: WhatIf) -> Text {
+    let mut words = vec!["whatif".to_owned()];
+    words.extend(question.failed.iter().map(|target| shell_word(&target.to_string())));
+    words.extend(question.failed.is_empty().then(|| "--all".to_owned()));
+    words.extend((question.fault != BrokerFailure::Crash).then(|| format!("--fault {}", question.fault.word())));
+    words.extend(question.details.then(|| "--details".to_owned()));
+    words.extend(question.review.then(|| "--review".to_owned()));
+    tanist(&words.join(" "), RequestBody::WhatIf(question))
 }
 
 pub fn advise() -> Text {

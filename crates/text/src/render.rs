@@ -23,6 +23,7 @@ pub mod json;
 mod overview;
 mod plans;
 mod probe_errors;
+mod replay;
 mod replication;
 mod requests;
 mod restart;
@@ -32,6 +33,7 @@ mod risks;
 pub mod sentences;
 mod status;
 mod timeline;
+pub mod what_if;
 mod why;
 
 pub use acls::acls;
@@ -52,14 +54,14 @@ pub use incident::{
     outage_text, record_texts, response_text, totals,
 };
 pub use overview::{IncidentAnswers, Overview, Urgency, overview};
-pub use plans::plan_without_actions;
+pub use plans::{plan_without_actions, step_text};
 pub use probe_errors::{hidden_by_kafka, probe_error_line};
 pub use replication::problem_text;
 pub use requests::request_text;
 pub use restart::{restart_lines, restart_next, restart_phase, restart_record};
 pub use restart_check::restart_objections;
 pub use review::{no_review, review_lines};
-pub use risks::{largest_topics, risk_text};
+pub use risks::{largest_topics, risk_text, targets_text};
 pub use status::node_role;
 pub use why::{MINUTE_MS, ReadFrom, moment_ms, why};
 

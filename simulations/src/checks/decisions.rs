@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tanist_core::control::event::PeerReport;
-use tanist_core::decide::evaluate::{ReplayResult, replay};
 use tanist_core::decide::policy::{Mode, Policy};
+use tanist_core::decide::replay::{ReplayResult, replay};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person};
 use tanist_model::observation::BrokerObservation;

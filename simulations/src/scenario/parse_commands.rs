@@ -10,6 +10,7 @@ use tanist_model::change::{BalanceGoal, ChangeCommand};
 use tanist_model::ids::NodeId;
 use tanist_model::operator::RequestBody;
 use tanist_model::operator::chat::{Focus, Meaning};
+use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck};
 use tanist_text::chat::{Context, Names, understand};
@@ -241,7 +242,10 @@ fn read_command(words: &[&str]) -> Option<RequestBody> {
             interruption: Interruption::Forbidden,
         }),
         ["risks"] => RequestBody::Risks,
-        ["risks", "--if-fails", failed] => RequestBody::Forecast { failed: [failed.parse().ok()?].into() },
+        ["whatif", "--all"] => RequestBody::WhatIf(WhatIf::default()),
+        ["whatif", failed] => {
+            RequestBody::WhatIf(WhatIf { failed: [failed.parse().ok()?].into(), ..WhatIf::default() })
+        }
         ["why", question @ ..] => RequestBody::Why { question: question.join(" ").parse().ok()? },
         ["advise"] => RequestBody::Change(ChangeCommand::Advise),
         ["change", "list"] => RequestBody::Change(ChangeCommand::List),

@@ -17,6 +17,8 @@ enum Argument {
     Whole(&'static str),
     /// The argument always has this value.
     Fixed(&'static str, &'static str),
+    /// Brokers and racks, and perhaps a fault.
+    WhatIf,
 }
 
 const fn tool(command: &'static str, tool: &'static str, argument: Argument) -> ToolCommand {
@@ -39,8 +41,9 @@ const TOOL_COMMANDS: [ToolCommand; 28] = [
     tool("partitions --lagging", "partitions", Argument::Fixed("problem", "lagging")),
     tool("partitions", "partitions", Argument::None),
     tool("restart-check", "restart_check", Argument::Rest("broker")),
-    tool("risks --if-fails", "risks", Argument::Rest("if_fails")),
-    tool("risks", "risks", Argument::None),
+    tool("whatif", "whatif", Argument::WhatIf),
+    // Its urgent risks come first in the advice, and the others have a change there.
+    tool("risks", "advise", Argument::None),
     tool("why", "why", Argument::Rest("question")),
     tool("change list", "changes", Argument::None),
     tool("change show", "changes", Argument::Rest("change")),
@@ -75,6 +78,11 @@ fn tool_call(command: &str) -> Option<String> {
         Argument::None => known.tool.to_owned(),
         Argument::Fixed(name, value) => call(name, value),
         Argument::Rest(name) => call(name, &values.trim().replace("--", "")),
+        Argument::WhatIf => {
+            let (failed, fault) = values.split_once("--fault").unwrap_or((values, "crash"));
+            let failed = failed.split_whitespace().filter(|word| !word.starts_with("--")).collect::<Vec<_>>().join(",");
+            format!("whatif(failed={failed:?}, fault={:?})", fault.trim())
+        }
         Argument::Whole(name) => call(name, words.strip_prefix("change ").unwrap_or(words)),
     })
 }
@@ -91,6 +99,7 @@ mod tests {
             ("tanist status", "status"),
             ("tanist partitions --offline", "partitions(problem=\"offline\")"),
             ("tanist change balance --leaders", "suggest_change(change=\"balance --leaders\")"),
+            ("tanist whatif b1 rack:a --fault hang", "whatif(failed=\"b1,rack:a\", fault=\"hang\")"),
             // People approve, not assistants.
             ("tanist approve chg-31", "tanist approve chg-31"),
         ];

@@ -18,7 +18,7 @@ const COMMANDS: [(&str, &[&str]); 11] = [
     ("partitions", &["topic", "search", "leader", "broker", PROBLEM]),
     ("groups", &["name", "topic"]),
     ("restart-check", &["broker"]),
-    ("risks", &["if_fails"]),
+    ("whatif", &["failed", "fault"]),
     ("capacity", &["times", "new_topic"]),
     ("events", &["since", "topic", "partition", "broker"]),
     ("report", &["since"]),
@@ -113,20 +113,20 @@ pub(crate) fn request(tool: &str, arguments: JsonObject) -> Result<RequestBody, 
             None => vec!["change".to_owned(), "list".to_owned()],
         },
         _ => {
-            let (program, mut words) = (Arguments::command(), vec![name.clone()]);
+            let (program, mut words, mut last) = (Arguments::command(), vec![name.clone()], Vec::new());
             for (argument, value) in values {
                 match program.find_subcommand(&name).and_then(|command| find_argument(command, argument)) {
                     // With `=` and `--`, a value cannot be taken for an option.
                     Some(known) => match known.get_long() {
                         Some(option) => words.push(format!("--{option}={}", value.replace(", ", ","))),
-                        None => words.extend(["--".to_owned(), value]),
+                        None => last = vec!["--".to_owned(), value],
                     },
                     None if value == "any" => {}
                     None if PROBLEMS.contains(&value.as_str()) => words.push(format!("--{}", value.replace('_', "-"))),
                     None => return Err(format!("{PROBLEM} must be one of {PROBLEMS:?}")),
                 }
             }
-            words
+            [words, last].concat()
         }
     };
     read_words(std::iter::once("tanist").chain(words.iter().map(String::as_str))).map_err(|error| error.to_string())
@@ -154,8 +154,10 @@ fn text(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tanist_model::checkup::BrokerFailure;
     use tanist_model::ids::BrokerId;
     use tanist_model::operator::UserRole;
+    use tanist_model::operator::dry_run::WhatIf;
     use tanist_model::operator::event::EventFilter;
     use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionProblem, PartitionQuery};
 
@@ -212,7 +214,8 @@ mod tests {
         });
         assert_eq!(call("partitions", json!({ "topic": "orders", "problem": "at_min_isr" })).unwrap(), partitions);
         let failed = ["b1", "rack:a"].map(|target| target.parse().unwrap()).into();
-        assert_eq!(call("risks", json!({ "if_fails": "b1, rack:a" })).unwrap(), RequestBody::Forecast { failed });
+        let question = RequestBody::WhatIf(WhatIf { failed, fault: BrokerFailure::Hang, ..WhatIf::default() });
+        assert_eq!(call("whatif", json!({ "failed": "b1, rack:a", "fault": "hang" })).unwrap(), question);
         let (since, broker) = (std::time::Duration::from_secs(7200), Some(BrokerId(3)));
         let events = RequestBody::Events(EventFilter { since, topic: None, partition: None, broker });
         assert_eq!(
@@ -243,7 +246,7 @@ mod tests {
 
     #[test]
     fn examples_in_descriptions_are_valid() {
-        for (name, field, count) in [("risks", "if_fails", 2), ("why", "question", 6), ("suggest_change", "change", 14)]
+        for (name, field, count) in [("whatif", "failed", 2), ("why", "question", 6), ("suggest_change", "change", 14)]
         {
             let tool = list().into_iter().find(|tool| tool.name == name).unwrap();
             let schema = Value::Object(tool.input_schema.as_ref().clone());

@@ -2,6 +2,7 @@
 
 mod incidents;
 mod plans;
+mod replay;
 mod scan_back;
 mod verify;
 mod why;
@@ -69,6 +70,7 @@ impl HistoryReader {
             RequestBody::AuditVerify => self.verify().await,
             RequestBody::AuditExport { from } => self.export(*from).await,
             RequestBody::Why { question } => self.why(question, session_timeout).await,
+            RequestBody::Replay(question) => self.replay(question).await,
             _ => return None,
         };
         Some(answered.unwrap_or_else(history_unavailable))

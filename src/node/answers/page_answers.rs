@@ -81,7 +81,7 @@ impl PageAnswers {
 fn reuse_for(body: &RequestBody) -> Option<Duration> {
     match body {
         RequestBody::Risks
-        | RequestBody::Forecast { .. }
+        | RequestBody::WhatIf(_)
         | RequestBody::Capacity(_)
         | RequestBody::Incidents { .. }
         | RequestBody::ConsumerGroups { .. }

@@ -18,6 +18,7 @@ use crate::node::node_clock::NodeClock;
 use crate::node::services::alerts;
 use crate::node::services::consumer_groups::GroupReports;
 use crate::node::services::event_recorder::{advise_timeouts, find_past_partition, list_events};
+use crate::ports::Reviewer as _;
 use crate::server::people::People;
 use tanist_core::decide::policy::Mode;
 use tanist_core::monitor::risks::expiring_certificates;
@@ -42,6 +43,9 @@ use tanist_text::render::{add_leadership, consumer_groups, past_partition};
 /// Limit for the answer of the leader's monitor, which needs a few milliseconds.
 const LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A small model on a busy machine can need a minute. The person who has asked waits for two.
+const DRY_RUN_REVIEW_TIMEOUT: Duration = Duration::from_secs(90);
+
 const CLUSTER_NAME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a restart check waits for new metadata. Tanist reads or confirms it every 0.25 to 1 s, unless the settings
@@ -64,6 +68,7 @@ pub(crate) struct RequestHandler {
     pub(crate) mode: watch::Receiver<Mode>,
     pub(crate) people: People,
     pub(crate) events: EventFiles,
+    pub(crate) reviewer: Option<Arc<LanguageModel>>,
     /// `None` if `llm.chat` is off.
     pub(crate) chat_model: Option<Arc<LanguageModel>>,
 }
@@ -120,8 +125,20 @@ impl RequestHandler {
             RequestBody::Events(filter) => list_events(&self.events, filter.clone(), self.clock.wall_ms()).await,
             RequestBody::PastPartition(past) => self.past_partition(past.clone()).await,
             RequestBody::Change(ChangeCommand::Advise) => self.advise(request).await,
+            RequestBody::WhatIf(_) => self.what_if(request).await,
             _ => self.ask_controller(request).await,
         }
+    }
+
+    /// Adds the review of the language model, if the question asks for one.
+    async fn what_if(&self, request: OperatorRequest) -> OperatorResponse {
+        let mut answer = self.ask_controller(request).await;
+        if let OperatorResponse::WhatIf(view) = &mut answer
+            && let Some(review) = &mut view.review
+        {
+            **review = self.reviewer.review(&review.brief, DRY_RUN_REVIEW_TIMEOUT).await;
+        }
+        answer
     }
 
     async fn checkup(&self, request: &OperatorRequest) -> OperatorResponse {

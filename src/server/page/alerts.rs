@@ -10,6 +10,7 @@ use super::frame::Tab;
 use super::partitions::{self, count_link, only, topic_links};
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
+use super::what_if;
 use crate::server::access::Visitor;
 use tanist_model::change::ChangeCommand;
 use tanist_model::change::advice::{AdviceView, Remedy};
@@ -207,7 +208,7 @@ fn losses(view: Option<&RisksView>) -> Markup {
                     th.wide scope="col" { "Topics" }
                 } }
                 tbody { @for forecast in &view.failures { tr {
-                    th scope="row" { (failed(forecast)) }
+                    th scope="row" { (what_if::link(&forecast.failed, &render::targets_text(&forecast.failed))) }
                     @let stopping = only(|filter| filter.stops_without = forecast.failed.first().cloned());
                     td.num { (count_link(forecast.offline.values().chain(forecast.under_min_isr.values()).sum(), &stopping)) }
                     td { @match (forecast.offline.is_empty(), forecast.under_min_isr.is_empty()) {
@@ -221,14 +222,6 @@ fn losses(view: Option<&RisksView>) -> Markup {
             @if 0 < view.more_failures { p.soft { (view.more_failures) " more failures would stop writes." } }
         }
     }
-}
-
-fn failed(forecast: &FailureForecast) -> String {
-    let names = forecast.failed.iter().map(|target| match target {
-        FailureTarget::Broker(broker) => broker.to_string(),
-        FailureTarget::Rack(rack) => format!("rack {rack}"),
-    });
-    names.collect::<Vec<_>>().join(" and ")
 }
 
 /// Names some topics that stop.

@@ -9,7 +9,7 @@ use super::frame::Tab;
 use super::partitions::{count_link, only, partition_link};
 use super::parts::{self, Sign, dot, view};
 use super::site::{Page, PageError, Site};
-use super::topics;
+use super::{topics, what_if};
 use crate::server::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeRequest};
 use tanist_model::demotion::DemotionEnd;
@@ -18,6 +18,7 @@ use tanist_model::operator::capacity::Traffic;
 use tanist_model::operator::event::EventFilter;
 use tanist_model::operator::replication::{BrokerReplicasView, BrokersView, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartCheckView};
+use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::view::{BrokerView, StatusView};
 use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
 use tanist_text::render;
@@ -45,7 +46,11 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Resu
     let mut disks = if let OperatorResponse::Capacity(view) = capacity { view.disks } else { Vec::new() };
     disks.retain(|disk| disk.broker == id);
     let parts = vec![
-        parts::verdict(sign, &headline, &more),
+        parts::verdict(
+            sign,
+            &headline,
+            &html! { (more) " " (what_if::link(&[FailureTarget::Broker(id)].into(), "What if it fails?")) },
+        ),
         answers(
             broker,
             status,

@@ -10,6 +10,7 @@ use super::partitions::{self, count_link, only};
 use super::parts::{self, Sign, broker_link, dot, view};
 use super::single_node;
 use super::site::{Page, Site};
+use super::what_if;
 use crate::server::access::Visitor;
 use tanist_model::ids::{NodeId, Rack};
 use tanist_model::observation::Reachability;
@@ -150,7 +151,10 @@ fn racks(data: &ClusterData) -> Markup {
                         h2 id={ "rack-" (number) } {
                             @match rack { Some(rack) => { "Rack " (rack.0) }, None => { "No rack" } }
                         }
-                        p { (rack_risk(data, *rack, brokers)) }
+                        p {
+                            (rack_risk(data, *rack, brokers))
+                            @if let Some(rack) = rack { " " (what_if::link(&[FailureTarget::Rack((*rack).clone())].into(), "What if?")) }
+                        }
                     }
                     ul.brokers { @for broker in brokers { li { (broker_card(broker, data)) } } }
                 }
@@ -244,6 +248,7 @@ fn broker_facts(broker: &BrokerView, replicas: Option<&BrokerReplicasView>) -> M
     html! {
         dl.facts {
             dt { "Restart, load and history" } dd { (broker_link(broker.id)) }
+            dt { "If it fails" } dd { (what_if::link(&[FailureTarget::Broker(broker.id)].into(), "What if?")) }
             dt { "Leaders" } dd { (count_link(broker.partitions_led, &only(|filter| filter.leader = Some(broker.id)))) }
             dt { "Replicas" } dd { (count_link(broker.replicas, &only(|filter| filter.broker = Some(broker.id)))) }
             @if let Some(replicas) = replicas {

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::{groups, partitions, parts};
+use super::{groups, partitions, parts, what_if};
 use crate::server::access::Visitor;
 use tanist_model::change::ChangeCommand;
 use tanist_model::operator::RequestBody;
@@ -62,6 +62,7 @@ fn control(request: RequestBody) -> Option<Control> {
         RequestBody::Status => return link("/", "the page Cluster"),
         RequestBody::Risks => return link("/alerts#risks", "what would hurt next"),
         RequestBody::Change(ChangeCommand::Advise) => return link("/alerts#advice", "what would help most"),
+        RequestBody::WhatIf(question) => return link(&what_if::address(question), "the page What if"),
         RequestBody::Partitions(query) => return link(&partitions::address(query), "the partitions"),
         RequestBody::Groups(query) => {
             return match &query.name {

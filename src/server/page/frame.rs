@@ -27,6 +27,7 @@ pub(super) enum Tab {
     Incidents,
     Audit,
     Changes,
+    WhatIf,
     Chat,
     /// This one and the next are at the bottom of each page.
     Topics,
@@ -134,6 +135,7 @@ pub(super) fn header(current: Tab, status: &StatusView, site: &Site) -> Markup {
                 (entry(Tab::Changes, "/changes", "Changes", html! { @if 0 < waiting {
                     " " span.count { (waiting) span.visually-hidden { " wait for approval" } }
                 } }))
+                (entry(Tab::WhatIf, "/whatif", "What if", html! {}))
                 (entry(Tab::Chat, "/chat", "Chat", html! {}))
             }
             (trio(status))

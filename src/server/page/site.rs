@@ -11,11 +11,13 @@ use maud::Markup;
 use super::frame::{self, Tab};
 use super::{
     alerts, audit, broker, changes, chat, cluster, forms, groups, incident, partitions, parts, settings, topic, topics,
+    what_if,
 };
 use crate::server::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeId};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, RequestId};
 use tanist_model::notification::AlertLevel;
+use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::replication::PartitionQuery;
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorRequest, OperatorResponse, RequestBody, RequestRefusal, TopicName};
@@ -66,6 +68,7 @@ pub(super) enum Screen {
     /// The consumer group with this name, or all.
     Groups(Option<String>),
     Audit(audit::Search),
+    WhatIf(WhatIf),
     Settings,
 }
 
@@ -148,6 +151,7 @@ impl Site {
             Screen::Topics => topics::page(self).await?,
             Screen::Groups(name) => groups::page(self, name.as_deref()).await,
             Screen::Audit(search) => audit::page(self, &status, search).await?,
+            Screen::WhatIf(question) => what_if::page(self, &status, question).await?,
             Screen::Settings => settings::page(self, &status).await,
         };
         Ok(self.frame(page, status))
@@ -176,6 +180,7 @@ impl Screen {
             ["topics", name] => Self::Topic(name.parse().ok()?),
             ["groups"] => Self::Groups(parameter(uri, "name")),
             ["audit"] => Self::Audit(audit::Search::at(uri)),
+            ["whatif"] => Self::WhatIf(what_if::question_at(uri)?),
             ["settings"] => Self::Settings,
             _ => return None,
         })

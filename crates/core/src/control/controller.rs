@@ -1,6 +1,7 @@
 //! The controller of one node, without I/O. The driver and the simulator call only [`Controller::step`].
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::alerts::notifications::NotificationSender;
 use super::context::{ControllerOptions, Now, StepContext};
@@ -9,6 +10,7 @@ use super::leader::{Backlog, Leader};
 use super::observations::Observations;
 use super::planning::{Planned, RequestSender};
 use super::requests::changes::{answer_question, answer_with_advice, answer_with_preview, order_preview};
+use super::requests::dry_run::order_dry_run;
 use super::requests::status::{maintenance, plans, show_plan, status};
 use super::state::{SkippedEntry, State};
 use crate::decide::policy::{Mode, Policy};
@@ -381,6 +383,12 @@ impl Controller {
                 order_preview(&mut context, sender, &request);
                 return Changed::Nothing;
             }
+            RequestBody::WhatIf(_) | RequestBody::Snapshot { .. } => {
+                // Without records, the time of the log stands still on a node that does not lead.
+                let log_time_behind = if leader.is_none() { since_record } else { Duration::ZERO };
+                order_dry_run(&mut context, sender, &request, log_time_behind);
+                return Changed::Nothing;
+            }
             RequestBody::Change(command) => match (answer_question(&context, command), leader) {
                 (Some(answer), _) => answer,
                 (None, Some(leader)) => return leader.receive_request(sender, request, None),
@@ -403,6 +411,7 @@ impl Controller {
         let role = self.role;
         let (mut context, leader) = self.parts(now);
         let answer = match (planned, leader) {
+            (Planned::Answer(answer), _) => answer,
             (Planned::Advice(advice), _) => answer_with_advice(advice),
             (Planned::Change(plan), _) if request.body.only_reads() => answer_with_preview(&context, &request.by, plan),
             (Planned::Change(plan), Some(leader)) => return leader.receive_request(sender, request, Some(plan)),

@@ -1,4 +1,4 @@
-//! Plans changes outside of the controller.
+//! Plans changes and makes dry runs outside of the controller.
 //!
 //! In a large cluster, the search for better places takes seconds, and the controller has to decide about failures
 //! meanwhile. So it only collects what a plan depends on. The driver runs the [`PlanningJob`] on another thread, and the
@@ -10,9 +10,11 @@ use std::sync::Arc;
 use crate::decide::change::{PlannedWork, advise, plan_change, readings_after};
 use crate::decide::policy::Policy;
 use crate::decide::readings::Readings;
+use crate::decide::what_if::{self, ClusterSnapshot};
 use tanist_model::change::advice::AdviceView;
-use tanist_model::change::{ChangeCommand, ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
-use tanist_model::operator::{OperatorRequest, RequestBody};
+use tanist_model::change::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest};
+use tanist_model::operator::dry_run::WhatIf;
+use tanist_model::operator::{OperatorRequest, OperatorResponse};
 
 /// Who has made a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub struct PlanningJob {
 pub(super) enum PlanningSubject {
     Change(ChangeRequest),
     Advice,
+    WhatIf(Box<ClusterSnapshot>, WhatIf),
+    Snapshot { cluster: Box<ClusterSnapshot>, anonymous: bool },
 }
 
 /// A plan, or why there is none.
@@ -55,6 +59,8 @@ pub enum Planned {
     Change(Result<Arc<ChangePlan>, ChangeRefusal>),
     /// The changes that would help most.
     Advice(Result<AdviceView, ChangeRefusal>),
+    /// The answer to a question that needs nothing more from the controller.
+    Answer(OperatorResponse),
 }
 
 /// The request of a [`PlanningJob`] comes back with its result.
@@ -68,8 +74,7 @@ pub struct FinishedJob {
 impl PlanningJob {
     /// Returns whether the plan is only for reading.
     pub fn is_preview(&self) -> bool {
-        let is_preview = matches!(self.request.body, RequestBody::Change(ChangeCommand::Preview { .. }));
-        is_preview || matches!(self.subject, PlanningSubject::Advice)
+        self.request.body.only_reads()
     }
 
     /// Makes the plan. This takes seconds in a large cluster.
@@ -81,6 +86,14 @@ impl PlanningJob {
                 Planned::Change(plan_change(&request, &readings, past, work, policy).map(Arc::new))
             }
             PlanningSubject::Advice => Planned::Advice(advise(&readings, past, work, policy, self.replicas_min)),
+            PlanningSubject::WhatIf(cluster, question) => {
+                Planned::Answer(what_if::answer(&cluster, &question, |_, _| ()))
+            }
+            PlanningSubject::Snapshot { cluster, anonymous } => {
+                let text = if anonymous { cluster.anonymous().to_text() } else { cluster.to_text() };
+                // Its serialization cannot fail. The error branch only satisfies the compiler.
+                Planned::Answer(text.map_or(OperatorResponse::OutcomeUnknown, OperatorResponse::Snapshot))
+            }
         };
         FinishedJob { sender: self.sender, request: self.request, planned }
     }

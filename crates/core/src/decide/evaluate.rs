@@ -8,15 +8,17 @@ use std::sync::Arc;
 
 use super::detect::{detect, detect_broker, is_failing};
 use super::guard::{guard, too_many_unreachable};
-use super::plan::{plan_digest, plan_failback, plan_for, plan_undo};
+use super::plan::{plan_digest, plan_for};
 use super::policy::Policy;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, Origin, Plan, PlanDigest};
-use tanist_model::record::{Decision, DecisionVerdict, Inaction, NoPlan};
+use tanist_model::operator::dry_run::{Conclusion, Reaction};
+use tanist_model::plan::{Plan, PlanDigest};
+use tanist_model::record::Inaction;
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{PartitionSet, Topology};
+use tanist_text::render::step_text;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
@@ -25,13 +27,6 @@ pub struct Evaluation {
     pub plan: Option<(Plan, PlanDigest)>,
     pub ruling: Option<Ruling>,
     pub inaction: Option<Inaction>,
-}
-
-/// Whether a recorded decision gives the same result when it is computed again.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ReplayResult {
-    Same,
-    Differs { what: String },
 }
 
 pub fn evaluate(snapshot: &Snapshot, policy: &Policy) -> Vec<Evaluation> {
@@ -86,14 +81,14 @@ fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> E
 }
 
 /// The fields `plan`, `ruling` and `inaction` of an [`Evaluation`].
-type GuardedPlan = (Option<(Plan, PlanDigest)>, Option<Ruling>, Option<Inaction>);
+pub(super) type GuardedPlan = (Option<(Plan, PlanDigest)>, Option<Ruling>, Option<Inaction>);
 
 /// Lets the guard check a plan. A plan that the guard holds back is returned too, so that the record can show it.
 ///
 /// The guard sees the same snapshot as the planner. It finds mistakes of the planner, but not what has changed in the
 /// cluster since. So a ruling alone does not let a step be sent: the guard checks each step again on a new snapshot
 /// (invariant 3).
-fn apply_guard(plan: Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
+pub(super) fn apply_guard(plan: Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
     let ruling = guard(&plan, finding, snapshot, policy);
     let inaction = match &ruling {
         Ruling::Held(objections) => Some(Inaction::Held(objections.clone())),
@@ -120,7 +115,7 @@ fn abstention_objection(finding: &Finding, snapshot: &Snapshot, policy: &Policy)
 /// Removes the partitions that the decision does not depend on. The load of each broker still counts the whole cluster.
 ///
 /// The record of a decision contains this smaller snapshot, because observations are not replicated (decision 1). The
-/// decision itself was made on the whole snapshot, so a missing partition cannot harm the cluster. But [`replay`] could
+/// decision itself was made on the whole snapshot, so a missing partition cannot harm the cluster. But a replay could
 /// then differ from the record (invariant 1). If the planner or the guard begins to read other partitions, add them to
 /// `partitions_of`.
 pub fn prune(snapshot: &Snapshot, evaluation: &Evaluation) -> Snapshot {
@@ -184,56 +179,16 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
     }
 }
 
-pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
-    let (plan, ruling, inaction) = match &decision.finding {
-        Some(finding) => match evaluate_broker(finding.broker, &decision.snapshot, policy) {
-            Some(again) if again.finding != *finding => {
-                return differs("the finding", finding.kind, again.finding.kind);
-            }
-            Some(again) => (again.plan, again.ruling, again.inaction),
-            None => return differs("the finding", finding.kind, "none"),
-        },
-        None => match &decision.plan {
-            Some(plan) => replay_restore(plan, &decision.snapshot, policy),
-            None => return ReplayResult::Differs { what: "the record has neither a finding nor a plan".to_owned() },
-        },
-    };
-    let digest_again = plan.as_ref().map(|(_, digest)| *digest);
-    if digest_again != decision.plan_digest || decision.plan.as_ref().map(plan_digest) != decision.plan_digest {
-        let short = |digest: &Option<PlanDigest>| digest.map_or_else(|| "none".to_owned(), |digest| digest.short());
-        return differs("the plan", short(&decision.plan_digest), short(&digest_again));
+/// Sums up a decision for people.
+pub(super) fn conclusion(
+    finding: Option<&Finding>,
+    plan: Option<(&Plan, PlanDigest)>,
+    reaction: Reaction,
+) -> Conclusion {
+    Conclusion {
+        finding: finding.map(|finding| finding.kind),
+        plan: plan.map(|(_, digest)| digest),
+        steps: plan.iter().flat_map(|(plan, _)| &plan.steps).map(step_text).collect(),
+        reaction,
     }
-    if ruling != decision.ruling {
-        return differs("the ruling", format!("{:?}", decision.ruling), format!("{ruling:?}"));
-    }
-    match (&decision.verdict, inaction) {
-        (DecisionVerdict::DoNothing(Inaction::RetriesExhausted), None) => ReplayResult::Same,
-        (DecisionVerdict::DoNothing(recorded), again) if again.as_ref() != Some(recorded) => {
-            differs("the reason for not acting", format!("{recorded:?}"), format!("{again:?}"))
-        }
-        (DecisionVerdict::DoNothing(_), _) | (_, None) => ReplayResult::Same,
-        (_, Some(again)) => differs("the verdict", "an action", format!("{again:?}")),
-    }
-}
-
-/// The plan of a failback or undo contains the original replica order, so it can be made again.
-fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
-    let is_change = recorded.steps.iter().any(|step| matches!(step.action, Action::Change(_)));
-    let planned = match &recorded.origin {
-        // The snapshot does not say which replicas a reassignment removes. Only the guard decides again.
-        Origin::Undo { .. } if is_change => Ok(recorded.clone()),
-        Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &recorded.undo, snapshot, policy),
-        Origin::Undo { incident, by } => plan_undo(*incident, by, &recorded.undo, snapshot, policy),
-        // A person has asked for this step. Only the guard decides again.
-        Origin::Isolation { .. } | Origin::Change { .. } => Ok(recorded.clone()),
-        Origin::Finding { .. } => Err(NoPlan::TopologyUnknown),
-    };
-    match planned {
-        Err(reason) => (None, None, Some(Inaction::NoPlan(reason))),
-        Ok(plan) => apply_guard(plan, None, snapshot, policy),
-    }
-}
-
-fn differs(what: &str, recorded: impl std::fmt::Display, again: impl std::fmt::Display) -> ReplayResult {
-    ReplayResult::Differs { what: format!("{what}: recorded {recorded}, decided again {again}") }
 }

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::partition_health::{FreshFailures, Outlook};
 use tanist_model::ids::{BrokerId, PartitionId, Rack};
+use tanist_model::operator::NotFound;
 use tanist_model::operator::impact::{Availability, BrokerTrouble};
+use tanist_model::operator::risk::{FailureForecast, FailureTarget, TopicCounts};
 use tanist_model::topology::{PartitionWithTopic, Topology};
 
 /// What a failure changes. Partitions whose state stays the same are not included.
@@ -106,8 +108,44 @@ pub fn racks(topology: &Topology) -> BTreeMap<BrokerId, Rack> {
     brokers.filter_map(|(broker, registration)| Some((*broker, registration.rack.clone()?))).collect()
 }
 
+/// Returns these brokers and the brokers in these racks. Errors: one of them does not exist.
+pub fn brokers_of(targets: &BTreeSet<FailureTarget>, topology: &Topology) -> Result<BTreeSet<BrokerId>, NotFound> {
+    let mut members: BTreeMap<FailureTarget, Vec<BrokerId>> = BTreeMap::new();
+    for (broker, registration) in &topology.brokers {
+        members.insert(FailureTarget::Broker(*broker), vec![*broker]);
+        if let Some(rack) = &registration.rack {
+            members.entry(FailureTarget::Rack(rack.clone())).or_default().push(*broker);
+        }
+    }
+    if let Some(unknown) = targets.iter().find(|target| !members.contains_key(*target)) {
+        return Err(NotFound::FailureTarget { target: unknown.clone(), known: members.into_keys().collect() });
+    }
+    Ok(targets.iter().filter_map(|target| members.get(target)).flatten().copied().collect())
+}
+
+/// Counts sorted partitions by the names of their topics.
+pub fn topic_counts(topology: &Topology, partitions: &[PartitionId]) -> TopicCounts {
+    let of_topics = partitions.chunk_by(|one, next| one.topic == next.topic);
+    let count = |of_topic: &[PartitionId]| {
+        let topic = topology.topics.get(&of_topic.first()?.topic)?;
+        Some((topic.name.clone(), super::count(of_topic.len())))
+    };
+    of_topics.filter_map(count).collect()
+}
+
 impl Forecast {
-    fn add(&mut self, partition: PartitionId, consequence: Consequence) {
+    /// Returns the forecast for people. `failed` are the brokers and racks that it is about.
+    pub fn by_topic(&self, failed: BTreeSet<FailureTarget>, topology: &Topology) -> FailureForecast {
+        FailureForecast {
+            failed,
+            offline: topic_counts(topology, &self.offline),
+            under_min_isr: topic_counts(topology, &self.under_min_isr),
+            at_min_isr: topic_counts(topology, &self.at_min_isr),
+            relieved: topic_counts(topology, &self.relieved),
+        }
+    }
+
+    pub(super) fn add(&mut self, partition: PartitionId, consequence: Consequence) {
         match consequence {
             Consequence::Worse(Availability::NoLeader | Availability::LeaderUnreachable) => {
                 self.offline.push(partition)

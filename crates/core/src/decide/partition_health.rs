@@ -6,17 +6,21 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
+
 use super::readings::Readings;
+use super::settings::pairs;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::impact::{Availability, BrokerTrouble};
 use tanist_model::operator::view::BrokerView;
 use tanist_model::topology::{Partition, PartitionSet, PartitionWithTopic, Topology};
 
 /// Failures that Tanist has noticed, but that Kafka's metadata may not show yet. The default judges by the metadata alone.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FreshFailures {
     pub troubles: BTreeMap<BrokerId, BrokerTrouble>,
     /// Followers for which writes with `acks=all` wait.
+    #[serde(with = "pairs")]
     pub not_copying: BTreeMap<PartitionId, BTreeSet<BrokerId>>,
     pub culprits: ReplicationCulprits,
 }
@@ -52,7 +56,7 @@ pub struct Blame {
 }
 
 /// The brokers that are to blame if followers do not copy, although all of them run.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct ReplicationCulprits {
     /// Other brokers do not copy from these leaders.
     pub leaders: BTreeSet<BrokerId>,

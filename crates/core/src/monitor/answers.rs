@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::Monitor;
-use super::risks::UnknownTarget;
 use tanist_model::change::advice::AdviceView;
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::question::NamedPartition;
@@ -63,13 +62,6 @@ impl Monitor {
             RequestBody::Risks => {
                 self.risks(status, now, settings).map_or(NO_METADATA, |view| OperatorResponse::Risks(Box::new(view)))
             }
-            RequestBody::Forecast { failed } => match self.forecast(failed, status, now, log_end_age_max) {
-                Some(Ok(forecast)) => OperatorResponse::Forecast(Box::new(forecast)),
-                Some(Err(UnknownTarget { target, known })) => {
-                    OperatorResponse::NotFound(NotFound::FailureTarget { target, known })
-                }
-                None => NO_METADATA,
-            },
             RequestBody::Capacity(traffic) => {
                 self.capacity(*traffic).map_or(NO_METADATA, |view| OperatorResponse::Capacity(Box::new(view)))
             }

@@ -1,17 +1,22 @@
 //! Checks that no state of a cluster makes two answers contradict each other.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::AnswerSettings;
 use super::tests::monitor_at;
+use super::{AnswerSettings, Monitor};
+use crate::decide::fixture::parse;
+use crate::decide::partition_health::FreshFailures;
+use crate::decide::what_if::{self, ClusterSnapshot};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::OperatorResponse;
+use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::replication::{PartitionFilter, PartitionPage, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartObjection};
-use tanist_model::operator::risk::FailureTarget;
+use tanist_model::operator::risk::{FailureForecast, FailureTarget};
 use tanist_model::operator::view::{BrokerView, StatusView};
 use tanist_model::time::Timestamp;
 
@@ -50,6 +55,19 @@ fn cluster() -> impl Strategy<Value = (String, BTreeSet<i32>)> {
     })
 }
 
+/// Returns what `tanist whatif` says about a crash of this broker.
+fn crash_forecast(monitor: &Monitor, status: &StatusView, broker: BrokerId) -> FailureForecast {
+    let (mut snapshot, policy) = parse("");
+    snapshot.topology = Arc::clone(&monitor.readings.topology.as_ref().unwrap().topology);
+    let failures = FreshFailures::of(&status.brokers, &monitor.readings);
+    let cluster = ClusterSnapshot::new(snapshot, failures, &monitor.readings, &policy, 0);
+    let question = WhatIf { failed: [FailureTarget::Broker(broker)].into(), ..WhatIf::default() };
+    let OperatorResponse::WhatIf(view) = what_if::answer(&cluster, &question, |_, _| ()) else {
+        panic!("{broker} is unknown")
+    };
+    view.expected().clone()
+}
+
 proptest! {
     #[test]
     fn answers_never_contradict_each_other((text, silent) in cluster()) {
@@ -59,7 +77,7 @@ proptest! {
         let risks = monitor.risks(&status, NOW, SETTINGS).unwrap();
         for broker in (1..=BROKERS).map(BrokerId) {
             let target: BTreeSet<FailureTarget> = [FailureTarget::Broker(broker)].into();
-            let forecast = monitor.forecast(&target, &status, NOW, SETTINGS.log_end_age_max).unwrap().unwrap();
+            let forecast = crash_forecast(&monitor, &status, broker);
             let check = RestartCheck { broker, interruption: Interruption::Forbidden };
             let restart = monitor.restart_check(check, &status, NOW, NOW, SETTINGS.log_end_age_max);
             let stops = restart.reasons.iter().any(|reason| {

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use super::Monitor;
-use super::risks::{UnknownTarget, brokers_of};
+use crate::decide::forecast::brokers_of;
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::CurrentTopology;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
@@ -123,9 +123,7 @@ impl Monitor {
                 let forecast = self.fresh_failures(status, now, log_end_age_max).forecast(topology, &brokers);
                 Some(forecast.offline.into_iter().chain(forecast.under_min_isr).collect::<BTreeSet<_>>())
             }
-            Some(Err(UnknownTarget { target, known })) => {
-                return OperatorResponse::NotFound(NotFound::FailureTarget { target, known });
-            }
+            Some(Err(unknown)) => return OperatorResponse::NotFound(unknown),
         };
         let found = query.filter.search.as_ref().map(|text| search(text.text(), topology));
         let is_wanted = |row: &PartitionRow<'_>| {

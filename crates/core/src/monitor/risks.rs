@@ -6,17 +6,16 @@ use std::time::Duration;
 
 use super::{AnswerSettings, Monitor};
 use crate::decide::disk_growth::disk_outlooks;
-use crate::decide::forecast::{Forecast, racks, single_brokers};
+use crate::decide::forecast::{Forecast, racks, single_brokers, topic_counts};
 use crate::decide::partition_health::FreshFailures;
 use crate::decide::readings::{CurrentTopology, Readings};
 use tanist_model::exact::Minus;
-use tanist_model::ids::{BrokerId, PartitionId, Rack};
+use tanist_model::ids::{BrokerId, Rack};
 use tanist_model::login::CertificateExpiry;
 use tanist_model::operator::capacity::Traffic;
-use tanist_model::operator::impact::{Availability, Impact};
+use tanist_model::operator::impact::Availability;
 use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
 use tanist_model::operator::view::StatusView;
-use tanist_model::similar::meant_rack;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{BrokerState, Topic, Topology};
 
@@ -39,13 +38,6 @@ const UNEVEN_LEADERS_MIN: u32 = 10;
 /// An answer lists at most this many failures. Otherwise it would be too long for clusters with many brokers and topics.
 const FAILURES_MAX: usize = 10;
 
-/// A broker or rack in a question that does not exist.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UnknownTarget {
-    pub target: FailureTarget,
-    pub known: Vec<FailureTarget>,
-}
-
 impl Monitor {
     /// Returns all risks, or `None` if the metadata is not known yet.
     pub fn risks(&self, status: &StatusView, now: Timestamp, settings: AnswerSettings) -> Option<RisksView> {
@@ -59,7 +51,7 @@ impl Monitor {
         risks.extend(disks(&self.readings, topology));
         let (stalled, stalled_for) = self.reassignments.stalled(now, STALLED_AFTER);
         if !stalled.is_empty() {
-            risks.push(Risk::StalledReassignment { stalled_for, topics: counts(topology, &stalled) });
+            risks.push(Risk::StalledReassignment { stalled_for, topics: topic_counts(topology, &stalled) });
         }
         risks.extend(throttle_left_behind(&self.readings, topology));
         risks.extend(uneven_leaders(current));
@@ -75,59 +67,6 @@ impl Monitor {
             unavailable_probes: self.readings.unavailable_probes().collect(),
         })
     }
-
-    /// Forecasts what stops if all these brokers and racks fail now. Returns `None` if the metadata is not known yet.
-    pub fn forecast(
-        &self,
-        failed: &BTreeSet<FailureTarget>,
-        status: &StatusView,
-        now: Timestamp,
-        log_end_age_max: Duration,
-    ) -> Option<Result<FailureForecast, UnknownTarget>> {
-        let topology = self.readings.topology()?;
-        let racks = || topology.brokers.values().filter_map(|broker| broker.rack.as_ref());
-        let meant = |target: &FailureTarget| match target {
-            FailureTarget::Rack(rack) => FailureTarget::Rack(meant_rack(&rack.0, racks()).unwrap_or(rack).clone()),
-            FailureTarget::Broker(_) => target.clone(),
-        };
-        let failed: &BTreeSet<FailureTarget> = &failed.iter().map(meant).collect();
-        let brokers = match brokers_of(failed, topology) {
-            Ok(brokers) => brokers,
-            Err(unknown) => return Some(Err(unknown)),
-        };
-        let fresh = self.fresh_failures(status, now, log_end_age_max);
-        let is_down = |broker: &&BrokerId| {
-            let state = topology.brokers.get(*broker).map(|known| known.state);
-            fresh.is_down(**broker) || state.is_some_and(BrokerState::is_out_of_service)
-        };
-        let concerns =
-            |impact: &Impact| [&impact.down, &impact.leaders].iter().any(|these| !these.is_disjoint(&brokers));
-        Some(Ok(FailureForecast {
-            now_wall_ms: status.now_wall_ms,
-            impacts: self.impacts(status, now).into_iter().filter(concerns).collect(),
-            down: brokers.iter().filter(is_down).copied().collect(),
-            remaining: brokers.iter().filter(|broker| !is_down(broker)).count(),
-            ..failure_forecast(topology, failed.clone(), &fresh.forecast(topology, &brokers))
-        }))
-    }
-}
-
-/// Returns these brokers and the brokers in these racks.
-pub(super) fn brokers_of(
-    targets: &BTreeSet<FailureTarget>,
-    topology: &Topology,
-) -> Result<BTreeSet<BrokerId>, UnknownTarget> {
-    let mut members: BTreeMap<FailureTarget, Vec<BrokerId>> = BTreeMap::new();
-    for (broker, registration) in &topology.brokers {
-        members.insert(FailureTarget::Broker(*broker), vec![*broker]);
-        if let Some(rack) = &registration.rack {
-            members.entry(FailureTarget::Rack(rack.clone())).or_default().push(*broker);
-        }
-    }
-    if let Some(unknown) = targets.iter().find(|target| !members.contains_key(*target)) {
-        return Err(UnknownTarget { target: unknown.clone(), known: members.into_keys().collect() });
-    }
-    Ok(targets.iter().filter_map(|target| members.get(target)).flatten().copied().collect())
 }
 
 /// Returns the certificates that have expired or expire soon.
@@ -329,25 +268,5 @@ fn failures_that_stop_writes(
     });
     let more = u32::try_from(failures.len().saturating_sub(FAILURES_MAX)).unwrap_or(u32::MAX);
     let listed = failures.into_iter().take(FAILURES_MAX);
-    (listed.map(|(target, forecast)| failure_forecast(topology, [target].into(), &forecast)).collect(), more)
-}
-
-fn failure_forecast(topology: &Topology, failed: BTreeSet<FailureTarget>, forecast: &Forecast) -> FailureForecast {
-    FailureForecast {
-        failed,
-        offline: counts(topology, &forecast.offline),
-        under_min_isr: counts(topology, &forecast.under_min_isr),
-        at_min_isr: counts(topology, &forecast.at_min_isr),
-        relieved: counts(topology, &forecast.relieved),
-        ..FailureForecast::default()
-    }
-}
-
-fn counts(topology: &Topology, partitions: &[PartitionId]) -> TopicCounts {
-    let of_topics = partitions.chunk_by(|one, next| one.topic == next.topic);
-    let count = |of_topic: &[PartitionId]| {
-        let topic = topology.topics.get(&of_topic.first()?.topic)?;
-        Some((topic.name.clone(), u32::try_from(of_topic.len()).unwrap_or(u32::MAX)))
-    };
-    of_topics.filter_map(count).collect()
+    (listed.map(|(target, forecast)| forecast.by_topic([target].into(), topology)).collect(), more)
 }

@@ -13,7 +13,7 @@ use tanist_model::login::CertificateExpiry;
 use tanist_model::observation::{Fact, LogDirState, LogEnd, Observation, ProbeError, ProbeKind, QuorumReading};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::capacity::Traffic;
-use tanist_model::operator::risk::{FailureTarget, Risk, RisksView};
+use tanist_model::operator::risk::{Risk, RisksView};
 use tanist_model::operator::view::StatusView;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::OngoingReassignment;
@@ -47,12 +47,6 @@ fn show_risks(monitor: &Monitor, now: Timestamp, expected: &Expect) {
     expected.assert_eq(&answer(&OperatorResponse::Risks(Box::new(view)), Style::plain(110)));
 }
 
-fn show_forecast(monitor: &Monitor, failed: &str, expected: &Expect) {
-    let failed = failed.split(' ').map(|target| target.parse().unwrap()).collect();
-    let forecast = monitor.forecast(&failed, &StatusView::empty(), START, MINUTE).unwrap().unwrap();
-    expected.assert_eq(&answer(&OperatorResponse::Forecast(Box::new(forecast)), Style::plain(110)));
-}
-
 #[test]
 fn healthy_cluster_has_no_risks() {
     let monitor = monitor_at(START, &format!("{THREE_RACKS}p0..p5 led b1 of 1,2,3 isr 1,2,3 min 2\n"));
@@ -62,21 +56,6 @@ fn healthy_cluster_has_no_risks() {
         &expect![[r#"
             No risks found: any one broker can fail, and all topics still accept writes.
         "#]],
-    );
-    show_forecast(
-        &monitor,
-        "b1",
-        &expect![[r#"
-        If b1 fails now, no topic stops: other replicas take over.
-        One more failure would then stop writes to 6 partitions of t1.
-    "#]],
-    );
-    show_forecast(
-        &monitor,
-        "b1 rack:b",
-        &expect![[r#"
-        If b1 and rack b fail now, 6 partitions of t1 refuse writes with acks=all.
-    "#]],
     );
 }
 
@@ -115,26 +94,9 @@ fn too_few_or_lagging_replicas_are_risks() {
             b2     50              8                t1 and t9
             b1     1               6                t1
             b3     0               2                t1
-            Details: tanist risks --if-fails b1 (or rack:NAME)
+            Details: tanist whatif b2
         "#]],
     );
-    show_forecast(
-        &monitor,
-        "b2",
-        &expect![[r#"
-        If b2 fails now, 50 partitions of t9 have no leader until a failed broker returns, and 8 partitions of t1
-          refuse writes with acks=all.
-
-        TOPIC  WITHOUT LEADER  REFUSE ACKS=ALL
-        t9     50              0
-        t1     0               8
-    "#]],
-    );
-    let unknown = monitor
-        .forecast(&[FailureTarget::Broker(BrokerId(7))].into(), &StatusView::empty(), START, MINUTE)
-        .unwrap()
-        .unwrap_err();
-    assert_eq!(unknown.known.len(), 6);
 }
 
 #[test]
@@ -157,7 +119,7 @@ fn replicas_that_share_a_rack_are_a_risk() {
             What stops if one broker or rack fails now
             FAILS   WITHOUT LEADER  REFUSE ACKS=ALL  TOPICS
             rack a  6               1                t1
-            Details: tanist risks --if-fails b1 (or rack:NAME)
+            Details: tanist whatif rack:a
         "#]],
     );
 }

@@ -132,14 +132,7 @@ pub enum LeaderRemedy {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct FailureForecast {
     pub failed: BTreeSet<FailureTarget>,
-    /// When the node answered, in milliseconds since 1970 UTC.
-    pub now_wall_ms: u64,
-    /// What clients already feel because of these brokers.
-    pub impacts: Vec<Impact>,
-    /// These of the brokers are down already, and so many still run.
-    pub down: BTreeSet<BrokerId>,
-    pub remaining: usize,
-    /// These partitions have no leader until a failed broker returns.
+    /// These partitions have no leader that clients can reach, until a failed broker works again.
     pub offline: TopicCounts,
     /// These partitions refuse writes with `acks=all`.
     pub under_min_isr: TopicCounts,
@@ -188,6 +181,16 @@ impl FailureForecast {
     }
 }
 
+impl FailureTarget {
+    /// Returns what a sentence calls it: `b3` or `rack a`.
+    pub fn name(&self) -> String {
+        match self {
+            Self::Broker(broker) => broker.to_string(),
+            Self::Rack(rack) => format!("rack {rack}"),
+        }
+    }
+}
+
 impl fmt::Display for FailureTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -202,6 +205,7 @@ impl FromStr for FailureTarget {
 
     /// Reads `b1` or `1` as a broker, and `rack:a`, `zone a` or `a` as a rack.
     fn from_str(text: &str) -> Result<Self, IdError> {
+        let text = text.trim();
         let small = text.to_lowercase();
         let prefix = ["rack", "zone", "az"]
             .into_iter()

@@ -23,13 +23,15 @@ use super::history::{plan_name, record, records, verification};
 use super::impact::impact_text;
 use super::incident::incidents;
 use super::plans::{plan, plans};
+use super::replay::{replay, replay_refusal};
 use super::replication::{brokers, partitions};
 use super::restart::{restart, restart_refusal};
 use super::restart_check::restart_check;
 use super::review::no_review;
-use super::risks::{failure_forecast, risks};
+use super::risks::risks;
 use super::sentences;
 use super::status::{maintenance_lines, status};
+use super::what_if::{single_failures, what_if};
 use crate::{Text, ToText, actions, text};
 
 /// Returns an answer as text that ends in a line break.
@@ -64,7 +66,10 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Maintenance(all) if all.is_empty() => line("no broker is in maintenance".into()),
         OperatorResponse::Maintenance(all) => maintenance_lines(all).into_iter().map(line).collect(),
         OperatorResponse::Risks(view) => risks(view, style),
-        OperatorResponse::Forecast(forecast) => failure_forecast(forecast, style),
+        OperatorResponse::WhatIf(view) => what_if(view, style),
+        OperatorResponse::SingleFailures(view) => single_failures(view, style),
+        OperatorResponse::Snapshot(content) => content.to_text(),
+        OperatorResponse::Replayed(view) => replay(view, style),
         OperatorResponse::Capacity(view) => capacity(view, style),
         OperatorResponse::Events(view) => events(view, style),
         OperatorResponse::PastPartition(view) => line(past_partition(view).into()),
@@ -226,6 +231,7 @@ fn refusal_text(why: &RequestRefusal) -> Text {
         }
         RequestRefusal::Change(why) => change_refusal(why),
         RequestRefusal::Restart(why) => restart_refusal(why),
+        RequestRefusal::Replay(why) => replay_refusal(why),
         RequestRefusal::NoPlan(why) => {
             text!("Tanist cannot make a plan: {}", sentences::inaction(&Inaction::NoPlan(why.clone()), &names))
         }

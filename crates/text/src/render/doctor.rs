@@ -128,7 +128,7 @@ fn fast_failovers(checkup: &Checkup, style: Style) -> Text {
     wrap(fast_failover::EXPLANATION, style) + &wrap(&here, style)
 }
 
-fn outage_text(outage: Outage) -> String {
+pub(super) fn outage_text(outage: Outage) -> String {
     match outage {
         Outage::About(time) | Outage::Measured(time) => format!("about {} s", time.as_secs_f64()),
         Outage::UntilRepaired => "until repaired".to_owned(),

@@ -1,11 +1,12 @@
 //! The first lines of the web page: does the cluster work, what happened, what did Tanist do, what should the reader do?
 
+use super::risks::{stopped_text, targets_text};
 use tanist_model::change::ChangeStatus;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::operator::impact::Impact;
-use tanist_model::operator::risk::{FailureForecast, FailureTarget};
+use tanist_model::operator::risk::FailureForecast;
 use tanist_model::operator::view::{IncidentState, IncidentView, Quorum, StatusView};
 use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
@@ -13,10 +14,9 @@ use tanist_model::snapshot::MissingData;
 
 use super::alerts::{AlertText, LOST_RECORDS};
 use super::change_status::open_change;
-use super::formatting::{TopicNames, capitalized, count_text, duration_text, join_and, time_text};
+use super::formatting::{TopicNames, capitalized, count_text, duration_text, time_text};
 use super::impact::{impact_advice, impact_headline, impacts_reason};
 use super::restart::open_restart;
-use super::risks::{have, partitions, refuse, total};
 use super::sentences;
 use crate::{Text, text};
 
@@ -141,16 +141,8 @@ fn verdict(view: &StatusView, partition_count: Option<u32>, failures: &[FailureF
 
 /// Says what the worst single failure would stop now.
 fn next_failure(forecast: &FailureForecast) -> String {
-    let failed = join_and(forecast.failed.iter().map(|target| match target {
-        FailureTarget::Broker(broker) => broker.to_string(),
-        FailureTarget::Rack(rack) => format!("rack {}", rack.0),
-    }));
-    let FailureForecast { offline, under_min_isr, .. } = forecast;
-    let leaderless = (0 < total(offline)).then(|| format!("{} {} no leader", partitions(offline), have(offline)));
-    let refusing = (0 < total(under_min_isr))
-        .then(|| format!("{} {} writes with acks=all", partitions(under_min_isr), refuse(under_min_isr)));
-    let effects: Vec<String> = leaderless.into_iter().chain(refusing).collect();
-    if effects.is_empty() { String::new() } else { format!("If {failed} fails now, {}.", effects.join(", and ")) }
+    let failed = targets_text(&forecast.failed);
+    stopped_text(forecast).map(|stopped| format!("If {failed} fails now, {stopped}.")).unwrap_or_default()
 }
 
 fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {

@@ -126,9 +126,13 @@ pub(super) fn plan_lines(plan: &Plan, names: &TopicNames) -> Vec<String> {
     lines
 }
 
+/// Says what a step does and when, without its partitions.
+pub fn step_text(step: &Step) -> String {
+    format!("{} {}", sentences::action(&step.action), sentences::when(step.when))
+}
+
 fn step_lines(step: &Step, names: &TopicNames) -> Vec<String> {
-    let mut lines =
-        vec![format!("  {}. {} {}", step.number, sentences::action(&step.action), sentences::when(step.when))];
+    let mut lines = vec![format!("  {}. {}", step.number, step_text(step))];
     lines.extend(step.action.moves().iter().map(|moved| {
         format!(
             "     {}: {} becomes {}",

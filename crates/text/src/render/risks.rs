@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use comfy_table::Cell;
-
 use tanist_model::change::ChangeRequest;
 use tanist_model::operator::TopicName;
+use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::replication::PartitionProblem;
 use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
 
@@ -23,8 +22,6 @@ use crate::{Text, actions, text};
 const TOPICS_MAX: usize = 4;
 /// A topic with three replicas accepts writes while one of them is down, and keeps two copies of each record.
 const SAFE_REPLICAS: u32 = 3;
-/// A table has at most this many rows.
-const ROWS_MAX: usize = 20;
 /// Metadata is read every few seconds.
 const OLD_METADATA: Duration = Duration::from_secs(60);
 
@@ -269,7 +266,7 @@ fn failures(view: &RisksView, style: Style) -> Text {
     for failure in &view.failures {
         let affected = failure.offline.keys().chain(failure.under_min_isr.keys()).cloned().collect();
         table.add_row([
-            join_and(failure.failed.iter().map(target_text)),
+            targets_text(&failure.failed),
             total(&failure.offline).to_string(),
             total(&failure.under_min_isr).to_string(),
             names(&affected),
@@ -279,71 +276,19 @@ fn failures(view: &RisksView, style: Style) -> Text {
         0 => String::new(),
         more => format!("and {more} more with fewer partitions\n"),
     };
-    text!("{}{more}Details: {} (or rack:NAME)\n", table_text(&table), actions::command("tanist risks --if-fails b1"))
+    let worst = view.failures.first().map(|worst| WhatIf { failed: worst.failed.clone(), ..WhatIf::default() });
+    text!("{}{more}Details: {}\n", table_text(&table), actions::what_if(worst.unwrap_or_default()))
 }
 
-fn target_text(target: &FailureTarget) -> String {
-    match target {
-        FailureTarget::Broker(broker) => broker.to_string(),
-        FailureTarget::Rack(rack) => format!("rack {}", escape(&rack.0)),
-    }
+/// Says what stops: "3 partitions of orders have no leader, and 1 partition of clicks refuses writes with acks=all".
+pub(super) fn stopped_text(FailureForecast { offline, under_min_isr, .. }: &FailureForecast) -> Option<String> {
+    let leaderless = (!offline.is_empty()).then(|| format!("{} {} no leader", partitions(offline), have(offline)));
+    let refusing = (!under_min_isr.is_empty())
+        .then(|| format!("{} {} writes with acks=all", partitions(under_min_isr), refuse(under_min_isr)));
+    leaderless.into_iter().chain(refusing).reduce(|leaderless, refusing| format!("{leaderless}, and {refusing}"))
 }
 
-pub(super) fn failure_forecast(forecast: &FailureForecast, style: Style) -> Text {
-    let FailureForecast { failed, offline, under_min_isr, at_min_isr, relieved, down, .. } = forecast;
-    let mut text = impact_lines(&forecast.impacts, forecast.now_wall_ms, style);
-    if !down.is_empty() && forecast.remaining == 0 {
-        let (is, it) = if down.len() == 1 { ("is", "it") } else { ("are", "them") };
-        text += &wrap(&format!("{} {is} already down, so nothing else stops because of {it}.", join_and(down)), style);
-        return text;
-    }
-    let verb = if failed.len() == 1 { "fails" } else { "fail" };
-    let beginning = format!("If {} {verb} now", join_and(failed.iter().map(target_text)));
-    let mut effects = Vec::new();
-    if !offline.is_empty() {
-        effects.push(format!("{} {} no leader until a failed broker returns", partitions(offline), have(offline)));
-    }
-    if !under_min_isr.is_empty() {
-        effects.push(format!("{} {} writes with acks=all", partitions(under_min_isr), refuse(under_min_isr)));
-    }
-    text += &match (effects.is_empty(), forecast.impacts.is_empty()) {
-        (false, _) => wrap(&format!("{beginning}, {}.", effects.join(", and ")), style),
-        (true, true) => wrap(&format!("{beginning}, no topic stops: other replicas take over."), style),
-        (true, false) => wrap(&format!("{beginning}, nothing else stops."), style),
-    };
-    if !relieved.is_empty() {
-        let (accept, them) = if total(relieved) == 1 { ("accepts", "it") } else { ("accept", "them") };
-        text += &wrap(
-            &format!("{} {accept} writes again then, because other brokers lead {them}.", partitions(relieved)),
-            style,
-        );
-    }
-    if !at_min_isr.is_empty() {
-        let next = format!("One more failure would then stop writes to {}.", partitions(at_min_isr));
-        text.push(&wrap(&next, style));
-    }
-    let stopped: BTreeSet<&String> = offline.keys().chain(under_min_isr.keys()).collect();
-    if 1 < stopped.len() {
-        text.push(&format!("\n{}", stopped_topics(forecast, &stopped, style)));
-    }
-    text
-}
-
-/// Lists the topics that stop, those with the most partitions first.
-fn stopped_topics(forecast: &FailureForecast, topics: &BTreeSet<&String>, style: Style) -> String {
-    let count = |counts: &TopicCounts, topic: &String| counts.get(topic).copied().unwrap_or(0);
-    let mut rows: Vec<(u32, u32, &String)> = topics
-        .iter()
-        .map(|topic| (count(&forecast.offline, topic), count(&forecast.under_min_isr, topic), *topic))
-        .collect();
-    rows.sort_by_key(|(offline, refusing, topic)| (std::cmp::Reverse((*offline, *refusing)), *topic));
-    let mut table = table(style, &["topic", "without leader", "refuse acks=all"]);
-    for (offline, refusing, topic) in rows.iter().take(ROWS_MAX) {
-        table.add_row([Cell::new(escape(topic)), Cell::new(offline), Cell::new(refusing)]);
-    }
-    let more = match rows.len().saturating_sub(ROWS_MAX) {
-        0 => String::new(),
-        more => format!("and {} (all of them: -o json)\n", count_text(more, "more topic")),
-    };
-    table_text(&table) + &more
+/// Names brokers and racks: "b1 and rack a".
+pub fn targets_text(targets: &BTreeSet<FailureTarget>) -> String {
+    escape(&join_and(targets.iter().map(FailureTarget::name)))
 }

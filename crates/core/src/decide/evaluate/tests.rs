@@ -9,11 +9,14 @@ use proptest::test_runner::TestRunner;
 use super::*;
 use crate::decide::assemble::{SnapshotInputs, assemble};
 use crate::decide::fixture::{PLAIN, REFUSED, offsets_reading, parse, partition};
+use crate::decide::plan::plan_failback;
+use crate::decide::replay::{ReplayResult, replay};
 use crate::decide::tracker::BrokerTracker;
 use tanist_model::chain::chunk::ENTRY_BYTES_MAX;
 use tanist_model::ids::{Listener, NodeId, Offset, Rack};
 use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, QuorumReading, TopologyReading};
 use tanist_model::plan::{Action, OriginalAssignment, StepCondition};
+use tanist_model::record::{Decision, DecisionVerdict};
 use tanist_model::time::{LogTime, Timestamp};
 
 /// A random cluster with random failures, as fixture text, so that people can read what proptest prints.

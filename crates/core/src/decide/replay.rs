@@ -1,0 +1,194 @@
+//! `tanist replay`: makes recorded decisions again from their evidence, with the recorded settings or with others.
+
+mod silence;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use serde_json::Value as Json;
+
+use super::evaluate::{GuardedPlan, apply_guard, conclusion, evaluate_broker};
+use super::plan::{plan_digest, plan_failback, plan_undo};
+use super::policy::Policy;
+use tanist_model::finding::Finding;
+use tanist_model::ids::{BrokerId, Digest, PartitionId};
+use tanist_model::operator::dry_run::{
+    Conclusion, DifferenceCause, OtherLeaders, Reaction, Replay, ReplayDifference, ReplayRefusal, ReplayView,
+    ReplayedDecision, TriedSetting,
+};
+use tanist_model::operator::{AuditEntry, OperatorResponse, RequestRefusal};
+use tanist_model::plan::{Action, Origin, Plan, PlanDigest};
+use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, RECORD_VERSION};
+use tanist_model::snapshot::Snapshot;
+
+/// The settings whose effect the records can show. The others decide when a decision is made, or belong to changes.
+const TRIABLE: [&str; 6] = [
+    "act.mode",
+    "act.fast_failover",
+    "approval.second_person",
+    "detect.timeout",
+    "guard.blast_radius",
+    "score.promotion.BROKER",
+];
+
+/// Whether a recorded decision gives the same result when it is computed again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ReplayResult {
+    Same,
+    Differs { what: String },
+}
+
+/// Replays the decisions of an incident. `entries` contain them, oldest first, and the records of their settings.
+pub fn answer(question: &Replay, entries: &[AuditEntry]) -> OperatorResponse {
+    match replay_incident(question, entries) {
+        Ok(view) => OperatorResponse::Replayed(Box::new(view)),
+        Err(why) => OperatorResponse::Refused(RequestRefusal::Replay(why)),
+    }
+}
+
+fn replay_incident(question: &Replay, entries: &[AuditEntry]) -> Result<ReplayView, ReplayRefusal> {
+    // A mistake in a setting is reported first, whatever the records are.
+    with_settings(Policy::default(), &question.set)?;
+    let policy_of = |entry: &AuditEntry| match &entry.record.body {
+        Body::PolicyChanged { settings } => Some((entry.record.policy, Policy::from_settings(settings).ok()?)),
+        _ => None,
+    };
+    let policies: BTreeMap<Digest, Policy> = entries.iter().filter_map(policy_of).collect();
+    let (mut decisions, mut topics, mut evidence) = (Vec::new(), BTreeMap::new(), Vec::new());
+    for entry in entries.iter().filter(|entry| entry.record.incident == Some(question.incident)) {
+        let Body::Decided(decision) = &entry.record.body else { continue };
+        let policy = policies.get(&entry.record.policy).ok_or(ReplayRefusal::SettingsUnknown(entry.index))?;
+        let tried = with_settings(policy.clone(), &question.set)?;
+        decisions.push(replayed(entry, decision, policy, &tried));
+        topics.extend(decision.snapshot.topology.topics.iter().map(|(id, topic)| (*id, topic.name.clone())));
+        evidence.push((decision.as_ref(), policy));
+    }
+    let (_, first_policy) = evidence.first().ok_or(ReplayRefusal::NoDecisions(question.incident))?;
+    let tried = with_settings((*first_policy).clone(), &question.set)?;
+    Ok(ReplayView { question: question.clone(), decisions, silence: silence::first_silence(&evidence, &tried), topics })
+}
+
+fn with_settings(mut policy: Policy, settings: &[TriedSetting]) -> Result<Policy, ReplayRefusal> {
+    for TriedSetting { name, value } in settings {
+        let invalid = |why: String| ReplayRefusal::InvalidValue { name: name.clone(), why };
+        let written: Json = serde_json::from_str(value).unwrap_or_else(|_| value.as_str().into());
+        if let Some(broker) = name.strip_prefix("score.promotion.").and_then(|broker| broker.parse().ok()) {
+            let rule = serde_json::from_value(written).map_err(|error| invalid(error.to_string()))?;
+            policy.score.promotion.insert(broker, rule);
+            continue;
+        }
+        let mut entries = policy.entries();
+        let entry = entries.iter_mut().find(|entry| entry.name == *name && TRIABLE.contains(&name.as_str()));
+        let possible =
+            || ReplayRefusal::CannotTry { name: name.clone(), possible: TRIABLE.map(str::to_owned).to_vec() };
+        entry.ok_or_else(possible)?.set(written).map_err(invalid)?;
+    }
+    Ok(policy)
+}
+
+fn replayed(entry: &AuditEntry, decision: &Decision, policy: &Policy, tried: &Policy) -> ReplayedDecision {
+    let inaction = if let DecisionVerdict::DoNothing(why) = &decision.verdict { Some(why) } else { None };
+    let reaction = Reaction::of(policy.mode, decision.ruling.as_ref(), inaction);
+    let recorded = conclusion(decision.finding.as_ref(), decision.plan.as_ref().zip(decision.plan_digest), reaction);
+    let (again, plan) = conclude_again(decision, tried);
+    let cause = match replay(decision, policy) {
+        ReplayResult::Same => (again != recorded).then_some(DifferenceCause::TriedSettings),
+        ReplayResult::Differs { .. } if entry.record.version < RECORD_VERSION => {
+            Some(DifferenceCause::OlderRecord(entry.record.version))
+        }
+        ReplayResult::Differs { .. } => Some(DifferenceCause::OtherRules),
+    };
+    let leaders = || other_leaders(decision.plan.as_ref(), plan.as_ref());
+    let difference = cause.map(|cause| ReplayDifference { cause, again, leaders: leaders() });
+    ReplayedDecision { record: entry.index, wall_ms: entry.record.wall_ms, recorded, difference }
+}
+
+fn conclude_again(decision: &Decision, policy: &Policy) -> (Conclusion, Option<Plan>) {
+    let (finding, (plan, ruling, inaction)) = decide_again(decision, policy);
+    let reaction = Reaction::of(policy.mode, ruling.as_ref(), inaction.as_ref());
+    let conclusion = conclusion(finding.as_ref(), plan.as_ref().map(|(plan, digest)| (plan, *digest)), reaction);
+    (conclusion, plan.map(|(plan, _)| plan))
+}
+
+/// Returns the partitions for which two plans choose different leaders.
+fn other_leaders(recorded: Option<&Plan>, again: Option<&Plan>) -> Vec<OtherLeaders> {
+    let chosen = |plan: Option<&Plan>| -> BTreeMap<PartitionId, Option<BrokerId>> {
+        let choices = plan.into_iter().flat_map(|plan| &plan.choices);
+        choices.flat_map(|choice| choice.partitions.iter().map(|id| (id, choice.chosen))).collect()
+    };
+    let (again, mut groups) = (chosen(again), BTreeMap::<_, Vec<PartitionId>>::new());
+    for (id, recorded) in chosen(recorded) {
+        if let Some(again) = again.get(&id).filter(|again| **again != recorded) {
+            groups.entry((recorded, *again)).or_default().push(id);
+        }
+    }
+    let groups = groups.into_iter();
+    groups
+        .map(|((recorded, again), ids)| OtherLeaders { partitions: ids.into_iter().collect(), recorded, again })
+        .collect()
+}
+
+/// Checks that a decision gives the same result again, in every detail (invariant 1).
+pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
+    let (finding, (plan, ruling, inaction)) = decide_again(decision, policy);
+    if decision.finding.is_none() && decision.plan.is_none() {
+        return ReplayResult::Differs { what: "the record has neither a finding nor a plan".to_owned() };
+    }
+    if finding != decision.finding {
+        let kind =
+            |finding: Option<&Finding>| finding.map_or_else(|| "none".to_owned(), |finding| finding.kind.to_string());
+        return differs("the finding", kind(decision.finding.as_ref()), kind(finding.as_ref()));
+    }
+    let digest_again = plan.as_ref().map(|(_, digest)| *digest);
+    if digest_again != decision.plan_digest || decision.plan.as_ref().map(plan_digest) != decision.plan_digest {
+        let short = |digest: &Option<PlanDigest>| digest.map_or_else(|| "none".to_owned(), |digest| digest.short());
+        return differs("the plan", short(&decision.plan_digest), short(&digest_again));
+    }
+    if ruling != decision.ruling {
+        return differs("the ruling", format!("{:?}", decision.ruling), format!("{ruling:?}"));
+    }
+    match (&decision.verdict, inaction) {
+        (DecisionVerdict::DoNothing(recorded), again) if again.as_ref() != Some(recorded) => {
+            differs("the reason for not acting", format!("{recorded:?}"), format!("{again:?}"))
+        }
+        (DecisionVerdict::DoNothing(_), _) | (_, None) => ReplayResult::Same,
+        (_, Some(again)) => differs("the verdict", "an action", format!("{again:?}")),
+    }
+}
+
+fn decide_again(decision: &Decision, policy: &Policy) -> (Option<Finding>, GuardedPlan) {
+    let (finding, (plan, ruling, inaction)) = match (&decision.finding, &decision.plan) {
+        (Some(finding), _) => match evaluate_broker(finding.broker, &decision.snapshot, policy) {
+            Some(again) => (Some(again.finding), (again.plan, again.ruling, again.inaction)),
+            None => (None, (None, None, None)),
+        },
+        (None, Some(plan)) => (None, replay_restore(plan, &decision.snapshot, policy)),
+        (None, None) => (None, (None, None, None)),
+    };
+    // The snapshot does not say how many attempts the incident has had.
+    let is_exhausted = decision.verdict == DecisionVerdict::DoNothing(Inaction::RetriesExhausted);
+    (finding, (plan, ruling, inaction.or(is_exhausted.then_some(Inaction::RetriesExhausted))))
+}
+
+/// The plan of a failback or undo contains the original replica order, so it can be made again.
+fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
+    let is_change = recorded.steps.iter().any(|step| matches!(step.action, Action::Change(_)));
+    let planned = match &recorded.origin {
+        // The snapshot does not say which replicas a reassignment removes. Only the guard decides again.
+        Origin::Undo { .. } if is_change => Ok(recorded.clone()),
+        Origin::Failback { broker, incident } => plan_failback(*broker, *incident, &recorded.undo, snapshot, policy),
+        Origin::Undo { incident, by } => plan_undo(*incident, by, &recorded.undo, snapshot, policy),
+        // A person has asked for this step. Only the guard decides again.
+        Origin::Isolation { .. } | Origin::Change { .. } => Ok(recorded.clone()),
+        Origin::Finding { .. } => Err(NoPlan::TopologyUnknown),
+    };
+    match planned {
+        Err(reason) => (None, None, Some(Inaction::NoPlan(reason))),
+        Ok(plan) => apply_guard(plan, None, snapshot, policy),
+    }
+}
+
+fn differs(what: &str, recorded: impl std::fmt::Display, again: impl std::fmt::Display) -> ReplayResult {
+    ReplayResult::Differs { what: format!("{what}: recorded {recorded}, decided again {again}") }
+}

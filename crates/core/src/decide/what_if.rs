@@ -1,0 +1,346 @@
+//! `tanist whatif`: lets brokers fail in a snapshot of the cluster, and runs the real detection, planning and guard on it.
+//!
+//! Only the nodes' observations of the failed brokers are invented. Everything else is as the nodes see it now, so a pause, a
+//! missing node or a lagging replica has the effect that it would have in a real failure.
+
+mod cluster_snapshot;
+mod failovers;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use self::cluster_snapshot::{ClusterSnapshot, SnapshotFileError};
+use self::failovers::Failovers;
+use super::forecast::{Consequence, Forecast, brokers_of, racks, topic_counts};
+use tanist_model::checkup::{BrokerFailure, OutageFactors, Outlook};
+use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
+use tanist_model::operator::dry_run::{
+    BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis, LeaderLoad, NewLeaders, Reaction, SingleFailure,
+    SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
+};
+use tanist_model::operator::impact::Availability;
+use tanist_model::operator::risk::{FailureTarget, TopicCounts};
+use tanist_model::operator::{NotFound, OperatorResponse};
+use tanist_model::record::Inaction;
+use tanist_model::similar::meant_rack;
+use tanist_model::snapshot::{BrokerLoad, MissingData};
+use tanist_model::topology::{BrokerState, Partition, PartitionWithTopic, Topology};
+
+/// An answer lists this many groups of partitions with their new leaders. That is enough for any one broker.
+const LEADER_GROUPS_MAX: usize = 2_000;
+
+/// Answers a question about one failure, or about all single failures.
+///
+/// The latter takes seconds in a large cluster. `progress` learns how many of them are done, and how many there are.
+pub fn answer(cluster: &ClusterSnapshot, question: &WhatIf, progress: impl FnMut(usize, usize)) -> OperatorResponse {
+    let dry_run = DryRun::new(cluster);
+    if question.failed.is_empty() {
+        return OperatorResponse::SingleFailures(Box::new(dry_run.single_failures(question.fault, progress)));
+    }
+    dry_run.what_if(question).map_or_else(OperatorResponse::NotFound, |view| OperatorResponse::WhatIf(Box::new(view)))
+}
+
+/// A snapshot, with what all forecasts for it share.
+struct DryRun<'a> {
+    cluster: &'a ClusterSnapshot,
+    topology: &'a Topology,
+    /// The partitions of which each broker has a replica.
+    hosted: BTreeMap<BrokerId, Vec<PartitionId>>,
+    basis: ForecastBasis,
+}
+
+/// Brokers that work now, and fail together.
+struct Failure {
+    fault: BrokerFailure,
+    brokers: BTreeSet<BrokerId>,
+    controllers: ControllersAfter,
+}
+
+/// What a failure leaves behind, with Tanist or without it.
+struct Aftermath {
+    forecast: Forecast,
+    /// For each partition that a failed broker leads now.
+    leaders: BTreeMap<PartitionId, Option<BrokerId>>,
+}
+
+impl<'a> DryRun<'a> {
+    fn new(cluster: &'a ClusterSnapshot) -> Self {
+        let (topology, missing) = (cluster.snapshot.topology.as_ref(), &cluster.snapshot.missing);
+        let has_stopped = |row: &PartitionWithTopic<'_>| !cluster.failures.outlook(topology, *row).now.accepts_writes();
+        let stopped: Vec<PartitionId> =
+            topology.partitions_with_topics().filter(has_stopped).map(|(id, ..)| *id).collect();
+        let needed = [(MissingData::Topology, UnknownFact::Metadata), (MissingData::MinIsr, UnknownFact::MinIsr)];
+        let basis = ForecastBasis {
+            wall_ms: cluster.wall_ms,
+            mode: cluster.policy.mode,
+            stopped: topic_counts(topology, &stopped),
+            unknown: needed.into_iter().filter(|(data, _)| missing.contains(data)).map(|(_, fact)| fact).collect(),
+        };
+        Self { cluster, topology, hosted: topology.partitions_by_broker(&BTreeSet::new()), basis }
+    }
+
+    fn single_failures(&self, fault: BrokerFailure, mut progress: impl FnMut(usize, usize)) -> SingleFailuresView {
+        let racks: BTreeSet<_> = racks(self.topology).into_values().map(FailureTarget::Rack).collect();
+        let working = self.topology.brokers.keys().copied().filter(|broker| !self.is_down(*broker));
+        // If all brokers are in one rack, nothing is left without it.
+        let targets: Vec<_> =
+            working.map(FailureTarget::Broker).chain(if 1 < racks.len() { racks } else { BTreeSet::new() }).collect();
+        let total = |topics: &TopicCounts| topics.values().copied().fold(0, u32::saturating_add);
+        let mut failures = Vec::new();
+        for (done, target) in targets.iter().enumerate() {
+            progress(done, targets.len());
+            let question = WhatIf { failed: [target.clone()].into(), fault, ..WhatIf::default() };
+            failures.extend(self.what_if(&question).ok().map(|view| SingleFailure {
+                failed: target.clone(),
+                offline: total(&view.expected().offline),
+                under_min_isr: total(&view.expected().under_min_isr),
+                leaders: view.leaders_lost(),
+                outage: view.outage,
+                reaction: view.reaction().cloned(),
+            }));
+        }
+        failures.sort_by_key(|failure| {
+            let holds_back = !failure.reaction.as_ref().is_none_or(Reaction::has_plan_to_run);
+            Reverse((failure.offline, failure.under_min_isr, holds_back, failure.leaders))
+        });
+        SingleFailuresView { fault, basis: self.basis.clone(), failures }
+    }
+
+    fn what_if(&self, question: &WhatIf) -> Result<WhatIfView, NotFound> {
+        let failed: BTreeSet<FailureTarget> = question.failed.iter().map(|target| self.meant(target)).collect();
+        let brokers = brokers_of(&failed, self.topology)?;
+        let controllers = self.controllers_after(question.fault, &failed, &brokers);
+        let failure = Failure { fault: question.fault, brokers, controllers };
+
+        let failovers = Failovers::decide(self, &failure, question);
+        let affected: BTreeSet<&PartitionId> = failure.brokers.iter().flat_map(|broker| self.hosted(*broker)).collect();
+        let kafka_alone = self.aftermath(&failure, &affected, &BTreeMap::new());
+        let with_tanist = self.aftermath(&failure, &affected, &failovers.changed);
+        let topic_name = |id: &&PartitionId| Some((id.topic, self.topology.topics.get(&id.topic)?.name.clone()));
+        let mut of_each_topic: Vec<&PartitionId> = affected.iter().copied().collect();
+        of_each_topic.dedup_by_key(|id| id.topic);
+        Ok(WhatIfView {
+            fault: failure.fault,
+            basis: self.basis.clone(),
+            kafka_alone: kafka_alone.forecast.by_topic(failed.clone(), self.topology),
+            with_tanist: with_tanist.forecast.by_topic(failed, self.topology),
+            outage: self.outage(&failure, &failovers),
+            controllers,
+            leaders: self.new_leaders(&kafka_alone, &with_tanist, &failovers),
+            brokers: self.broker_forecasts(&failure, &kafka_alone, &with_tanist),
+            topics: of_each_topic.iter().filter_map(topic_name).collect(),
+            decisions: failovers.decisions,
+            review: failovers.review,
+        })
+    }
+
+    /// Accepts "b" for the rack "eu-west-1b".
+    fn meant(&self, target: &FailureTarget) -> FailureTarget {
+        let racks = self.topology.brokers.values().filter_map(|broker| broker.rack.as_ref());
+        match target {
+            FailureTarget::Rack(rack) => FailureTarget::Rack(meant_rack(&rack.0, racks).unwrap_or(rack).clone()),
+            FailureTarget::Broker(_) => target.clone(),
+        }
+    }
+
+    fn hosted(&self, broker: BrokerId) -> &[PartitionId] {
+        self.hosted.get(&broker).map_or(&[], Vec::as_slice)
+    }
+
+    fn is_down(&self, broker: BrokerId) -> bool {
+        let state = self.topology.brokers.get(&broker).map(|known| known.state);
+        self.cluster.failures.is_down(broker) || state.is_some_and(BrokerState::is_out_of_service)
+    }
+
+    /// A broker that is also a controller has the same ID in both roles.
+    fn controllers_after(
+        &self,
+        fault: BrokerFailure,
+        failed: &BTreeSet<FailureTarget>,
+        brokers: &BTreeSet<BrokerId>,
+    ) -> ControllersAfter {
+        let ClusterSnapshot { controllers, silent_controllers, .. } = self.cluster;
+        let fails = |id: &ControllerId| brokers.contains(&BrokerId(id.0));
+        let left = controllers.difference(silent_controllers).filter(|id| !fails(id)).count();
+        let are_brokers = controllers.iter().any(|id| self.topology.brokers.contains_key(&BrokerId(id.0)));
+        match fault.stops_process() {
+            true if controllers.iter().any(fails) && left <= controllers.len() / 2 => ControllersAfter::LoseMajority,
+            true if !are_brokers && failed.iter().any(|target| matches!(target, FailureTarget::Rack(_))) => {
+                ControllersAfter::RacksUnknown
+            }
+            true | false => ControllersAfter::KeepMajority,
+        }
+    }
+
+    /// `changed` are the partitions as Tanist's plans leave them. Kafka does the rest, if it notices the failure.
+    fn aftermath(
+        &self,
+        failure: &Failure,
+        affected: &BTreeSet<&PartitionId>,
+        changed: &BTreeMap<PartitionId, Partition>,
+    ) -> Aftermath {
+        let mut aftermath = Aftermath { forecast: Forecast::default(), leaders: BTreeMap::new() };
+        for id in affected.iter().copied() {
+            let Some(partition) = self.topology.partitions.get(id) else { continue };
+            let leader = self.leader_after(failure, changed.get(id).unwrap_or(partition));
+            if partition.leader.is_some_and(|now| failure.brokers.contains(&now)) {
+                aftermath.leaders.insert(*id, leader);
+            }
+            let row = (id, partition, self.topology.topics.get(&id.topic));
+            if let Some(consequence) = self.consequence(failure, row, leader) {
+                aftermath.forecast.add(*id, consequence);
+            }
+        }
+        aftermath
+    }
+
+    /// Kafka elects the first replica in the list that is in the ISR, or else in the ELR (`PartitionChangeBuilder`).
+    fn leader_after(&self, failure: &Failure, partition: &Partition) -> Option<BrokerId> {
+        let leader = partition.leader?;
+        if !failure.brokers.contains(&leader) || !failure.fault.stops_process() {
+            return Some(leader);
+        }
+        let working =
+            || partition.replicas.iter().filter(|broker| !failure.brokers.contains(broker) && !self.is_down(**broker));
+        let first_of = |members: &BTreeSet<BrokerId>| working().find(|broker| members.contains(broker)).copied();
+        match failure.controllers {
+            ControllersAfter::LoseMajority => None,
+            ControllersAfter::KeepMajority | ControllersAfter::RacksUnknown => {
+                first_of(&partition.isr).or_else(|| first_of(&partition.elr))
+            }
+        }
+    }
+
+    /// Returns what a failure means for a partition that this broker leads in the end. `None` if it means nothing.
+    fn consequence(
+        &self,
+        failure: &Failure,
+        row @ (_, partition, topic): PartitionWithTopic<'_>,
+        leader: Option<BrokerId>,
+    ) -> Option<Consequence> {
+        let fails = |broker: BrokerId| failure.brokers.contains(&broker);
+        if !partition.isr.iter().copied().any(fails) {
+            return None;
+        }
+        let present = self.cluster.failures.outlook(self.topology, row);
+        let then = match (failure.fault, leader.is_some_and(fails)) {
+            // Without the controllers, no broker leaves an ISR.
+            _ if failure.controllers == ControllersAfter::LoseMajority => {
+                leader.map_or(Availability::NoLeader, |_| Availability::RefusesWrites)
+            }
+            (BrokerFailure::ClientsCutOff, true) => Availability::LeaderUnreachable,
+            (BrokerFailure::DiskStalled, true) => Availability::RefusesWrites,
+            // Kafka shrinks the ISR to the leader.
+            (BrokerFailure::FollowersCutOff, true) if Some(1) < partition.min_isr(topic) => Availability::RefusesWrites,
+            (BrokerFailure::ClientsCutOff | BrokerFailure::FollowersCutOff, _) => return None,
+            (BrokerFailure::Crash | BrokerFailure::Hang | BrokerFailure::DiskStalled, _) => {
+                return Some(self.cluster.failures.consequence(self.topology, row, present, fails));
+            }
+        };
+        (then < present.settled).then_some(Consequence::Worse(then))
+    }
+
+    fn outage(&self, failure: &Failure, failovers: &Failovers) -> Option<Outlook> {
+        let ClusterSnapshot { snapshot, policy, session_timeout, .. } = self.cluster;
+        let loads = || failovers.decisions.iter().filter_map(|decision| snapshot.loads.get(&decision.broker));
+        let waits =
+            loads().any(|load| 0 < load.partitions_led || 0 < load.shared_isrs && failure.fault.stops_copying());
+        let reactions = || failovers.decisions.iter().map(|decision| &decision.conclusion.reaction);
+        let is_held = |reaction: &Reaction| matches!(reaction, Reaction::DoesNotAct(Inaction::Held(_)));
+        let factors = OutageFactors {
+            partitions: loads().map(|load| u64::from(load.replicas)).sum(),
+            session_timeout: *session_timeout,
+            moves_leadership: reactions().any(Reaction::has_plan_to_run) && !reactions().any(is_held),
+            has_fast_failover: failovers.has_fast_failover,
+            timeout: policy.detect.timeout,
+            isolate_after: snapshot.constraints.isolation.as_ref().map(|limits| limits.after),
+        };
+        (waits && failure.controllers != ControllersAfter::LoseMajority).then(|| factors.outlook(failure.fault))
+    }
+
+    fn new_leaders(&self, kafka_alone: &Aftermath, with_tanist: &Aftermath, failovers: &Failovers) -> Vec<NewLeaders> {
+        let mut groups: BTreeMap<_, Vec<PartitionId>> = BTreeMap::new();
+        for ((id, kafka_alone), with_tanist) in kafka_alone.leaders.iter().zip(with_tanist.leaders.values()) {
+            let Some(now) = self.topology.partitions.get(id).and_then(|partition| partition.leader) else { continue };
+            groups.entry((now, *kafka_alone, *with_tanist, failovers.scores.get(id))).or_default().push(*id);
+        }
+        let mut groups: Vec<_> = groups.into_iter().collect();
+        groups.sort_by_key(|(_, partitions)| (Reverse(partitions.len()), partitions.first().copied()));
+        let listed = groups.into_iter().take(LEADER_GROUPS_MAX);
+        listed
+            .map(|((now, kafka_alone, with_tanist, scores), partitions)| NewLeaders {
+                partitions: partitions.into_iter().collect(),
+                now,
+                kafka_alone,
+                with_tanist,
+                scores: scores.cloned().unwrap_or_default(),
+            })
+            .collect()
+    }
+
+    fn broker_forecasts(
+        &self,
+        failure: &Failure,
+        kafka_alone: &Aftermath,
+        with_tanist: &Aftermath,
+    ) -> Vec<BrokerForecast> {
+        let loads = [&BTreeMap::new(), &kafka_alone.leaders, &with_tanist.leaders].map(|moved| self.loads_with(moved));
+        let mut forecasts = Vec::new();
+        for (broker, registration) in &self.topology.brokers {
+            let [now, kafka_alone, with_tanist] =
+                loads.each_ref().map(|all| all.get(broker).copied().unwrap_or_default());
+            let fate = match failure.brokers.contains(broker) {
+                _ if self.is_down(*broker) => BrokerFate::IsDownAlready,
+                true => BrokerFate::Fails,
+                false => BrokerFate::Works,
+            };
+            let rack = registration.rack.clone();
+            forecasts.push(BrokerForecast { broker: *broker, rack, fate, now, kafka_alone, with_tanist });
+        }
+        forecasts
+    }
+
+    /// Returns what each broker leads if these partitions have these leaders.
+    fn loads_with(&self, leaders: &BTreeMap<PartitionId, Option<BrokerId>>) -> BTreeMap<BrokerId, LeaderLoad> {
+        let mut loads = self.cluster.snapshot.loads.clone();
+        for (id, to) in leaders {
+            self.move_load(
+                id,
+                self.topology.partitions.get(id).and_then(|partition| partition.leader),
+                *to,
+                &mut loads,
+            );
+        }
+        let led = loads.into_iter().map(|(broker, load)| {
+            (broker, LeaderLoad { partitions: load.partitions_led, bytes_in_per_s: load.bytes_in_per_sec })
+        });
+        led.collect()
+    }
+
+    /// Moves the load that comes with leading a partition.
+    fn move_load(
+        &self,
+        id: &PartitionId,
+        from: Option<BrokerId>,
+        to: Option<BrokerId>,
+        loads: &mut BTreeMap<BrokerId, BrokerLoad>,
+    ) {
+        let Some(from) = from.filter(|from| Some(*from) != to) else { return };
+        let bytes = self.cluster.snapshot.bytes_in_per_sec.get(id, from).unwrap_or_default();
+        let internal = u32::from(self.topology.topics.get(&id.topic).is_some_and(|topic| topic.internal));
+        if let Some(load) = loads.get_mut(&from) {
+            load.partitions_led = load.partitions_led.saturating_sub(1);
+            load.internal_partitions_led = load.internal_partitions_led.saturating_sub(internal);
+            // The sum was measured when the broker may have led other partitions.
+            let rest = |sum: u64| if load.partitions_led == 0 { 0 } else { sum.saturating_sub(bytes) };
+            load.bytes_in_per_sec = load.bytes_in_per_sec.map(rest);
+        }
+        if let Some(load) = to.and_then(|to| loads.get_mut(&to)) {
+            load.partitions_led = load.partitions_led.saturating_add(1);
+            load.internal_partitions_led = load.internal_partitions_led.saturating_add(internal);
+            load.bytes_in_per_sec = load.bytes_in_per_sec.map(|sum| sum.saturating_add(bytes));
+        }
+    }
+}

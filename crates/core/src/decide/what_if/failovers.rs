@@ -1,0 +1,204 @@
+//! Invents what the nodes would observe of failed brokers, and lets Tanist decide about one broker after the other.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{DryRun, Failure};
+use crate::decide::evaluate::{Evaluation, conclusion, evaluate_broker};
+use crate::decide::review::{build_brief, skipped_review};
+use tanist_model::checkup::BrokerFailure;
+use tanist_model::finding::{FindingKind, GrayFailure};
+use tanist_model::ids::{BrokerId, PartitionId};
+use tanist_model::observation::{BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, Reachability};
+use tanist_model::operator::dry_run::{ControllersAfter, ForecastDecision, Reaction, WhatIf};
+use tanist_model::plan::{Action, CandidateResult, Plan};
+use tanist_model::record::{Inaction, NoPlan};
+use tanist_model::review::{NoReview, Review};
+use tanist_model::snapshot::Snapshot;
+use tanist_model::topology::{Partition, Topology};
+
+/// How long the invented failure has lasted. The nodes know its cause by then.
+const LASTED: Duration = Duration::from_secs(1);
+
+/// The records that Kafka has added to its metadata log meanwhile.
+const METADATA_RECORDS: u32 = 2;
+
+/// Whole plans are only listed until they cover this many partitions. Those for a large rack have dozens of megabytes.
+const DETAILED_PARTITIONS_MAX: usize = 5_000;
+
+/// What Tanist would do about a failure.
+#[derive(Default)]
+pub(super) struct Failovers {
+    pub(super) decisions: Vec<ForecastDecision>,
+    /// The partitions that the plans change, as they are afterwards.
+    pub(super) changed: BTreeMap<PartitionId, Partition>,
+    /// The eligible replicas of each partition that needs a leader, the best first.
+    pub(super) scores: BTreeMap<PartitionId, Vec<(BrokerId, u32)>>,
+    pub(super) has_fast_failover: bool,
+    /// The question about the first plan that would run. Only a node can ask it.
+    pub(super) review: Option<Box<Review>>,
+}
+
+impl Failovers {
+    /// Only one plan runs at a time (invariant 9), so each decision sees the result of those before it. A plan that the guard holds
+    /// back gets another try after the others, because they may have replaced a dead leader that was in its way.
+    pub(super) fn decide(dry_run: &DryRun<'_>, failure: &Failure, question: &WhatIf) -> Self {
+        let (mut failovers, mut snapshot) = (Self::default(), failed_snapshot(dry_run, failure));
+        let mut waiting: Vec<BrokerId> =
+            failure.brokers.iter().copied().filter(|broker| !dry_run.is_down(*broker)).collect();
+        loop {
+            let decided =
+                waiting.iter().map(|broker| failovers.decide_about(*broker, dry_run, question, &mut snapshot));
+            let (held, others): (Vec<_>, Vec<_>) = decided
+                .partition(|decision| matches!(decision.conclusion.reaction, Reaction::DoesNotAct(Inaction::Held(_))));
+            let has_acted = others.iter().any(|decision| decision.conclusion.reaction.has_plan_to_run());
+            failovers.decisions.extend(others);
+            if !has_acted {
+                failovers.decisions.extend(held);
+                return failovers;
+            }
+            waiting = held.iter().map(|decision| decision.broker).collect();
+        }
+    }
+
+    fn decide_about(
+        &mut self,
+        broker: BrokerId,
+        dry_run: &DryRun<'_>,
+        question: &WhatIf,
+        snapshot: &mut Snapshot,
+    ) -> ForecastDecision {
+        let policy = &dry_run.cluster.policy;
+        snapshot.topology = Arc::new(self.topology_of(broker, dry_run));
+        let (finding, plan, ruling, inaction) = match evaluate_broker(broker, snapshot, policy).map(without_shutdown) {
+            Some(Evaluation { finding, plan, ruling, inaction }) => (Some(finding), plan, ruling, inaction),
+            None => (None, None, None, None),
+        };
+        let reaction = Reaction::of(policy.mode, ruling.as_ref(), inaction.as_ref());
+        let conclusion = conclusion(finding.as_ref(), plan.as_ref().map(|(plan, digest)| (plan, *digest)), reaction);
+        let mut decision = ForecastDecision { broker, conclusion, left_in_isr: Vec::new(), plan: None };
+        let Some((plan, _)) = plan else { return decision };
+        let is_listed = question.details && self.scores.len() < DETAILED_PARTITIONS_MAX;
+        self.note_scores(&plan);
+        if decision.conclusion.reaction.has_plan_to_run() {
+            if question.review && self.review.is_none() {
+                let brief = build_brief(finding.as_ref(), &plan, snapshot);
+                self.review = Some(Box::new(skipped_review(&brief, NoReview::Off)));
+            }
+            self.carry_out(&plan, dry_run, snapshot);
+            decision.left_in_isr = plan.left_in_isr.clone();
+        }
+        decision.plan = is_listed.then_some(plan);
+        decision
+    }
+
+    /// Returns the topology with only the partitions of one broker. Its decision depends on no others, and is much faster.
+    fn topology_of(&self, broker: BrokerId, dry_run: &DryRun<'_>) -> Topology {
+        let (whole, hosted) = (dry_run.topology, dry_run.hosted(broker));
+        let partition = |id: &PartitionId| Some((*id, self.changed.get(id).or(whole.partitions.get(id))?.clone()));
+        let topic = |of_topic: &[PartitionId]| whole.topics.get_key_value(&of_topic.first()?.topic);
+        let topics = hosted.chunk_by(|one, next| one.topic == next.topic).filter_map(topic);
+        Topology {
+            cluster: whole.cluster.clone(),
+            brokers: whole.brokers.clone(),
+            topics: topics.map(|(id, topic)| (*id, topic.clone())).collect(),
+            partitions: hosted.iter().filter_map(partition).collect(),
+        }
+    }
+
+    fn note_scores(&mut self, plan: &Plan) {
+        for choice in &plan.choices {
+            let scored = choice.candidates.iter().filter_map(|candidate| match candidate.result {
+                CandidateResult::Score(score) => Some((candidate.broker, score)),
+                CandidateResult::Ineligible(_) => None,
+            });
+            let mut scored: Vec<_> = scored.collect();
+            scored.sort_by_key(|(broker, score)| score.key(*broker));
+            let scores: Vec<_> = scored.iter().map(|(broker, score)| (*broker, score.weighted_permille)).collect();
+            self.scores.extend(choice.partitions.iter().map(|id| (id, scores.clone())));
+        }
+    }
+
+    /// Changes the partitions and the loads as Kafka would. The leader epochs stay, so that the log ends remain comparable.
+    fn carry_out(&mut self, plan: &Plan, dry_run: &DryRun<'_>, snapshot: &mut Snapshot) {
+        for step in &plan.steps {
+            self.has_fast_failover |= matches!(step.action, Action::RemoveFromIsr { .. });
+            for (moved, id) in
+                step.action.moves().iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id)))
+            {
+                let Some(before) = dry_run.topology.partitions.get(&id) else { continue };
+                let partition = self.changed.entry(id).or_insert_with(|| before.clone());
+                dry_run.move_load(&id, partition.leader, Some(moved.new_leader), &mut snapshot.loads);
+                partition.leader = Some(moved.new_leader);
+                partition.replicas.clone_from(&moved.new_replicas);
+                if let Action::RemoveFromIsr { broker, .. } = &step.action {
+                    partition.isr.remove(broker);
+                }
+            }
+        }
+    }
+}
+
+/// A broker that dies while it is in no ISR looks as if it had been shut down. People have asked about a failure, though.
+fn without_shutdown(mut evaluation: Evaluation) -> Evaluation {
+    if evaluation.finding.kind == FindingKind::BrokerShutDown {
+        evaluation.finding.kind = FindingKind::BrokerCrashed;
+        evaluation.inaction = Some(Inaction::NoPlan(NoPlan::NothingAffected));
+    }
+    evaluation
+}
+
+/// Returns the snapshot in which each node has seen the failure.
+fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
+    let mut snapshot = dry_run.cluster.snapshot.clone();
+    let constraints = &mut snapshot.constraints;
+    // A running plan ends within seconds. An isolation comes later than the failover.
+    (constraints.in_flight, constraints.isolation) = (None, None);
+    // The incident of an earlier failure would give the new one its name. Its open requests still count.
+    constraints
+        .incidents
+        .retain(|broker, incident| !failure.brokers.contains(broker) || !incident.open_requests.is_empty());
+    let has_other_traffic = dry_run.topology.partitions.iter().any(|(id, partition)| {
+        let other = partition.leader.filter(|leader| !failure.brokers.contains(leader) && 1 < partition.isr.len());
+        other.is_some_and(|leader| snapshot.records_in_per_sec.get(id, leader).is_some())
+    });
+    for received in snapshot.reports.values_mut() {
+        received.report.reaches_controller &= failure.controllers != ControllersAfter::LoseMajority;
+        for (broker, observation) in &mut received.report.brokers {
+            if failure.brokers.contains(broker) {
+                let led = snapshot.loads.get(broker).map_or(0, |load| load.partitions_led);
+                observe(failure.fault, led, has_other_traffic, observation);
+            }
+        }
+    }
+    snapshot
+}
+
+/// Changes a node's observation of a broker that leads `led` partitions.
+///
+/// Only records that other leaders get can show that the followers of this one work. Without them, a person decides.
+fn observe(fault: BrokerFailure, led: u32, has_other_traffic: bool, observation: &mut BrokerObservation) {
+    let gray = |kind, is_certain| Some(GrayFailure { kind, lasts: LASTED, partitions: led, is_certain });
+    (observation.reachability, observation.gray_failure) = match fault {
+        BrokerFailure::Crash => (Reachability::Refused, None),
+        BrokerFailure::Hang | BrokerFailure::ClientsCutOff => (Reachability::TimedOut, None),
+        BrokerFailure::DiskStalled => (Reachability::Reachable, gray(FindingKind::DiskStalled, true)),
+        BrokerFailure::FollowersCutOff => {
+            (Reachability::Reachable, gray(FindingKind::FollowersCutOff, has_other_traffic))
+        }
+    };
+    let lags = fault.stops_copying();
+    observation.metadata_lag = MetadataLag {
+        state: if lags { MetadataLagState::Lagging(METADATA_RECORDS.into()) } else { MetadataLagState::CaughtUp },
+        records_since_unreachable: METADATA_RECORDS,
+        lagged_since_unreachable: lags,
+        caught_up_records: if lags { 0 } else { METADATA_RECORDS },
+    };
+    if observation.reachability.is_unreachable() {
+        // The last answer is older than the failure, so it does not contradict.
+        let last_answer = Some(LASTED.saturating_mul(2));
+        (observation.unchanged_for, observation.client_traffic) = (LASTED, ClientTraffic::None);
+        (observation.silent_for, observation.last_success_sent_ago) = (last_answer, last_answer);
+    }
+}

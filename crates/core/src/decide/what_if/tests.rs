@@ -1,0 +1,288 @@
+use expect_test::{Expect, expect};
+
+use super::*;
+use crate::decide::fixture::{PLAIN, crashed, parse};
+use crate::decide::partition_health::FreshFailures;
+use crate::decide::policy::Mode;
+use crate::decide::readings::Readings;
+use tanist_model::operator::impact::BrokerTrouble;
+use tanist_text::render::{self, Style};
+
+const SIX: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\nbroker b4 rack a\nbroker b5 rack b\nbroker b6 rack c\n\
+    p0..p3 led b1 of 1,2,3 isr 1,2,3 min 2\np4..p7 led b4 of 4,2,3 isr 4,2,3\np8..p9 led b2 of 2,3,1 isr 2,3,1\n\
+    p10..p11 led b5 of 5,6,4 isr 5,6,4\ngrows p8 100 50000\n";
+
+fn cluster(text: &str) -> ClusterSnapshot {
+    let (snapshot, policy) = parse(text);
+    ClusterSnapshot::new(snapshot, FreshFailures::default(), &Readings::default(), &policy, 0)
+}
+
+/// Reads a question such as "b1 rack:a".
+fn ask(cluster: &ClusterSnapshot, failed: &str, fault: BrokerFailure) -> OperatorResponse {
+    let failed = failed.split_whitespace().map(|target| target.parse().unwrap()).collect();
+    answer(cluster, &WhatIf { failed, fault, ..WhatIf::default() }, |_, _| ())
+}
+
+fn view(cluster: &ClusterSnapshot, failed: &str, fault: BrokerFailure) -> WhatIfView {
+    let OperatorResponse::WhatIf(view) = ask(cluster, failed, fault) else { panic!("{failed} is unknown") };
+    *view
+}
+
+fn shows(answer: &OperatorResponse, expected: &Expect) {
+    expected.assert_eq(&render::answer(answer, Style::plain(120)));
+}
+
+/// Returns the sentences before the first table.
+fn verdict(cluster: &ClusterSnapshot, failed: &str, fault: BrokerFailure) -> String {
+    let text = render::answer(&ask(cluster, failed, fault), Style::plain(200));
+    format!("{}\n\n", text.split("\n\n").next().unwrap().trim_end())
+}
+
+#[test]
+fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
+    shows(
+        &ask(&cluster(SIX), "rack:a", BrokerFailure::Crash),
+        &expect![[r#"
+            If rack a fails now, no topic stops.
+            Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9
+              s.
+            This assumes that Kafka's controllers keep their majority. Kafka does not say in which racks they are.
+            One more failure would then stop writes to 12 partitions of t1.
+
+                                             KAFKA ALONE  WITH TANIST
+            Writes with acks=all wait        about 8.9 s  about 0.2 s
+            Partitions without a leader      0            0
+            Partitions that refuse acks=all  0            0
+            Most leaders on one broker       10           6
+
+            What Tanist decides
+              b1: Tanist acts: take b1 out of the ISR of 6 partitions and elect new leaders immediately; restore the order of the
+                replicas of 2 partitions after the previous step.
+              b4: Tanist acts: take b4 out of the ISR of 6 partitions and elect new leaders immediately; restore the order of the
+                replicas of 2 partitions after the previous step.
+
+            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  SCORES (LOWER IS BETTER)
+            t1-1..3     b1   b2           b3           b3: 0, b2: 181
+            t1-5..7     b4   b2           b3           b3: 181, b2: 209
+            t1-0        b1   b2           b2           b2: 0, b3: 0
+            t1-4        b4   b2           b2           b2: 181, b3: 181
+
+            BROKER  RACK  LEADS NOW  KAFKA ALONE  WITH TANIST
+            b1      a     4          0            0
+            b4      a     4          0            0
+            b3      c     0          0            6
+            b2      b     2          10           4
+            The traffic is not known yet: Tanist measures it during its first minute.
+
+            This is a dry run on the cluster as it was at 1970-01-01 00:00:00 UTC. It has changed nothing. Times are estimates.
+        "#]],
+    );
+}
+
+#[test]
+fn held_plan_gets_another_try_after_the_others() {
+    let view = view(&cluster(&format!("{SIX}p12 led b4 of 4,1,2 isr 4,1,2")), "rack:a", BrokerFailure::Crash);
+    let decided = view.decisions.iter().map(|decision| (decision.broker.0, &decision.conclusion.reaction));
+    assert_eq!(decided.collect::<Vec<_>>(), [(4, &Reaction::Acts), (1, &Reaction::Acts)]);
+}
+
+#[test]
+fn guard_holds_back_if_two_racks_fail() {
+    shows(
+        &ask(&cluster(SIX), "b1 b2", BrokerFailure::Hang),
+        &expect![[r#"
+            If b1 and b2 hang now, 6 partitions of t1 refuse writes with acks=all.
+            Tanist does not act, and Kafka replaces the leaders after about 9 s.
+            One more failure would then stop writes to 4 partitions of t1.
+            To see why these topics stop, and how to prevent it: tanist risks
+
+                                             KAFKA ALONE  WITH TANIST
+            Writes with acks=all wait        about 9 s    about 9 s
+            Connected producers wait         about 60 s   about 60 s
+            Partitions without a leader      0            0
+            Partitions that refuse acks=all  6            6
+            Most leaders on one broker       6            6
+
+            TOPIC  WITHOUT LEADER  REFUSE ACKS=ALL
+            t1     0               6
+
+            What Tanist decides
+              b1: Tanist does not act: 2 brokers are unreachable at once, in different racks (a and b), so the network may be the
+                reason: check the network first; b2 is not in sync for t1-8..9.
+              b2: Tanist does not act: 2 brokers are unreachable at once, in different racks (a and b), so the network may be the
+                reason: check the network first; b1 is not in sync for t1-0..3.
+
+            PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  SCORES (LOWER IS BETTER)
+            t1-0..2     b1   b3           b3           b3: 0
+            t1-8..9     b2   b3           b3           b3: 0
+            t1-3        b1   b3           b3           b3: 181
+
+            BROKER  RACK  LEADS NOW  KAFKA ALONE  WITH TANIST
+            b1      a     4          0            0
+            b2      b     2          0            0
+            b3      c     0          6            6
+            The traffic is not known yet: Tanist measures it during its first minute.
+
+            This is a dry run on the cluster as it was at 1970-01-01 00:00:00 UTC. It has changed nothing. Times are estimates.
+        "#]],
+    );
+}
+
+#[test]
+fn each_fault_gets_its_finding() {
+    use BrokerFailure::{ClientsCutOff, Crash, DiskStalled, FollowersCutOff, Hang};
+    let cluster = cluster(SIX);
+    let mut text = String::new();
+    for fault in [Crash, Hang, DiskStalled, FollowersCutOff, ClientsCutOff] {
+        let finding = view(&cluster, "b1", fault).decisions[0].conclusion.finding.unwrap();
+        assert_eq!(BrokerFailure::from_finding(finding), Some(fault));
+        text += &verdict(&cluster, "b1", fault);
+    }
+    expect![[r#"
+        If b1 fails now, no topic stops.
+        Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        One more failure would then stop writes to 6 partitions of t1.
+
+        If b1 hangs now, no topic stops.
+        Tanist acts by itself, and writes work again after about 3.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        One more failure would then stop writes to 6 partitions of t1.
+
+        If b1 has a disk that hangs now, no topic stops.
+        Tanist acts by itself, and writes work again after about 3.2 s. Without it, Kafka does not notice this failure.
+        One more failure would then stop writes to 6 partitions of t1.
+
+        If b1 is cut off from followers now, no topic stops.
+        Tanist acts by itself, and writes work again after about 6.2 s. Without it, Kafka does not notice this failure.
+
+        If b1 is cut off from clients now, no topic stops.
+        Tanist acts by itself, and writes work again after about 1.7 s. Without it, Kafka does not notice this failure.
+
+    "#]].assert_eq(&text);
+}
+
+#[test]
+fn plan_that_does_not_run_by_itself_saves_nothing() {
+    let mut observing = cluster(SIX);
+    observing.policy.mode = Mode::Observe;
+    let cases = [
+        (observing, "b1", BrokerFailure::DiskStalled),
+        (cluster(&format!("{SIX}paused")), "b1", BrokerFailure::ClientsCutOff),
+        // No other leader has traffic.
+        (cluster(SIX), "b2", BrokerFailure::FollowersCutOff),
+    ];
+    assert!(cases.iter().all(|(cluster, failed, fault)| !view(cluster, failed, *fault).is_safe()));
+    expect![[r#"
+        If b1 has a disk that hangs now, 4 partitions of t1 refuse writes with acks=all.
+        The mode is observe, so Tanist only records its plan, and Kafka does not notice this failure. With that plan, writes would work again after about 3.2 s.
+        One more failure would then stop writes to 2 partitions of t1.
+
+        If b1 is cut off from clients now, 4 partitions of t1 have no leader.
+        Tanist does not act, and Kafka does not notice this failure.
+
+        If b2 is cut off from followers now, 2 partitions of t1 refuse writes with acks=all.
+        Tanist's plan waits for an approval, and Kafka does not notice this failure.
+
+    "#]].assert_eq(&cases.map(|(cluster, failed, fault)| verdict(&cluster, failed, fault)).concat());
+}
+
+#[test]
+fn state_of_the_cluster_counts() {
+    let mut after_crash = cluster(&crashed(""));
+    after_crash.failures.troubles.insert(BrokerId(1), BrokerTrouble::Down);
+    let mut unknown = cluster(PLAIN);
+    unknown.snapshot.missing.insert(MissingData::MinIsr);
+    assert!(!view(&unknown, "b1", BrokerFailure::Crash).is_safe());
+    let mut combined = cluster(SIX);
+    combined.controllers = [1, 2, 4].map(ControllerId).into();
+    let thin = cluster(&format!("{PLAIN}p6 led b2 of 2 isr 2\np7 led b1 of 1,2,3 isr 1,2"));
+    let cases = [
+        (&after_crash, "b1"),
+        (&after_crash, "b2"),
+        (&unknown, "b1"),
+        (&combined, "rack:a"),
+        (&thin, "b2"),
+        (&thin, "b9"),
+    ];
+    expect![[r#"
+        b1 is already down, so nothing else stops because of it.
+        6 partitions of t1 accept no writes already: see `tanist status`.
+        6 partitions of t1 accept writes again then, because other brokers lead them.
+
+        If b2 fails now, 6 partitions of t1 refuse writes with acks=all.
+        6 partitions of t1 accept no writes already: see `tanist status`.
+        Tanist does not act, and Kafka replaces the leaders after about 8.9 s.
+        To see why these topics stop, and how to prevent it: tanist risks
+
+        If b1 fails now, it is not known whether topics stop.
+        Tanist does not know min.insync.replicas of all topics, so more can stop. It needs the right DescribeConfigs, and up to 30 s for a new topic.
+        Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        One more failure would then stop writes to 6 partitions of t1.
+
+        If rack a fails now, 8 partitions of t1 have no leader, and 4 partitions of t1 refuse writes with acks=all.
+        Kafka's controllers run on these brokers, and lose their majority. Neither Kafka nor Tanist can then elect a leader.
+        To see why these topics stop, and how to prevent it: tanist risks
+
+        If b2 fails now, 1 partition of t1 has no leader, and 1 partition of t1 refuses writes with acks=all.
+        Tanist acts by itself, and the other writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        One more failure would then stop writes to 6 partitions of t1.
+        To see why these topics stop, and how to prevent it: tanist risks
+
+        the cluster has no b9, only b1, b2, b3, rack:a, rack:b, rack:c
+
+    "#]].assert_eq(&cases.map(|(cluster, failed)| verdict(cluster, failed, BrokerFailure::Crash)).concat());
+}
+
+#[test]
+fn single_failures_are_listed_with_the_worst_first() {
+    let cluster = cluster(&format!("{SIX}p12 led b3 of 3,6,1 isr 3,6,1\np13 led b5 of 5 isr 5"));
+    shows(
+        &ask(&cluster, "", BrokerFailure::Crash),
+        &expect![[r#"
+        3 of 9 single failures stop partitions. The worst is if rack b fails.
+
+        FAILS   WITHOUT LEADER  REFUSE ACKS=ALL  LEADERS  KAFKA ALONE  WITH TANIST  TANIST
+        rack b  1               0                5        about 8.9 s  about 0.2 s  acts
+        b5      1               0                3        about 8.9 s  about 0.2 s  acts
+        rack c  0               1                1        about 8.9 s  about 0.2 s  acts
+        rack a  0               0                8        about 8.9 s  about 0.2 s  acts
+        b1      0               0                4        about 8.9 s  about 0.2 s  acts
+        b4      0               0                4        about 8.9 s  about 0.2 s  acts
+        b2      0               0                2        about 8.9 s  about 0.2 s  acts
+        b3      0               0                1        about 8.9 s  about 0.2 s  acts
+        b6      0               0                0        about 8.9 s  about 0.2 s  acts
+
+        Details of the worst: tanist whatif rack:b
+        This is a dry run on the cluster as it was at 1970-01-01 00:00:00 UTC. It has changed nothing. Times are estimates.
+    "#]],
+    );
+}
+
+#[test]
+fn file_gives_the_same_cluster_or_says_why_not() {
+    let cluster = cluster(SIX);
+    let text = cluster.to_text().unwrap();
+    let read = |text: &str| ClusterSnapshot::from_file_content(text.as_bytes());
+    assert_eq!(read(&text), Ok(cluster));
+    assert_eq!(read(&text[..text.len() / 2]), Err(SnapshotFileError::Damaged));
+    assert_eq!(read(&text.replace("\"min_isr\":2", "\"min_isr\":1")), Err(SnapshotFileError::Damaged));
+    assert_eq!(read(&text.replacen("\"version\":", "\"version\":9", 1)), Err(SnapshotFileError::OtherVersion(96)));
+    for other in ["", "{}", "\u{0}\n\n"] {
+        assert_eq!(read(other), Err(SnapshotFileError::OtherFormat));
+    }
+}
+
+#[test]
+fn anonymous_snapshot_has_no_names_and_the_same_leaders() {
+    let mut named = cluster(&SIX.replace("rack ", "rack secret-"));
+    let topology = std::sync::Arc::make_mut(&mut named.snapshot.topology);
+    topology.cluster.0 = "secret".to_owned();
+    topology.topics.values_mut().for_each(|topic| topic.name = "secret".to_owned());
+    for seen in named.snapshot.reports.values_mut().flat_map(|received| received.report.brokers.values_mut()) {
+        seen.listener.0 = "secret".into();
+    }
+    named.policy.change.owners.insert("secret*".to_owned(), tanist_model::change::TopicOwner::Strimzi);
+    let anonymous = named.clone().anonymous();
+    assert!(!anonymous.to_text().unwrap().contains("secret"));
+    let leaders = |cluster, rack| view(cluster, rack, BrokerFailure::Crash).leaders;
+    assert_eq!(leaders(&anonymous, "rack:r1"), leaders(&named, "rack:secret-a"));
+}

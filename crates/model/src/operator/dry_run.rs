@@ -1,0 +1,359 @@
+//! Dry runs on a real cluster: `tanist whatif` tries a failure before it happens, and `tanist replay` makes a decision again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::str::FromStr;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::risk::{FailureForecast, FailureTarget, TopicCounts};
+use super::view::Mode;
+use crate::checkup::{BrokerFailure, Outlook};
+use crate::fast_failover::LeftInIsr;
+use crate::finding::FindingKind;
+use crate::ids::{BrokerId, IdError, IncidentId, Rack, RecordIndex, TopicId};
+use crate::plan::{Plan, PlanDigest};
+use crate::record::Inaction;
+use crate::review::Review;
+use crate::ruling::Ruling;
+use crate::time::Millis;
+use crate::topology::PartitionSet;
+
+/// A failure to try. These brokers and racks fail together, and in the same way.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct WhatIf {
+    /// If this is empty, each broker and each rack is tried alone.
+    pub failed: BTreeSet<FailureTarget>,
+    pub fault: BrokerFailure,
+    /// Whether the answer contains whole plans.
+    pub details: bool,
+    /// Whether the language model reviews the first plan.
+    pub review: bool,
+}
+
+/// What would follow from a failure now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct WhatIfView {
+    pub fault: BrokerFailure,
+    pub basis: ForecastBasis,
+    pub kafka_alone: FailureForecast,
+    /// If Tanist's plans run, also those that it would only record or that need an approval.
+    pub with_tanist: FailureForecast,
+    /// How long clients of the other partitions wait. `None` if no partition waits.
+    pub outage: Option<Outlook>,
+    pub controllers: ControllersAfter,
+    /// One for each failed broker that works now, in the order in which Tanist would decide.
+    pub decisions: Vec<ForecastDecision>,
+    /// The largest groups come first. Large clusters have more groups than the answer lists.
+    pub leaders: Vec<NewLeaders>,
+    pub brokers: Vec<BrokerForecast>,
+    /// The names of the topics in this answer.
+    pub topics: BTreeMap<TopicId, String>,
+    pub review: Option<Box<Review>>,
+}
+
+/// The state of the cluster from which a forecast starts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ForecastBasis {
+    /// When the snapshot was taken, in milliseconds since 1970 UTC.
+    pub wall_ms: u64,
+    pub mode: Mode,
+    /// Partitions that accept no writes already. The forecast counts them only if they become worse.
+    pub stopped: TopicCounts,
+    pub unknown: BTreeSet<UnknownFact>,
+}
+
+/// Something that a forecast needs and does not know. More partitions can then stop than it says.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum UnknownFact {
+    /// The metadata is too old.
+    Metadata,
+    MinIsr,
+}
+
+/// Whether Kafka can still elect leaders after a failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ControllersAfter {
+    KeepMajority,
+    /// Failed brokers are also controllers, and too few others are left.
+    LoseMajority,
+    /// A rack fails, and the controllers are no brokers. Kafka does not say in which racks they are.
+    RacksUnknown,
+}
+
+/// What Tanist would decide about one failed broker.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ForecastDecision {
+    pub broker: BrokerId,
+    pub conclusion: Conclusion,
+    /// The partitions that would get no fast failover.
+    pub left_in_isr: Vec<LeftInIsr>,
+    /// Only if details were requested, and only for the first brokers of a large failure.
+    pub plan: Option<Plan>,
+}
+
+/// The result of detection, planning and guard, in short.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Conclusion {
+    pub finding: Option<FindingKind>,
+    pub plan: Option<PlanDigest>,
+    /// The steps of the plan in words.
+    pub steps: Vec<String>,
+    pub reaction: Reaction,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Reaction {
+    Acts,
+    AsksForApproval,
+    /// The mode is `observe`.
+    OnlyRecords,
+    DoesNotAct(Inaction),
+    /// Detection finds nothing.
+    DoesNotNotice,
+}
+
+/// Partitions that have the same leader now and after the failure.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NewLeaders {
+    pub partitions: PartitionSet,
+    pub now: BrokerId,
+    /// `None` means no leader.
+    pub kafka_alone: Option<BrokerId>,
+    pub with_tanist: Option<BrokerId>,
+    /// The eligible replicas with their scores, the best first.
+    pub scores: Vec<(BrokerId, u32)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BrokerForecast {
+    pub broker: BrokerId,
+    pub rack: Option<Rack>,
+    pub fate: BrokerFate,
+    pub now: LeaderLoad,
+    pub kafka_alone: LeaderLoad,
+    pub with_tanist: LeaderLoad,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BrokerFate {
+    Works,
+    Fails,
+    IsDownAlready,
+}
+
+/// What a broker leads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct LeaderLoad {
+    pub partitions: u32,
+    /// What clients write to them. `None` until the log directories were read twice.
+    pub bytes_in_per_s: Option<u64>,
+}
+
+/// The failure of each broker and of each rack.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SingleFailuresView {
+    pub fault: BrokerFailure,
+    pub basis: ForecastBasis,
+    /// The worst comes first.
+    pub failures: Vec<SingleFailure>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SingleFailure {
+    pub failed: FailureTarget,
+    /// How many partitions have no leader that clients can reach.
+    pub offline: u32,
+    /// How many others refuse writes with `acks=all`.
+    pub under_min_isr: u32,
+    /// How many partitions the failed brokers lead.
+    pub leaders: u32,
+    pub outage: Option<Outlook>,
+    /// See [`WhatIfView::reaction`].
+    pub reaction: Option<Reaction>,
+}
+
+/// Asks to make the decisions of an incident again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Replay {
+    pub incident: IncidentId,
+    /// Values to use instead of the recorded ones.
+    #[serde(default)]
+    pub set: Vec<TriedSetting>,
+}
+
+/// A setting of Tanist, written as `guard.blast_radius=0.5`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TriedSetting {
+    pub name: String,
+    pub value: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReplayView {
+    pub question: Replay,
+    /// The oldest comes first.
+    pub decisions: Vec<ReplayedDecision>,
+    /// Only if `detect.timeout` was set to another value, and the broker was silent.
+    pub silence: Option<Silence>,
+    pub topics: BTreeMap<TopicId, String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReplayedDecision {
+    pub record: RecordIndex,
+    pub wall_ms: u64,
+    pub recorded: Conclusion,
+    /// `None` if the result is the same.
+    pub difference: Option<ReplayDifference>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReplayDifference {
+    pub cause: DifferenceCause,
+    pub again: Conclusion,
+    /// The partitions that would get another leader.
+    pub leaders: Vec<OtherLeaders>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DifferenceCause {
+    TriedSettings,
+    /// The record has this older version. It lacks evidence that decisions use today.
+    OlderRecord(u16),
+    /// The same evidence and settings give another result. The rules have changed, or Tanist has a bug.
+    OtherRules,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct OtherLeaders {
+    pub partitions: PartitionSet,
+    pub recorded: Option<BrokerId>,
+    pub again: Option<BrokerId>,
+}
+
+/// How long a broker did not answer, compared with two timeouts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Silence {
+    pub broker: BrokerId,
+    #[serde(with = "Millis", rename = "lasted_ms")]
+    pub lasted: Duration,
+    pub end: SilenceEnd,
+    #[serde(with = "Millis", rename = "recorded_timeout_ms")]
+    pub recorded_timeout: Duration,
+    #[serde(with = "Millis", rename = "tried_timeout_ms")]
+    pub tried_timeout: Duration,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SilenceEnd {
+    Answered,
+    /// No record shows an answer, so the silence may have lasted longer.
+    NotRecorded,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplayRefusal {
+    NoDecisions(IncidentId),
+    /// The settings of this decision are not among the records, or this version of Tanist does not know them.
+    SettingsUnknown(RecordIndex),
+    /// The setting does not exist, or the records cannot show its effect.
+    CannotTry {
+        name: String,
+        possible: Vec<String>,
+    },
+    InvalidValue {
+        name: String,
+        why: String,
+    },
+}
+
+impl Reaction {
+    /// Returns what Tanist does in this mode. `inaction` is the reason why a plan does not exist or must not run.
+    pub fn of(mode: Mode, ruling: Option<&Ruling>, inaction: Option<&Inaction>) -> Self {
+        match (inaction, ruling) {
+            (Some(why), _) => Self::DoesNotAct(why.clone()),
+            (None, None) => Self::DoesNotNotice,
+            (None, Some(Ruling::Held(objections))) => Self::DoesNotAct(Inaction::Held(objections.clone())),
+            (None, Some(_)) if mode == Mode::Observe => Self::OnlyRecords,
+            (None, Some(Ruling::NeedsApproval { .. })) => Self::AsksForApproval,
+            (None, Some(Ruling::Allowed)) => Self::Acts,
+        }
+    }
+
+    /// Returns whether there is a plan that the guard does not hold back.
+    pub fn has_plan_to_run(&self) -> bool {
+        matches!(self, Self::Acts | Self::AsksForApproval | Self::OnlyRecords)
+    }
+}
+
+impl WhatIfView {
+    /// Returns the reaction that people most need to know: first one that keeps a plan from running. `None` if Tanist has nothing to
+    /// decide.
+    pub fn reaction(&self) -> Option<&Reaction> {
+        let rank = |reaction: &&Reaction| match reaction {
+            Reaction::DoesNotAct(Inaction::Held(_)) | Reaction::DoesNotNotice => 0,
+            Reaction::AsksForApproval | Reaction::OnlyRecords => 1,
+            Reaction::Acts => 2,
+            Reaction::DoesNotAct(_) => 3,
+        };
+        self.decisions.iter().map(|decision| &decision.conclusion.reaction).min_by_key(rank)
+    }
+
+    /// Returns what happens if no person does anything.
+    pub fn expected(&self) -> &FailureForecast {
+        if self.reaction() == Some(&Reaction::Acts) { &self.with_tanist } else { &self.kafka_alone }
+    }
+
+    /// Returns `true` if it is known that no further partition stops.
+    pub fn is_safe(&self) -> bool {
+        !self.expected().stops_writes() && self.basis.unknown.is_empty()
+    }
+
+    /// Returns how many partitions the failing brokers lead now.
+    pub fn leaders_lost(&self) -> u32 {
+        let failing = self.brokers.iter().filter(|broker| broker.fate == BrokerFate::Fails);
+        failing.map(|broker| broker.now.partitions).fold(0, u32::saturating_add)
+    }
+}
+
+impl SingleFailure {
+    pub fn stops_writes(&self) -> bool {
+        0 < self.offline || 0 < self.under_min_isr
+    }
+}
+
+impl SingleFailuresView {
+    /// Returns `true` if it is known that no single failure stops a partition.
+    pub fn is_safe(&self) -> bool {
+        !self.failures.iter().any(SingleFailure::stops_writes) && self.basis.unknown.is_empty()
+    }
+}
+
+impl ReplayView {
+    /// Returns `false` if a decision differs although its settings are the recorded ones.
+    pub fn is_repeatable(&self) -> bool {
+        let mut differences = self.decisions.iter().filter_map(|decision| decision.difference.as_ref());
+        differences.all(|difference| difference.cause == DifferenceCause::TriedSettings)
+    }
+}
+
+impl FromStr for TriedSetting {
+    type Err = IdError;
+
+    fn from_str(text: &str) -> Result<Self, IdError> {
+        let wanted = "a setting with a value, such as guard.blast_radius=0.5";
+        let (name, value) = text.split_once('=').ok_or_else(|| IdError { text: text.to_owned(), wanted })?;
+        Ok(Self { name: name.trim().to_owned(), value: value.trim().to_owned() })
+    }
+}
