@@ -343,6 +343,8 @@ fn ineligible_broker(
         Some(Ineligible::Unreachable)
     } else if votes::is_lagging(broker, snapshot, policy) {
         Some(Ineligible::MetadataLagging)
+    } else if votes::gray_failure(broker, snapshot, policy).is_some() {
+        Some(Ineligible::GrayFailure)
     } else if !matches!(state, BrokerState::Active | BrokerState::Unknown) {
         Some(Ineligible::NotActive)
     } else if policy.score.promotion.get(&broker) == Some(&PromotionRule::Never) {

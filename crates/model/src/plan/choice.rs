@@ -98,6 +98,8 @@ pub enum Ineligible {
     /// The broker answers pings but lags in the metadata log: its disk has stalled, or it is cut off from the
     /// controllers.
     MetadataLagging,
+    /// The broker answers, but a majority of the nodes sees that it does not do its work.
+    GrayFailure,
     NotActive,
     /// The operator has excluded the broker (`never`).
     ExcludedBySetting,

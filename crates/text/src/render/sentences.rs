@@ -238,6 +238,7 @@ pub(super) fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::LogEndUnknown => "its log end offset was unknown",
         Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
         Ineligible::MetadataLagging => "it lagged in the metadata log",
+        Ineligible::GrayFailure => "it answered, but did not do its work",
         Ineligible::NotActive => "it was fenced, shutting down or unregistered",
         Ineligible::ExcludedBySetting => "the settings exclude it from leadership",
         Ineligible::Maintenance => "it was in maintenance",
