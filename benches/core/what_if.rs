@@ -1,21 +1,25 @@
 //! Writes the table about dry runs in BENCHMARKS.md: 200 brokers in three racks, and 200,000 partitions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;
 use std::hint::black_box;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use tanist_core::decide::partition_health::FreshFailures;
 use tanist_core::decide::policy::{Mode, Policy};
+use tanist_core::decide::tracker::BrokerTracker;
 use tanist_core::decide::what_if::{ClusterSnapshot, answer};
-use tanist_model::ids::{BrokerId, Rack};
+use tanist_model::ids::{BrokerId, Offset, Rack};
+use tanist_model::observation::{Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::dry_run::{Reaction, WhatIf};
 use tanist_model::topology::{BrokerState, Registration, Topology};
 
 use super::table::replace_table;
-use super::{ReplicaLayout, cpu_time, report, snapshot, topology, tracker};
+use super::{NOW, ReplicaLayout, cpu_time, report, snapshot, topology, tracker};
 
 const BROKERS: i32 = 200;
 const PARTITIONS: i32 = 200_000;
@@ -39,6 +43,29 @@ fn large_topology() -> Topology {
     topology
 }
 
+/// Adds two readings of each broker's log ends and log directory, between which every replica has grown.
+fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
+    for (broker, hosted) in topology.partitions_by_broker(&BTreeSet::new()) {
+        for (seconds_later, size) in [(5, 2_000), (40, 900_000)] {
+            let sent_at = NOW.plus(Duration::from_secs(seconds_later));
+            let end = |id| LogEnd {
+                offset: Offset(size),
+                leader_epoch: topology.partitions.get(id).map(|it| it.leader_epoch),
+            };
+            let log_ends = hosted.iter().map(|id| (*id, end(id))).collect();
+            let dirs = vec![LogDirState { path: String::new(), offline: false, volume_bytes: None, cordoned: None }];
+            let replica_bytes = hosted.iter().map(|id| (*id, size * 1000)).collect();
+            let facts = [
+                Fact::Offsets(OffsetsReading { broker, sent_at, log_ends, high_watermarks: BTreeMap::new() }),
+                Fact::LogDirs(LogDirsReading { broker, sent_at, dirs, replica_bytes, replica_dirs: BTreeMap::new() }),
+            ];
+            for fact in facts {
+                let _ = tracker.note(&Observation { at: NOW, fact });
+            }
+        }
+    }
+}
+
 /// Reads a line of `/proc/self/status`, in MB.
 fn memory_mb(name: &str) -> anyhow::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
@@ -48,7 +75,9 @@ fn memory_mb(name: &str) -> anyhow::Result<u64> {
 
 pub(super) fn write() -> anyhow::Result<()> {
     let policy = Policy { mode: Mode::Auto, ..Policy::default() };
-    let tracker = tracker(&Arc::new(large_topology()), &policy);
+    let topology = Arc::new(large_topology());
+    let mut tracker = tracker(&topology, &policy);
+    add_traffic(&mut tracker, &topology);
     let take = || {
         let snapshot = snapshot(&tracker, &report(BROKERS, None), &policy);
         ClusterSnapshot::new(snapshot, FreshFailures::of([], tracker.readings()), tracker.readings(), &policy, 0)
@@ -66,7 +95,14 @@ pub(super) fn write() -> anyhow::Result<()> {
     let what_if = |failed: &[&str]| -> anyhow::Result<()> {
         let failed = failed.iter().map(|target| target.parse()).collect::<Result<_, _>>()?;
         match answer(&cluster, &WhatIf { failed, ..WhatIf::default() }, |_, _| ()) {
-            OperatorResponse::WhatIf(view) => assert_eq!(view.reaction(), Some(&Reaction::Acts)),
+            OperatorResponse::WhatIf(view) => {
+                assert_eq!(view.reaction(), Some(&Reaction::Acts));
+                assert!(
+                    view.decisions.iter().all(|decision| decision.left_in_isr.is_empty()),
+                    "a failover is not fast"
+                );
+                assert!(view.brokers.iter().all(|broker| Some(0) < broker.now.bytes_in_per_s), "a broker is idle");
+            }
             other => assert!(matches!(other, OperatorResponse::SingleFailures(_))),
         }
         Ok(())

@@ -181,6 +181,8 @@ pub struct OutageFactors {
     pub session_timeout: Duration,
     pub moves_leadership: bool,
     pub has_fast_failover: bool,
+    /// Whether all partitions work again when their leaders have removed the followers that do not copy.
+    pub smaller_isr_helps: bool,
     /// `detect.timeout`
     pub timeout: Duration,
     /// `isolate.after`, if `isolate.command` is set.
@@ -335,6 +337,7 @@ impl Checkup {
             session_timeout: self.session_timeout,
             moves_leadership: self.may(Ability::MoveLeadership),
             has_fast_failover: self.may(Ability::RemoveFromIsr) && self.no_fast_failover().is_none(),
+            smaller_isr_helps: false,
             timeout: self.settings.timeout,
             isolate_after: self.settings.isolate_after,
         };
@@ -356,7 +359,10 @@ impl Checkup {
 impl OutageFactors {
     /// Estimates how long clients wait after a failure.
     pub fn outlook(&self, failure: BrokerFailure) -> Outlook {
-        let without_tanist = failure.outage_without_tanist(self.partitions, self.session_timeout);
+        let without_tanist = match failure.outage_without_tanist(self.partitions, self.session_timeout) {
+            Outage::UntilRepaired if self.smaller_isr_helps => Outage::About(ISR_SHRINKS_AFTER),
+            outage => outage,
+        };
         let [acks_all, others] =
             if self.moves_leadership { self.with_tanist(failure).map(Outage::About) } else { [without_tanist; 2] };
         // New leaders do not free a producer that waits for an answer of a broker that hangs.
@@ -365,6 +371,7 @@ impl OutageFactors {
             (BrokerFailure::Hang | BrokerFailure::DiskStalled, Outage::About(time)) => {
                 Outage::About(time.max(freed_after))
             }
+            (BrokerFailure::ClientsCutOff, Outage::About(time)) => Outage::About(time.max(CLIENT_TIMEOUT)),
             _ => acks_all,
         };
         Outlook { failure, acks_all, others, connected, without_tanist }
@@ -382,8 +389,8 @@ impl OutageFactors {
         match failure {
             BrokerFailure::Crash => [acks_all, others].map(|time| after(Duration::ZERO, time)),
             BrokerFailure::Hang => [acks_all, others].map(|time| after(self.timeout, time)),
-            // Tanist first makes sure that no client still reaches the broker. It remains in the ISR.
-            BrokerFailure::ClientsCutOff => [after(Duration::from_millis(1_500), others); 2],
+            // Its packets are lost, so Tanist waits for the timeout. The broker returns to the ISR at once.
+            BrokerFailure::ClientsCutOff => [self.timeout + others; 2],
             BrokerFailure::DiskStalled => {
                 // Without a fast failover, the new leaders remove the broker from the ISRs after `replica.lag.time.max.ms`.
                 let blocked_for = if self.has_fast_failover { fast } else { ISR_SHRINKS_AFTER };

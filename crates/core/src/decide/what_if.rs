@@ -10,6 +10,7 @@ mod tests;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 pub use self::cluster_snapshot::{ClusterSnapshot, SnapshotFileError};
 use self::failovers::Failovers;
@@ -17,8 +18,8 @@ use super::forecast::{Consequence, Forecast, brokers_of, racks, topic_counts};
 use tanist_model::checkup::{BrokerFailure, OutageFactors, Outlook};
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
 use tanist_model::operator::dry_run::{
-    BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis, LeaderLoad, NewLeaders, Reaction, SingleFailure,
-    SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
+    BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis, ForecastDecision, LeaderLoad, NewLeaders, Reaction,
+    SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
 };
 use tanist_model::operator::impact::Availability;
 use tanist_model::operator::risk::{FailureTarget, TopicCounts};
@@ -126,7 +127,8 @@ impl<'a> DryRun<'a> {
             basis: self.basis.clone(),
             kafka_alone: kafka_alone.forecast.by_topic(failed.clone(), self.topology),
             with_tanist: with_tanist.forecast.by_topic(failed, self.topology),
-            outage: self.outage(&failure, &failovers),
+            outage: self.outage(&failure, &failovers, &kafka_alone, &with_tanist),
+            isolates_after: self.isolates_after(&failure, &failovers, &with_tanist),
             controllers,
             leaders: self.new_leaders(&kafka_alone, &with_tanist, &failovers),
             brokers: self.broker_forecasts(&failure, &kafka_alone, &with_tanist),
@@ -167,6 +169,7 @@ impl<'a> DryRun<'a> {
         let are_brokers = controllers.iter().any(|id| self.topology.brokers.contains_key(&BrokerId(id.0)));
         match fault.stops_process() {
             true if controllers.iter().any(fails) && left <= controllers.len() / 2 => ControllersAfter::LoseMajority,
+            true if self.cluster.snapshot.controller.as_ref().is_some_and(fails) => ControllersAfter::ElectAnother,
             true if !are_brokers && failed.iter().any(|target| matches!(target, FailureTarget::Rack(_))) => {
                 ControllersAfter::RacksUnknown
             }
@@ -207,7 +210,7 @@ impl<'a> DryRun<'a> {
         let first_of = |members: &BTreeSet<BrokerId>| working().find(|broker| members.contains(broker)).copied();
         match failure.controllers {
             ControllersAfter::LoseMajority => None,
-            ControllersAfter::KeepMajority | ControllersAfter::RacksUnknown => {
+            ControllersAfter::KeepMajority | ControllersAfter::ElectAnother | ControllersAfter::RacksUnknown => {
                 first_of(&partition.isr).or_else(|| first_of(&partition.elr))
             }
         }
@@ -242,20 +245,44 @@ impl<'a> DryRun<'a> {
         (then < present.settled).then_some(Consequence::Worse(then))
     }
 
-    fn outage(&self, failure: &Failure, failovers: &Failovers) -> Option<Outlook> {
+    /// The guard allows an isolation without an approval only for a single broker that no partition and no controller needs.
+    fn isolates_after(&self, failure: &Failure, failovers: &Failovers, with_tanist: &Aftermath) -> Option<Duration> {
+        let limits = self.cluster.snapshot.constraints.isolation.as_ref()?;
+        let [ForecastDecision { broker, conclusion, .. }] = failovers.decisions.as_slice() else { return None };
+        let isolates = matches!(failure.fault, BrokerFailure::Hang | BrokerFailure::DiskStalled)
+            && conclusion.reaction == Reaction::Acts
+            && limits.dispensable.contains(broker)
+            && with_tanist.leaders.values().all(|leader| leader.is_some_and(|leader| leader != *broker))
+            && !self.hosted.keys().any(|other| self.is_down(*other));
+        isolates.then_some(limits.after)
+    }
+
+    fn outage(
+        &self,
+        failure: &Failure,
+        failovers: &Failovers,
+        kafka_alone: &Aftermath,
+        with_tanist: &Aftermath,
+    ) -> Option<Outlook> {
         let ClusterSnapshot { snapshot, policy, session_timeout, .. } = self.cluster;
         let loads = || failovers.decisions.iter().filter_map(|decision| snapshot.loads.get(&decision.broker));
         let waits =
             loads().any(|load| 0 < load.partitions_led || 0 < load.shared_isrs && failure.fault.stops_copying());
         let reactions = || failovers.decisions.iter().map(|decision| &decision.conclusion.reaction);
         let is_held = |reaction: &Reaction| matches!(reaction, Reaction::DoesNotAct(Inaction::Held(_)));
+        // The time is that of the slowest partition that works in the end.
+        let stopped: BTreeSet<_> =
+            with_tanist.forecast.offline.iter().chain(&with_tanist.forecast.under_min_isr).collect();
+        let left_in_isr = failovers.decisions.iter().flat_map(|decision| &decision.left_in_isr);
+        let waits_for_kafka = left_in_isr.flat_map(|left| left.partitions.iter()).any(|id| !stopped.contains(&id));
         let factors = OutageFactors {
             partitions: loads().map(|load| u64::from(load.replicas)).sum(),
             session_timeout: *session_timeout,
             moves_leadership: reactions().any(Reaction::has_plan_to_run) && !reactions().any(is_held),
-            has_fast_failover: failovers.has_fast_failover,
+            has_fast_failover: failovers.has_fast_failover && !waits_for_kafka,
+            smaller_isr_helps: kafka_alone.forecast.offline.is_empty() && kafka_alone.forecast.under_min_isr.is_empty(),
             timeout: policy.detect.timeout,
-            isolate_after: snapshot.constraints.isolation.as_ref().map(|limits| limits.after),
+            isolate_after: self.isolates_after(failure, failovers, with_tanist),
         };
         (waits && failure.controllers != ControllersAfter::LoseMajority).then(|| factors.outlook(failure.fault))
     }

@@ -17,7 +17,7 @@ use crate::plan::{Plan, PlanDigest};
 use crate::record::Inaction;
 use crate::review::Review;
 use crate::ruling::Ruling;
-use crate::time::Millis;
+use crate::time::{Millis, OptionalMillis};
 use crate::topology::PartitionSet;
 
 /// A failure to try. These brokers and racks fail together, and in the same way.
@@ -43,6 +43,9 @@ pub struct WhatIfView {
     pub with_tanist: FailureForecast,
     /// How long clients of the other partitions wait. `None` if no partition waits.
     pub outage: Option<Outlook>,
+    /// When Tanist would run `isolate.command` by itself.
+    #[serde(with = "OptionalMillis", rename = "isolates_after_ms")]
+    pub isolates_after: Option<Duration>,
     pub controllers: ControllersAfter,
     /// One for each failed broker that works now, in the order in which Tanist would decide.
     pub decisions: Vec<ForecastDecision>,
@@ -79,6 +82,8 @@ pub enum UnknownFact {
 #[serde(rename_all = "snake_case")]
 pub enum ControllersAfter {
     KeepMajority,
+    /// A failed broker is also the active controller. The others first elect a new one.
+    ElectAnother,
     /// Failed brokers are also controllers, and too few others are left.
     LoseMajority,
     /// A rack fails, and the controllers are no brokers. Kafka does not say in which racks they are.

@@ -252,7 +252,7 @@ mod tests {
             FAILURE                       WITHOUT TANIST  WITH TANIST: ACKS=ALL  OTHER REQUESTS  CONNECTED PRODUCERS
             the process dies              about 10 s      about 10 s             about 0.4 s     about 10 s
             the process or machine hangs  about 10 s      about 10 s             about 3.4 s     about 60 s
-            clients cannot connect        until repaired  about 1.9 s            about 1.9 s     about 1.9 s
+            clients cannot connect        until repaired  about 3.4 s            about 3.4 s     about 60 s
             the disk hangs                until repaired  about 43 s             about 3.4 s     about 60 s
             followers cannot copy         until repaired  about 6.4 s            about 0 s       about 6.4 s
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements
@@ -307,7 +307,7 @@ mod tests {
             FAILURE                       WITHOUT TANIST  WITH TANIST: ACKS=ALL  OTHER REQUESTS  CONNECTED PRODUCERS
             the process dies              about 10 s      about 10 s             about 0.4 s     about 10 s
             the process or machine hangs  about 10 s      about 10 s             about 3.4 s     about 60 s
-            clients cannot connect        until repaired  about 1.9 s            about 1.9 s     about 1.9 s
+            clients cannot connect        until repaired  about 3.4 s            about 3.4 s     about 60 s
             the disk hangs                until repaired  about 43 s             about 3.4 s     about 60 s
             followers cannot copy         until repaired  about 6.4 s            about 0 s       about 6.4 s
             These are estimates for 500 partitions on a broker and broker.session.timeout.ms = 9000, from measurements

@@ -14,7 +14,8 @@ use tanist_model::record::Inaction;
 
 use super::doctor::outage_text;
 use super::formatting::{
-    TopicNames, bytes_text, count_text, escape, join_and, join_commas, table, table_text, utc_seconds, wrap,
+    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, table, table_text, utc_seconds,
+    wrap,
 };
 use super::plans::plan_lines;
 use super::risks::{partitions, stopped_text, targets_text, total};
@@ -92,7 +93,7 @@ pub fn fault_text(fault: BrokerFailure) -> &'static str {
 fn fault_verbs(fault: BrokerFailure) -> [&'static str; 2] {
     match fault {
         BrokerFailure::Crash => ["fails", "fail"],
-        BrokerFailure::Hang => ["hangs", "hang"],
+        BrokerFailure::Hang => ["hangs or loses power", "hang or lose power"],
         BrokerFailure::ClientsCutOff => ["is cut off from clients", "are cut off from clients"],
         BrokerFailure::DiskStalled => ["has a disk that hangs", "have disks that hang"],
         BrokerFailure::FollowersCutOff => ["is cut off from followers", "are cut off from followers"],
@@ -127,14 +128,24 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
     lines.extend(view.outage.and_then(|outage| waiting_text(view, outage)));
     match view.controllers {
         ControllersAfter::KeepMajority => {}
+        ControllersAfter::ElectAnother => lines.push(
+            "Kafka's active controller fails too. The others first elect a new one, which adds some seconds to these times.".into(),
+        ),
         ControllersAfter::LoseMajority => lines.push(
             "Kafka's controllers run on these brokers, and lose their majority. Neither Kafka nor Tanist can then elect a leader."
                 .into(),
         ),
         ControllersAfter::RacksUnknown => lines.push(
-            "This assumes that Kafka's controllers keep their majority. Kafka does not say in which racks they are.".into(),
+            "This assumes that most of Kafka's controllers and most of Tanist's nodes are in other racks.".into(),
         ),
     }
+    lines.extend(view.isolates_after.map(|after| {
+        text!(
+            "After {}, Tanist runs isolate.command to free connected clients. That cannot be undone.",
+            duration_text(after)
+        )
+    }));
+    lines.extend(about_fault(view));
     let FailureForecast { relieved, at_min_isr, .. } = view.expected();
     if !relieved.is_empty() {
         let (accept, them) = if total(relieved) == 1 { ("accepts", "it") } else { ("accept", "them") };
@@ -149,12 +160,30 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
     lines
 }
 
+/// Says when a failure of this kind goes differently.
+fn about_fault(view: &WhatIfView) -> Option<Text> {
+    let failed = &view.expected().failed;
+    match view.fault {
+        _ if view.outage.is_none() => None,
+        BrokerFailure::Crash if failed.iter().any(|target| matches!(target, FailureTarget::Rack(_))) => {
+            let silent = WhatIf { failed: failed.clone(), fault: BrokerFailure::Hang, ..WhatIf::default() };
+            Some(text!("If it loses its power or network, clients wait longer: see `{}`.", actions::what_if(silent)))
+        }
+        BrokerFailure::ClientsCutOff => {
+            Some("This assumes that Tanist cannot connect either. If it can, its plan waits for an approval.".into())
+        }
+        BrokerFailure::DiskStalled => Some("Tanist sees a disk that hangs only while clients write to it.".into()),
+        BrokerFailure::Crash | BrokerFailure::Hang | BrokerFailure::FollowersCutOff => None,
+    }
+}
+
 /// Says how long clients wait, and who ends that.
 fn waiting_text(view: &WhatIfView, outage: Outlook) -> Option<Text> {
     let others = if view.with_tanist.stops_writes() { "the other writes" } else { "writes" };
     let (alone, with_tanist) = (outage_text(outage.without_tanist), outage_text(outage.acks_all));
     let kafka = match outage.without_tanist.time() {
-        Some(_) => format!("Kafka replaces the leaders after {alone}"),
+        Some(_) if view.fault.stops_process() => format!("Kafka replaces the leaders after {alone}"),
+        Some(_) => format!("Kafka shrinks the ISRs after {alone}"),
         None => "Kafka does not notice this failure".to_owned(),
     };
     Some(match view.reaction()? {
@@ -207,7 +236,10 @@ pub fn comparison_rows(view: &WhatIfView) -> Vec<[String; 3]> {
     let mut rows = Vec::new();
     if let Some(outage) = view.outage {
         rows.push(row("Writes with acks=all wait", [outage.without_tanist, outage.acks_all].map(outage_text)));
-        if outage.connected != outage.acks_all {
+        if view.fault.stops_process() && outage.acks_all == outage.without_tanist && outage.others != outage.acks_all {
+            rows.push(row("Reads and acks=1 wait", [outage.without_tanist, outage.others].map(outage_text)));
+        }
+        if outage.connected != outage.acks_all && 0 < view.leaders_lost() {
             let times = [outage.connected_without_tanist(), outage.connected];
             rows.push(row("Connected producers wait", times.map(outage_text)));
         }

@@ -6,6 +6,7 @@ use crate::decide::partition_health::FreshFailures;
 use crate::decide::policy::Mode;
 use crate::decide::readings::Readings;
 use tanist_model::operator::impact::BrokerTrouble;
+use tanist_model::snapshot::IsolationLimits;
 use tanist_text::render::{self, Style};
 
 const SIX: &str = "broker b1 rack a\nbroker b2 rack b\nbroker b3 rack c\nbroker b4 rack a\nbroker b5 rack b\nbroker b6 rack c\n\
@@ -46,7 +47,8 @@ fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
             If rack a fails now, no topic stops.
             Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9
               s.
-            This assumes that Kafka's controllers keep their majority. Kafka does not say in which racks they are.
+            This assumes that most of Kafka's controllers and most of Tanist's nodes are in other racks.
+            If it loses its power or network, clients wait longer: see `tanist whatif rack:a --fault hang`.
             One more failure would then stop writes to 12 partitions of t1.
 
                                              KAFKA ALONE  WITH TANIST
@@ -91,7 +93,7 @@ fn guard_holds_back_if_two_racks_fail() {
     shows(
         &ask(&cluster(SIX), "b1 b2", BrokerFailure::Hang),
         &expect![[r#"
-            If b1 and b2 hang now, 6 partitions of t1 refuse writes with acks=all.
+            If b1 and b2 hang or lose power now, 6 partitions of t1 refuse writes with acks=all.
             Tanist does not act, and Kafka replaces the leaders after about 9 s.
             One more failure would then stop writes to 4 partitions of t1.
             To see why these topics stop, and how to prevent it: tanist risks
@@ -143,19 +145,21 @@ fn each_fault_gets_its_finding() {
         Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
         One more failure would then stop writes to 6 partitions of t1.
 
-        If b1 hangs now, no topic stops.
+        If b1 hangs or loses power now, no topic stops.
         Tanist acts by itself, and writes work again after about 3.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
         One more failure would then stop writes to 6 partitions of t1.
 
         If b1 has a disk that hangs now, no topic stops.
         Tanist acts by itself, and writes work again after about 3.2 s. Without it, Kafka does not notice this failure.
+        Tanist sees a disk that hangs only while clients write to it.
         One more failure would then stop writes to 6 partitions of t1.
 
         If b1 is cut off from followers now, no topic stops.
         Tanist acts by itself, and writes work again after about 6.2 s. Without it, Kafka does not notice this failure.
 
         If b1 is cut off from clients now, no topic stops.
-        Tanist acts by itself, and writes work again after about 1.7 s. Without it, Kafka does not notice this failure.
+        Tanist acts by itself, and writes work again after about 3.2 s. Without it, Kafka does not notice this failure.
+        This assumes that Tanist cannot connect either. If it can, its plan waits for an approval.
 
     "#]].assert_eq(&text);
 }
@@ -174,15 +178,62 @@ fn plan_that_does_not_run_by_itself_saves_nothing() {
     expect![[r#"
         If b1 has a disk that hangs now, 4 partitions of t1 refuse writes with acks=all.
         The mode is observe, so Tanist only records its plan, and Kafka does not notice this failure. With that plan, writes would work again after about 3.2 s.
+        Tanist sees a disk that hangs only while clients write to it.
         One more failure would then stop writes to 2 partitions of t1.
 
         If b1 is cut off from clients now, 4 partitions of t1 have no leader.
         Tanist does not act, and Kafka does not notice this failure.
+        This assumes that Tanist cannot connect either. If it can, its plan waits for an approval.
 
         If b2 is cut off from followers now, 2 partitions of t1 refuse writes with acks=all.
         Tanist's plan waits for an approval, and Kafka does not notice this failure.
 
     "#]].assert_eq(&cases.map(|(cluster, failed, fault)| verdict(&cluster, failed, fault)).concat());
+}
+
+#[test]
+fn broker_with_a_gray_failure_takes_over_nothing() {
+    let view = view(&cluster(SIX), "b1 b2", BrokerFailure::FollowersCutOff);
+    assert!(view.leaders.iter().all(|group| group.with_tanist == Some(BrokerId(3))), "{:?}", view.leaders);
+}
+
+#[test]
+fn times_are_those_of_the_slowest_partition_and_client() {
+    let isolating = |text: &str| {
+        let mut cluster = cluster(text);
+        let limits = IsolationLimits { after: Duration::from_secs(10), dispensable: [BrokerId(1)].into() };
+        cluster.snapshot.constraints.isolation = Some(limits);
+        cluster
+    };
+    let isolates = |text: &str, failed| view(&isolating(text), failed, BrokerFailure::Hang).isolates_after.is_some();
+    assert!(!isolates(SIX, "b2") && !isolates(SIX, "rack:a") && !isolates(&format!("{SIX}paused"), "b1"));
+    let mut active = cluster(SIX);
+    (active.controllers, active.snapshot.controller) = ([1, 2, 3].map(ControllerId).into(), Some(ControllerId(1)));
+    let cases = [
+        (isolating(SIX), BrokerFailure::Hang),
+        (cluster(&format!("{SIX}p12 led b1 of 1,2,3,4 isr 1,2,3")), BrokerFailure::Crash),
+        (cluster(&SIX.replace("min 2", "min 1")), BrokerFailure::FollowersCutOff),
+        (active, BrokerFailure::Crash),
+    ];
+    expect![[r#"
+        If b1 hangs or loses power now, no topic stops.
+        Tanist acts by itself, and writes work again after about 3.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        After 10 s, Tanist runs isolate.command to free connected clients. That cannot be undone.
+        One more failure would then stop writes to 6 partitions of t1.
+
+        If b1 fails now, no topic stops.
+        Tanist acts by itself, and writes work again after about 8.9 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        One more failure would then stop writes to 7 partitions of t1.
+
+        If b1 is cut off from followers now, no topic stops.
+        Tanist acts by itself, and writes work again after about 6.2 s. Without it, Kafka shrinks the ISRs after about 40 s.
+
+        If b1 fails now, no topic stops.
+        Tanist acts by itself, and writes work again after about 0.2 s. Without it, Kafka replaces the leaders after about 8.9 s.
+        Kafka's active controller fails too. The others first elect a new one, which adds some seconds to these times.
+        One more failure would then stop writes to 6 partitions of t1.
+
+    "#]].assert_eq(&cases.map(|(cluster, fault)| verdict(&cluster, "b1", fault)).concat());
 }
 
 #[test]
@@ -238,22 +289,22 @@ fn single_failures_are_listed_with_the_worst_first() {
     shows(
         &ask(&cluster, "", BrokerFailure::Crash),
         &expect![[r#"
-        3 of 9 single failures stop partitions. The worst is if rack b fails.
+            3 of 9 single failures stop partitions. The worst is if rack b fails.
 
-        FAILS   WITHOUT LEADER  REFUSE ACKS=ALL  LEADERS  KAFKA ALONE  WITH TANIST  TANIST
-        rack b  1               0                5        about 8.9 s  about 0.2 s  acts
-        b5      1               0                3        about 8.9 s  about 0.2 s  acts
-        rack c  0               1                1        about 8.9 s  about 0.2 s  acts
-        rack a  0               0                8        about 8.9 s  about 0.2 s  acts
-        b1      0               0                4        about 8.9 s  about 0.2 s  acts
-        b4      0               0                4        about 8.9 s  about 0.2 s  acts
-        b2      0               0                2        about 8.9 s  about 0.2 s  acts
-        b3      0               0                1        about 8.9 s  about 0.2 s  acts
-        b6      0               0                0        about 8.9 s  about 0.2 s  acts
+            FAILS   WITHOUT LEADER  REFUSE ACKS=ALL  LEADERS  KAFKA ALONE  WITH TANIST  TANIST
+            rack b  1               0                5        about 8.9 s  about 0.2 s  acts
+            b5      1               0                3        about 8.9 s  about 0.2 s  acts
+            rack c  0               1                1        about 8.9 s  about 0.2 s  acts
+            rack a  0               0                8        about 8.9 s  about 0.2 s  acts
+            b1      0               0                4        about 8.9 s  about 0.2 s  acts
+            b4      0               0                4        about 8.9 s  about 0.2 s  acts
+            b2      0               0                2        about 8.9 s  about 0.2 s  acts
+            b3      0               0                1        about 8.9 s  about 0.2 s  acts
+            b6      0               0                0        about 8.9 s  about 0.2 s  acts
 
-        Details of the worst: tanist whatif rack:b
-        This is a dry run on the cluster as it was at 1970-01-01 00:00:00 UTC. It has changed nothing. Times are estimates.
-    "#]],
+            Details of the worst: tanist whatif rack:b
+            This is a dry run on the cluster as it was at 1970-01-01 00:00:00 UTC. It has changed nothing. Times are estimates.
+        "#]],
     );
 }
 
