@@ -13,6 +13,7 @@ mod import;
 mod init;
 mod manual;
 mod mcp;
+mod progress_bar;
 mod query;
 mod repeat;
 mod restart;

@@ -20,12 +20,14 @@ use crate::commands::exit::ExitStatus;
 use crate::commands::output::OutputFormat;
 use crate::commands::simulate::DemoArguments;
 use crate::commands::terminal;
+use crate::config::sections::LlmSection;
 use crate::node::stop_signal;
 use crate::server::http::{HttpServer, PageUnavailable};
 use crate::server::people::People;
 use nodes::{SimulatedNodes, access};
 use page::{DemoPage, router};
 use tanist_sim::demo::{Demo, DemoReply, DemoView};
+use tanist_sim::reviewer::SimulatedReviewer;
 
 /// How often the simulation catches up with the clock.
 const TICK_INTERVAL: Duration = Duration::from_millis(10);
@@ -43,6 +45,9 @@ const EXAMPLE_AFTER: Duration = Duration::from_secs(2);
 /// How often the page gets the state of the simulation.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Enough for a visitor's reasoning model.
+const ANSWER_TOKENS_MAX: u32 = 4_000;
+
 const QUEUED_COMMANDS_MAX: usize = 16;
 
 /// Runs the demo until `q` or Ctrl+C. Without a terminal, the end of the input does not end it. Returns [`ExitStatus::No`]
@@ -53,15 +58,24 @@ pub(super) async fn run_demo(
     to: &mut dyn Write,
 ) -> anyhow::Result<ExitStatus> {
     let start_wall_ms = clock::wall_ms().saturating_sub(u64::try_from(WARM_UP.as_millis()).unwrap_or_default());
-    let mut demo = Demo::new(show.seed, start_wall_ms, show.partitions);
+    let llm = LlmSection {
+        url: show.llm_url,
+        model: show.llm_model,
+        key_file: show.llm_key_file,
+        chat: true,
+        answer_tokens_max: ANSWER_TOKENS_MAX,
+        ..LlmSection::default()
+    };
+    let reviewer = if llm.url.is_some() { SimulatedReviewer::Real } else { SimulatedReviewer::Off };
+    let mut demo = Demo::new(show.seed, start_wall_ms, show.partitions, reviewer);
     let mut page = DemoOutput { output, to };
     page.write_line(&format!(
         "A simulated Kafka cluster with 4 brokers, {} partitions, busy clients and 3 Tanist nodes:",
         show.partitions
     ))?;
     demo.advance(WARM_UP);
-    let mut nodes = SimulatedNodes::start(&demo).await?;
-    let mut browser = Browser::serve(&demo, &nodes).await?;
+    let mut nodes = SimulatedNodes::start(&demo, &llm).await?;
+    let mut browser = Browser::serve(&demo, &nodes, llm.model).await?;
     page.write_lines(&demo.status())?;
     page.write_line(&format!("Break it in a browser: {}", browser.address))?;
     page.write_lines(&nodes.addresses())?;
@@ -129,13 +143,13 @@ struct Browser {
 }
 
 impl Browser {
-    async fn serve(demo: &Demo, nodes: &SimulatedNodes) -> anyhow::Result<Self> {
+    async fn serve(demo: &Demo, nodes: &SimulatedNodes, model: Option<String>) -> anyhow::Result<Self> {
         let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into()).await.context("cannot listen on 127.0.0.1")?;
         let address = format!("http://{}", http.address()?);
         let (view, seen) = watch::channel(Arc::new(demo.view()));
         let (send, commands) = channel(QUEUED_COMMANDS_MAX);
         let (tell, opened) = watch::channel(false);
-        let page = DemoPage { view: seen, commands: send, opened: Arc::new(tell), nodes: nodes.pages() };
+        let page = DemoPage { view: seen, commands: send, opened: Arc::new(tell), nodes: nodes.pages(), model };
         let no_monitoring = |_| async { Err(PageUnavailable("The nodes have their own pages.".to_owned())) };
         // The server runs until the process ends.
         tokio::spawn(http.serve(no_monitoring, router(page, access(People::from(BTreeMap::new())))));

@@ -32,7 +32,7 @@ use tanist_model::tanist_setting::ChangedSettings;
 use tanist_text::render::groups::GroupAlerts;
 
 /// How long the language model may take. A small one on a busy machine can need a minute. A late answer is recorded, too.
-const REVIEW_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const REVIEW_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An operator's request that waits for its answer.
 #[derive(Debug)]

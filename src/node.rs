@@ -6,7 +6,7 @@ pub(crate) mod checkup;
 pub(crate) mod data_dir;
 mod identity_provider;
 pub(crate) mod kafka_access;
-mod language_model;
+pub(crate) mod language_model;
 pub(crate) mod logging;
 pub(crate) mod node_clock;
 mod recent;
@@ -232,7 +232,8 @@ pub(super) async fn run_node(
         mode: modes,
         people: people.clone(),
         events,
-        reviewer: model.clone(),
+        // Each client asks one question at a time. Real plans must not queue behind dry runs, which any reader can start.
+        reviewer: language_model(&settings.llm)?,
         chat_model: if settings.llm.chat { model } else { None },
     });
     tracing::info!(node = %me, mode = ?settings.policy.mode, "node started");

@@ -12,6 +12,9 @@ use std::time::Duration;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+#[path = "adapters/language_model/mock.rs"]
+#[expect(dead_code, reason = "these tests use only a part of it")]
+mod mock;
 #[path = "common/python.rs"]
 mod python;
 #[path = "common/skip.rs"]
@@ -242,6 +245,26 @@ fn json_output_has_one_object_per_line() {
         let value: serde_json::Value = serde_json::from_str(line).expect("each line is JSON");
         assert_eq!(value["kind"], "demo", "{line}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn demo_asks_the_model_of_its_visitor() {
+    let objects = |request: &serde_json::Value| match request.get("tools") {
+        Some(_) => mock::streamed(&[serde_json::json!({"content": "Hello from the model."})]),
+        None => mock::said(r#"{"assessment":"b4 would lead.","because":[],"breaks":["R1"],"verdict":"veto"}"#),
+    };
+    let model = mock::Mock::start(objects).await;
+    let mut demo = RunningDemo::start(&["--llm-url", &model.base_url, "--llm-model", "scripted"]);
+    demo.wait_for("Type `kill b1`");
+    demo.type_in("kill b2");
+    demo.wait_for("the failover of b2 has broken a house rule");
+    let word =
+        |prefix: &str| demo.seen.split_whitespace().find_map(|word| word.strip_prefix(prefix)).expect("an address");
+    let page = fetch(word("http://"), "/", word("http://"));
+    assert!(page.contains("b4 would lead."), "{page}");
+    let script = format!("echo hello | \"$0\" chat --server unix:{}", word("unix:"));
+    let chat = Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_tanist")]).output().expect("sh starts");
+    assert!(String::from_utf8_lossy(&chat.stdout).contains("Hello from the model."), "{chat:?}");
 }
 
 /// Returns the commands in the README, each with the lines of its output that the README shows.

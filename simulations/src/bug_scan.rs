@@ -146,7 +146,9 @@ fn settings_for(setting: WorldSettings, bug: InjectedBug) -> WorldSettings {
         InjectedBug::MissingReviewApproves => {
             WorldSettings { reviewer: advised(SimulatedReviewer::AnswersGarbage), ..setting }
         }
-        InjectedBug::TopicNamesInPrompts => WorldSettings { reviewer: advised(SimulatedReviewer::Approves), ..setting },
+        InjectedBug::TopicNamesInPrompts => {
+            WorldSettings { reviewer: advised(SimulatedReviewer::Approves), rules: false, ..setting }
+        }
         _ => setting,
     }
 }

@@ -80,7 +80,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     ("11", "observe mode does not change Kafka"),
     ("12", "a clock jump changes no decision"),
-    ("13", "prompts contain no topic names"),
+    ("13", "without house rules, prompts contain no topic names"),
     ("14", "the audit log explains every step"),
     ("S1", "each Raft term has one leader, and a replaced leader sends nothing after the time limit of its plan"),
     ("S2", "each change belongs to a committed plan and is sent only once"),
@@ -268,6 +268,8 @@ pub(crate) struct Checks {
     /// When each node last reported a broker as unreachable (`None`), or with a gray failure.
     failure_reports: BTreeMap<(NodeId, BrokerId, Option<FindingKind>), Timestamp>,
     reviews: BTreeMap<IncidentId, Vec<review::ReviewAnswer>>,
+    /// The changes that need an approval of the model or of a person, because there are house rules.
+    changes_under_rules: BTreeSet<IncidentId>,
     open_intents: BTreeMap<PlanDigest, Timestamp>,
     /// The longest delay of the brokers' metadata since no intent was open.
     metadata_delay_of_open_intents: Duration,

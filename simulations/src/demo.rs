@@ -13,13 +13,16 @@ use tanist_core::monitor::SharedMonitor;
 use tanist_model::ids::{BrokerId, NodeId, RecordIndex};
 use tanist_model::operator::{OperatorRequest, OperatorResponse};
 use tanist_model::record::Record;
+use tanist_model::review::Review;
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_model::time::Timestamp;
 
 use super::kafka::fault::{Fault, FaultTarget};
 use super::kafka::protocol::Acks;
 use super::net::Cut;
+use super::reviewer::{OpenReview, SimulatedReviewer};
 use super::scenario::{Command, CommandParser, NodeAction, Player, ScenarioError, WorldSettings};
+use super::world::World;
 use example::Example;
 pub use race::{Race, WritePause};
 pub use view::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState};
@@ -82,8 +85,8 @@ impl DemoReply {
 
 impl Demo {
     /// Starts a cluster with four brokers. Short waits let people watch the failback. Wall clocks show `wall_ms` at the
-    /// start.
-    pub fn new(seed: u64, wall_ms: u64, partitions: u32) -> Self {
+    /// start. With a reviewer, there are also house rules.
+    pub fn new(seed: u64, wall_ms: u64, partitions: u32, reviewer: SimulatedReviewer) -> Self {
         let setting = WorldSettings {
             seed,
             brokers: 4,
@@ -91,6 +94,8 @@ impl Demo {
             failback_after: Duration::from_secs(20),
             cool_down: Duration::from_secs(10),
             writes: 20,
+            reviewer,
+            rules: reviewer != SimulatedReviewer::Off,
             ..WorldSettings::default()
         };
         let start = |setting: WorldSettings| {
@@ -103,7 +108,7 @@ impl Demo {
         };
         Self {
             player: start(setting.clone()),
-            alone: start(WorldSettings { mode: Mode::Observe, ..setting.clone() }),
+            alone: start(WorldSettings { mode: Mode::Observe, reviewer: SimulatedReviewer::Off, ..setting.clone() }),
             race: None,
             race_began_wall_ms: 0,
             example: None,
@@ -144,6 +149,18 @@ impl Demo {
         policy.mode = self.settings.mode;
         policy.act.failback_after = self.settings.failback_after;
         policy.limits.cool_down_max = self.settings.cool_down;
+        policy.llm.rules = self.settings.house_rules();
+    }
+
+    /// Returns and removes the questions for a real language model.
+    pub fn take_open_reviews(&mut self) -> Vec<OpenReview> {
+        self.player.world_mut().map(World::take_open_reviews).unwrap_or_default()
+    }
+
+    pub fn answer_review(&mut self, question: &OpenReview, review: Review) {
+        if let Some(world) = self.player.world_mut() {
+            world.answer_review(question, review, Duration::ZERO);
+        }
     }
 
     /// Returns what a node knows about the Kafka cluster.
@@ -343,7 +360,7 @@ mod tests {
 
     #[test]
     fn killed_broker_gets_its_partitions_back() {
-        let mut demo = Demo::new(1, 0, 6);
+        let mut demo = Demo::new(1, 0, 6, crate::reviewer::SimulatedReviewer::Off);
         demo.advance(Duration::from_secs(30));
         assert!(lines(demo.execute("kill b1")).contains("begins: kill b1"));
         let told = demo.advance(Duration::from_secs(5)).join("\n");
@@ -357,7 +374,7 @@ mod tests {
 
     #[test]
     fn invalid_command_is_explained() {
-        let mut demo = Demo::new(1, 0, 6);
+        let mut demo = Demo::new(1, 0, 6, crate::reviewer::SimulatedReviewer::Off);
         demo.advance(Duration::from_secs(5));
         for (line, why) in [
             ("kill b9", "b1 to b4"),
@@ -376,7 +393,7 @@ mod tests {
 
     #[test]
     fn pause_stops_automatic_changes() {
-        let mut demo = Demo::new(1, 0, 6);
+        let mut demo = Demo::new(1, 0, 6, crate::reviewer::SimulatedReviewer::Off);
         demo.advance(Duration::from_secs(10));
         assert!(lines(demo.execute("pause")).contains("paused"));
         assert!(lines(demo.execute("status")).contains("Tanist is paused"));

@@ -29,6 +29,9 @@ const SLOW_ELECTION_TICKS: usize = 80;
 /// See `llm.timeout`.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A model on a visitor's laptop can need much longer.
+const REAL_REVIEW_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The default of `isolate.after`.
 pub(crate) const ISOLATE_AFTER: Duration = Duration::from_secs(10);
 
@@ -140,6 +143,7 @@ impl Machine {
             colocated_brokers: BTreeSet::new(),
             llm_review: match setup.reviewer {
                 SimulatedReviewer::Off => LlmReview::Off,
+                SimulatedReviewer::Real => LlmReview::On { timeout: REAL_REVIEW_TIMEOUT },
                 _ => LlmReview::On { timeout: REVIEW_TIMEOUT },
             },
             isolate_after: setup.isolates.then_some(if setup.injected == InjectedBug::IsolatesAtOnce {

@@ -84,6 +84,7 @@ impl RandomWorld {
             operator_interval: rare.operator_interval,
             consumers: SimRng::for_purpose(self.seed, "whether anybody reads").true_with_permille(250),
             isolates: SimRng::for_purpose(self.seed, "isolation").true_with_permille(400),
+            rules: SimRng::for_purpose(self.seed, "house rules").true_with_permille(200),
             bug: self.bug,
             reviewer: super::reviewer::SimulatedReviewer::Random,
             mode: match self.bug {

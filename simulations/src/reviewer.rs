@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use tanist_core::decide::review::{evaluate_reply, skipped_review};
+use tanist_model::ids::{IncidentId, NodeId};
+use tanist_model::plan::PlanDigest;
 use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, StatementId};
 
 use super::sim_rng::SimRng;
@@ -15,6 +17,7 @@ pub enum SimulatedReviewer {
     #[default]
     Off,
     Approves,
+    /// With house rules, it names the first one.
     Vetoes,
     /// It asks for a person.
     Escalates,
@@ -25,6 +28,23 @@ pub enum SimulatedReviewer {
     AnswersGarbage,
     /// It behaves differently each time.
     Random,
+    /// A real model answers, outside of the simulation. Only `tanist demo` has one; elsewhere, no answer comes.
+    Real,
+}
+
+/// The house rules of worlds that have any.
+pub const EXAMPLE_RULES: [&str; 2] = [
+    "Broker b4 has a flaky network card, so it should not be given leadership.",
+    "The topic orders is about money, so it must keep its records for at least 7 days.",
+];
+
+/// A question that a real model has to answer.
+#[derive(Debug, Clone)]
+pub struct OpenReview {
+    pub brief: Box<ReviewBrief>,
+    pub(crate) node: NodeId,
+    pub(crate) incident: IncidentId,
+    pub(crate) plan: PlanDigest,
 }
 
 /// The shortest and longest time of an answer, and the deadline of a question.
@@ -48,15 +68,17 @@ impl SimulatedReviewer {
             Self::Escalates => (takes, valid_review(brief, ReviewVerdict::Escalate)),
             Self::AnswersGarbage => (takes, garbage_review(brief, rng)),
             Self::Off => (Duration::ZERO, skipped_review(brief, NoReview::Off)),
-            Self::Hangs | Self::Random => (DEADLINE, skipped_review(brief, NoReview::Deadline)),
+            Self::Hangs | Self::Random | Self::Real => (DEADLINE, skipped_review(brief, NoReview::Deadline)),
         }
     }
 }
 
 /// Returns a valid review if any statement supports the verdict.
 fn valid_review(brief: &ReviewBrief, verdict: ReviewVerdict) -> Review {
-    let answers = StatementId::first(brief.statements.len())
-        .map(|id| evaluate_reply(brief, &format!(r#"{{"because":["{id}"],"verdict":"{verdict}","comment":""}}"#)));
+    let breaks = if brief.rule_check.is_some() && verdict == ReviewVerdict::Veto { r#""R1""# } else { "" };
+    let answers = StatementId::first(brief.statements.len()).map(|id| {
+        evaluate_reply(brief, &format!(r#"{{"because":["{id}"],"breaks":[{breaks}],"verdict":"{verdict}"}}"#))
+    });
     let valid = answers.into_iter().find(|answer| matches!(answer, ReviewAnswer::Valid(_)));
     let answer = valid.unwrap_or(ReviewAnswer::NoReview(NoReview::Unsupported));
     Review { answer, ..skipped_review(brief, NoReview::Off) }

@@ -34,7 +34,7 @@ use super::net::Net;
 use super::node::{Machine, NodeSetup};
 use super::outage_meter::{OutageMeter, OutageSummary};
 use super::process_io::{ProcessInput, ProcessOutput};
-use super::reviewer::SimulatedReviewer;
+use super::reviewer::{OpenReview, SimulatedReviewer};
 use super::sim_rng::SimRng;
 use super::trace_hash::TraceHash;
 use operator::SimulatedOperator;
@@ -107,6 +107,7 @@ pub struct World {
     timeline: Vec<(Timestamp, TimelineEvent)>,
     last_record: RecordIndex,
     inbox: Inbox,
+    open_reviews: Vec<OpenReview>,
     operator_answers: BTreeMap<u64, OperatorResponse>,
     operator_requests: u64,
     /// Requests whose answers people read elsewhere, so they are not in the timeline.
@@ -202,6 +203,7 @@ impl World {
             timeline: Vec::new(),
             last_record: RecordIndex(0),
             inbox: Inbox::default(),
+            open_reviews: Vec::new(),
             operator_answers: BTreeMap::new(),
             operator_requests: 0,
             other_terminals: BTreeSet::new(),

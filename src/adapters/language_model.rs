@@ -3,6 +3,7 @@
 //! Each question has one deadline. Every failure becomes a [`NoReview`] that says why there is no answer.
 
 mod connection;
+mod exam;
 mod wire;
 
 pub use connection::{ModelError, ModelOptions};

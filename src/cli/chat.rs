@@ -6,8 +6,8 @@ use crate::commands::conversation::{Conversation, SHOW_SOURCES, show};
 use crate::commands::exit::ExitStatus;
 use crate::commands::output::OutputStyle;
 use crate::commands::respondent::Respondent;
-use tanist_model::operator::RequestBody;
 use tanist_model::operator::chat::{Focus, Sentence};
+use tanist_model::operator::{Reason, RequestBody};
 
 const WELCOME: &str = "\
 Ask a question, or say what to change. To choose from a list, type its number. `quit` ends the chat.
@@ -22,8 +22,9 @@ pub(crate) async fn ask(
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ExitStatus> {
+    let reason = Reason::from_sentence(sentence.text());
     let answer = session.ask(&RequestBody::Interpret { sentence, focus: Focus::default() }).await?;
-    show(session, answer, style, out).await.map(|last| ExitStatus::of_answer(&last))
+    show(session, answer, reason, style, out).await.map(|last| ExitStatus::of_answer(&last))
 }
 
 /// Answers one line after the other. An error ends only the current answer.
@@ -96,10 +97,16 @@ mod tests {
             Ok(match body {
                 RequestBody::Converse { messages } => {
                     self.heard.clone_from(messages);
-                    OperatorResponse::Said(self.turns.pop_front().unwrap_or(ModelTurn::Off))
+                    let turn = self.turns.pop_front().unwrap_or(ModelTurn::Off);
+                    // The model thinks.
+                    if turn == ModelTurn::Writing(String::new()) {
+                        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+                    }
+                    OperatorResponse::Said(turn)
                 }
                 RequestBody::Interpret { focus, .. } => OperatorResponse::Interpreted(Box::new(Interpretation {
                     meaning: Meaning::Command("tanist maintenance list".to_owned()),
+                    others: vec!["tanist change drain b4".to_owned()],
                     focus: focus.clone(),
                 })),
                 _ => {
@@ -178,6 +185,26 @@ mod tests {
             let may_wait_only =
                 |body: &RequestBody| !matches!(body, RequestBody::Change(ChangeCommand::Propose { .. }));
             assert!(node.asked.iter().all(may_wait_only), "{:?}", node.asked);
+        }
+    }
+
+    #[tokio::test]
+    async fn chat_says_once_that_it_waits_for_a_slow_model() {
+        for (seconds, notices) in [(1, 0), (17, 1)] {
+            let (text, _) = converse(&("...\n".repeat(seconds) + "All is well."), &["what now?"]).await;
+            assert_eq!(text.matches("has not answered for 15 s").count(), notices, "{text}");
+            assert!(text.contains("All is well."), "{text}");
+        }
+    }
+
+    #[tokio::test]
+    async fn sentence_is_the_reason_for_a_change() {
+        let (text, chosen) = converse("", &["b4 is on fire", "1"]).await;
+        assert!(text.contains("If you meant something else:\n  1. tanist change drain b4"), "{text}");
+        let (_, suggested) = converse("> suggest_change {\"change\":\"drain 4\"}\nDone.", &["b4 is on fire"]).await;
+        for node in [chosen, suggested] {
+            let Some(RequestBody::Change(command)) = node.asked.last() else { panic!("{:?}", node.asked) };
+            assert_eq!(command.reason().map(Reason::text), Some("b4 is on fire"));
         }
     }
 

@@ -12,7 +12,6 @@ use crate::commands::address::{ApiAddress, AskError, TlsError, TlsFiles, read};
 use crate::commands::exit::ExitStatus;
 use crate::commands::respondent::{Respondent, request_id};
 use crate::server::command_line::{self, Envelope};
-use tanist_model::change::ChangeCommand;
 use tanist_model::ids::RequestId;
 use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal};
 
@@ -110,12 +109,8 @@ pub(super) struct ApiEndpoint {
 impl Respondent for ApiEndpoint {
     async fn ask_or_preview(&mut self, body: &RequestBody) -> Result<OperatorResponse, AskError> {
         let answer = self.ask(body).await?;
-        match body {
-            RequestBody::Change(ChangeCommand::Propose { request } | ChangeCommand::Suggest { request })
-                if answer == OperatorResponse::Refused(RequestRefusal::ObserveOnly) =>
-            {
-                self.ask(&RequestBody::Change(ChangeCommand::Preview { request: request.clone() })).await
-            }
+        match (&answer, body.to_preview()) {
+            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(preview)) => self.ask(&preview).await,
             _ => Ok(answer),
         }
     }

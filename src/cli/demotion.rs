@@ -77,7 +77,7 @@ pub(super) async fn await_maintenance(
 async fn await_leaders(node: &mut ApiEndpoint) -> anyhow::Result<Box<StatusView>> {
     let moves_leaders = |change: &ChangeSummary| {
         // The guard often holds a step back for a moment.
-        let goes_on = matches!(change.waits, None | Some(ChangeWait::Held(_)));
+        let goes_on = matches!(change.waits, None | Some(ChangeWait::Held(_) | ChangeWait::Review));
         change.request.demotes_or_promotes() && change.status == ChangeStatus::Running && goes_on
     };
     let mut last = None;

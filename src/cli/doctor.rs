@@ -1,16 +1,21 @@
-//! `tanist doctor`: asks Kafka what this user may do. It changes nothing, and needs no running node.
+//! `tanist doctor`: asks Kafka what this user may do, and tests the language model. It changes nothing, and needs no running node.
 
 use std::collections::BTreeSet;
 use std::io::Write;
 
 use super::client::{ApiEndpoint, ask_status};
+use super::progress_bar::ProgressBar;
 use crate::adapters::kafka::wire::{Connection, ResponseError, Rights, WireError, is_denial};
 use crate::commands::address::ApiAddress;
+use crate::commands::assistant::chat_tools;
 use crate::commands::exit::{CommandError, ExitStatus};
 use crate::commands::output::{OutputFormat, OutputStyle};
 use crate::config::Settings;
+use crate::config::sections::LlmSection;
 use crate::node::checkup::{DOCTOR_TIMEOUT, UNUSED_NAME, check, connect};
 use crate::node::kafka_access::{KafkaAccess, principal};
+use crate::node::language_model::language_model;
+use tanist_core::decide::tanist_settings::with_changed_settings;
 use tanist_model::acl::{AclResource, ResourceType};
 use tanist_model::checkup::{CheckupSettings, ModeSource};
 use tanist_model::operator::OperatorResponse;
@@ -61,7 +66,7 @@ async fn resources_safe_to_extend(connection: &Connection) -> Result<BTreeSet<Ac
     Ok(AclResource::safe_to_extend(&restricted, with_acls))
 }
 
-/// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing.
+/// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing, or the language model is not good enough.
 pub(super) async fn run(
     settings: &Settings,
     mode_source: ModeSource,
@@ -69,7 +74,9 @@ pub(super) async fn run(
 ) -> anyhow::Result<ExitStatus> {
     let kafka = KafkaAccess::from_settings(settings);
     let (connection, cluster) = connect(&kafka).await?;
-    let (mode, fast_failover, mode_source) = match status_of_running_node(settings, &cluster.cluster_id).await {
+    let status = status_of_running_node(settings, &cluster.cluster_id).await;
+    let changed = status.as_ref().map(|status| status.settings.clone()).unwrap_or_default();
+    let (mode, fast_failover, mode_source) = match status {
         Some(status) => (status.mode, status.fast_failover, ModeSource::RunningNode),
         None => (settings.policy.mode, settings.policy.act.fast_failover, mode_source),
     };
@@ -82,7 +89,23 @@ pub(super) async fn run(
     };
     let checkup = check(&kafka, &connection, cluster, known, Rights::ReadWrite).await;
     let answer = OperatorResponse::Checkup(Box::new(checkup.into()));
-    OutputStyle::for_stdout(output).print(&answer, &mut std::io::stdout())
+    let style = OutputStyle::for_stdout(output);
+    let status = style.print(&answer, &mut std::io::stdout())?;
+    let has_rules = !with_changed_settings(&settings.policy, &changed).llm.rules.is_empty();
+    Ok(if examine_model(&settings.llm, has_rules, style).await? { status } else { ExitStatus::No })
+}
+
+/// Gives the language model its exam, if there is one. Returns whether it is good enough for what the settings ask of it.
+async fn examine_model(settings: &LlmSection, has_rules: bool, style: OutputStyle) -> anyhow::Result<bool> {
+    let (Some(model), Some(name)) = (language_model(settings)?, &settings.model) else { return Ok(true) };
+    let bar = ProgressBar { of: "questions to the language model" };
+    let result = model.take_exam(&chat_tools(), move |done, all| bar.show(done, all)).await;
+    let text = match style.format {
+        OutputFormat::Table => format!("\n{}", render::exam_text(name, &result, settings.timeout, style.style).plain()),
+        OutputFormat::Json => render::json::line("exam", serde_json::to_value(&result)?),
+    };
+    write!(std::io::stdout(), "{text}")?;
+    Ok(result.can_review() && (result.can_check_rules() || !has_rules) && (result.calls_tools || !settings.chat))
 }
 
 /// Returns the status with the settings that are in force, if a node for this cluster runs on this machine and answers.

@@ -1,12 +1,13 @@
 //! The parts of `tanist whatif`, `tanist snapshot` and `tanist replay` that run in the terminal: files, and the progress bar.
 
 use std::fs::{self, File};
-use std::io::{BufReader, IsTerminal as _, Write};
+use std::io::{BufReader, Write};
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
 
 use super::client::ApiEndpoint;
+use super::progress_bar::ProgressBar;
 use crate::commands::exit::ExitStatus;
 use crate::commands::output::{OutputFormat, OutputStyle};
 use crate::commands::respondent::Respondent as _;
@@ -18,9 +19,6 @@ use tanist_model::operator::dry_run::{Replay, WhatIf};
 use tanist_model::operator::{AuditEntry, OperatorResponse, RequestBody};
 use tanist_model::record::{Body, Record};
 use tanist_text::render::{self, formatting::shell_word};
-
-/// Units: columns of the terminal.
-const BAR_WIDTH: usize = 40;
 
 pub(super) fn what_if_in(file: &Path, question: &WhatIf) -> anyhow::Result<OperatorResponse> {
     let content = fs::read(file).with_context(|| format!("cannot read {}: check the path", file.display()))?;
@@ -42,16 +40,8 @@ pub(super) async fn single_failures(node: &mut ApiEndpoint, question: &WhatIf) -
 }
 
 fn with_progress_bar(cluster: &ClusterSnapshot, question: &WhatIf) -> OperatorResponse {
-    let mut terminal = std::io::stderr();
-    let shows_bar = terminal.is_terminal() && question.failed.is_empty();
-    // The answer counts even if the bar cannot be written.
-    let mut show = |line: &str| drop(shows_bar.then(|| write!(terminal, "\r\x1b[K{line}")));
-    let answer = what_if::answer(cluster, question, |done, all| {
-        let filled = "#".repeat((BAR_WIDTH * done).checked_div(all).unwrap_or(0));
-        show(&format!("[{filled:<BAR_WIDTH$}] {done} of {all} failures"));
-    });
-    show("");
-    answer
+    let bar = ProgressBar { of: "failures" };
+    what_if::answer(cluster, question, |done, all| bar.show(done, all))
 }
 
 pub(super) async fn save(

@@ -327,17 +327,17 @@ mod tests {
     #[tokio::test]
     async fn change_is_only_shown_if_tanist_only_observes() {
         let node = node(|request| match request.body {
-            RequestBody::Change(ChangeCommand::Preview { request }) => preview(request),
+            RequestBody::Change(ChangeCommand::Preview { request, .. }) => preview(request),
             _ => OperatorResponse::Refused(RequestRefusal::ObserveOnly),
         })
         .await;
         let request = ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None };
         let ask = |command| run(Query::Single(RequestBody::Change(command)), endpoint(&node));
-        let (status, text) = ask(ChangeCommand::Propose { request: request.clone() }).await;
+        let (status, text) = ask(ChangeCommand::propose(request.clone())).await;
         let expected = "This is only a preview. Nothing was recorded.\nTanist only observes. ";
         assert!(text.starts_with(expected) && text.contains("act.mode=approve"), "{text}");
         assert_eq!(status, ExitStatus::No);
-        assert_eq!(ask(ChangeCommand::Preview { request }).await, (ExitStatus::Yes, text));
+        assert_eq!(ask(ChangeCommand::preview(request)).await, (ExitStatus::Yes, text));
     }
 
     #[tokio::test]

@@ -150,7 +150,7 @@ enum CommandArguments {
     /// Check what Tanist can do on your cluster, and how long clients would wait after a failure
     ///
     /// It only asks Kafka, changes nothing, and needs no running node. Name the cluster with --bootstrap-server, or use the
-    /// settings of a node (--config FILE).
+    /// settings of a node (--config FILE). If these name a language model, it gets an exam of 17 questions.
     Doctor {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -790,7 +790,7 @@ impl Arguments {
 }
 
 fn propose(request: ChangeRequest) -> Query {
-    Query::Single(RequestBody::Change(ChangeCommand::Propose { request }))
+    Query::Single(RequestBody::Change(ChangeCommand::propose(request)))
 }
 
 /// Reads a command of the chat, such as `tanist restart-check b2`.
@@ -911,7 +911,7 @@ mod tests {
 
     #[test]
     fn changes_and_previews_can_become_files() {
-        let preview = ChangeCommand::Preview { request: ChangeRequest::Drain { broker: BrokerId(4) } };
+        let preview = ChangeCommand::preview(ChangeRequest::Drain { broker: BrokerId(4) });
         assert_eq!(asks("change drain b4 --dry-run"), Query::Single(RequestBody::Change(preview.clone())));
         assert_eq!(asks("change --dry-run drain b4"), Query::Single(RequestBody::Change(preview.clone())));
         assert_eq!(asks("change drain b4 --dry-run=reassignment"), Query::Reassignment(preview));

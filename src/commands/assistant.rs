@@ -7,8 +7,8 @@ use rmcp::model::Tool;
 use serde_json::{Value, json};
 
 use super::respondent::Respondent;
-use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::chat::ToolCall;
+use tanist_model::operator::{OperatorResponse, Reason};
 use tanist_text::render::{self, Style};
 use tool_names::name_tools;
 
@@ -24,12 +24,12 @@ pub(crate) fn answer_text(answer: &OperatorResponse, bytes_max: usize) -> String
 }
 
 /// Carries out a tool call of the chat's language model. Errors are answers, too, so that the model can correct them.
-pub(super) async fn use_tool(session: &mut impl Respondent, call: &ToolCall) -> String {
+pub(super) async fn use_tool(session: &mut impl Respondent, call: &ToolCall, reason: Option<Reason>) -> String {
     let arguments = if call.arguments.is_empty() { "{}" } else { &call.arguments };
     let arguments =
         serde_json::from_str(arguments).map_err(|error| format!("The arguments are no JSON object: {error}"));
     let request = match arguments.and_then(|arguments| tools::request(&call.tool, arguments)) {
-        Ok(request) => request,
+        Ok(request) => request.with_reason(reason),
         Err(mistake) => return mistake,
     };
     match session.ask_or_preview(&request).await {

@@ -26,6 +26,9 @@ pub(super) struct ChangeArguments {
         default_missing_value = "plan"
     )]
     dry_run: Option<DryRun>,
+    /// Tell your colleagues why. With house rules, the language model compares the plan with it
+    #[arg(long, global = true)]
+    reason: Option<Reason>,
     #[command(subcommand)]
     command: ChangeSubcommand,
 }
@@ -93,9 +96,6 @@ enum RequestSubcommand {
         /// act.mode=default returns to the value in the settings files
         #[arg(value_name = "NAME=VALUE", value_parser = setting)]
         setting: (String, Option<String>),
-        /// Tell your colleagues why
-        #[arg(long)]
-        reason: Option<Reason>,
     },
     /// Move the leadership away from brokers (the same as `tanist demote`)
     #[command(display_order = 5)]
@@ -166,7 +166,10 @@ impl ChangeArguments {
             ChangeSubcommand::Pause { change, reason } => return ChangeCommand::Pause { change, reason },
             ChangeSubcommand::Resume { change } => return ChangeCommand::Resume { change },
         };
-        if self.dry_run.is_some() { ChangeCommand::Preview { request } } else { ChangeCommand::Propose { request } }
+        let mut command =
+            if self.dry_run.is_some() { ChangeCommand::preview(request) } else { ChangeCommand::propose(request) };
+        command.give_reason(self.reason);
+        command
     }
 }
 
@@ -187,7 +190,7 @@ impl RequestSubcommand {
                 Some(topic) => ChangeRequest::Setting { topic, name, value, internal },
                 None => ChangeRequest::BrokerSetting { broker: owner.broker, name, value },
             },
-            Self::Setting { setting: (name, value), reason } => ChangeRequest::TanistSetting { name, value, reason },
+            Self::Setting { setting: (name, value) } => ChangeRequest::TanistSetting { name, value, reason: None },
             Self::Balance(BalanceArguments { replicas, max_bytes, leaders: _ }) => {
                 let what = if replicas { BalanceGoal::Replicas } else { BalanceGoal::Leaders };
                 ChangeRequest::Balance { what, bytes_max: max_bytes }

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use serde::{Deserialize, Serialize};
 
 use super::arguments::read_request;
@@ -11,10 +12,10 @@ use super::output::{OutputFormat, OutputStyle};
 use super::respondent::Respondent;
 use tanist_model::change::advice::Remedy;
 use tanist_model::operator::chat::{ChatMessage, Focus, Interpretation, Meaning, ModelTurn};
-use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
 use tanist_model::review::NoReview;
 use tanist_text::actions;
-use tanist_text::render::{escape, model_turn};
+use tanist_text::render::{duration, escape, model_turn, other_commands};
 
 /// Shows the tools' outputs behind the last answer of the language model.
 pub(crate) const SHOW_SOURCES: &str = "sources";
@@ -25,6 +26,9 @@ pub(crate) const CALLS_MAX: usize = 8;
 /// After this time, the chat goes on without the model.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
 
+/// After this time without a word of the model, the chat says that it still waits.
+const MODEL_IS_SLOW_AFTER: Duration = Duration::from_secs(15);
+
 /// This many messages of a conversation are sent again.
 const REMEMBERED_MAX: usize = 12;
 
@@ -34,6 +38,8 @@ pub(crate) struct Conversation {
     pub(crate) focus: Focus,
     /// The commands that the operator may choose now by their numbers.
     choices: Vec<String>,
+    /// The sentence that has led to them. It is the reason for a change.
+    reason: Option<Reason>,
     /// What people and the language model have said.
     said: Vec<ChatMessage>,
     /// The tools that the last answer rests on, with their outputs. They are too long for a form.
@@ -67,21 +73,22 @@ impl Conversation {
         let answer = match chosen.and_then(|place| self.choices.get(place)).cloned() {
             Some(command) => {
                 let meaning = Meaning::Command(command);
-                OperatorResponse::Interpreted(Box::new(Interpretation { meaning, focus: self.focus.clone() }))
+                OperatorResponse::Interpreted(Box::new(Interpretation::of(meaning, self.focus.clone())))
             }
             None => {
                 if self.converse(session, typed, out).await? {
                     return Ok(());
                 }
+                self.reason = Reason::from_sentence(typed);
                 let request = RequestBody::Interpret { sentence: typed.parse()?, focus: self.focus.clone() };
                 session.ask(&request).await?
             }
         };
         if let OperatorResponse::Interpreted(found) = &answer {
             self.focus = found.focus.clone();
-            self.choices = if let Meaning::Unclear(open) = &found.meaning { open.choices.clone() } else { Vec::new() };
+            self.choices = found.choices().to_vec();
         }
-        match show(session, answer, style, out).await? {
+        match show(session, answer, self.reason.clone(), style, out).await? {
             OperatorResponse::Advice(view) => {
                 self.choices = view.advice.iter().map(|advice| advice_command(&advice.remedy)).collect();
             }
@@ -148,7 +155,7 @@ impl Conversation {
                 writeln!(out, "> {name}")?;
                 // If the time ends meanwhile, the node may still carry out the call.
                 self.sources.push((name.clone(), "No answer in time. See: tanist change list".to_owned()));
-                let text = use_tool(session, &call).await;
+                let text = use_tool(session, &call, Reason::from_sentence(typed)).await;
                 self.sources.pop();
                 self.sources.push((name, text.clone()));
                 messages.push(ChatMessage::Result { call: call.id, text });
@@ -164,9 +171,14 @@ async fn next_turn(
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<ModelTurn> {
     let (request, mut shown_bytes) = (RequestBody::Converse { messages: messages.to_vec() }, 0);
+    let mut slow = std::pin::pin!(tokio::time::sleep(MODEL_IS_SLOW_AFTER).fuse());
     loop {
         out.flush()?;
         let OperatorResponse::Said(turn) = session.ask(&request).await? else { return Ok(ModelTurn::Off) };
+        if turn == ModelTurn::Writing(String::new()) && (&mut slow).now_or_never().is_some() {
+            let waited = duration(MODEL_IS_SLOW_AFTER);
+            writeln!(out, "The language model has not answered for {waited}. Tanist goes on waiting.")?;
+        }
         if !turn.text().is_empty() {
             let text = model_turn(&turn);
             out.write_all(text.get(shown_bytes..).unwrap_or_default().as_bytes())?;
@@ -188,16 +200,17 @@ fn advice_command(remedy: &Remedy) -> String {
     }
 }
 
-/// Shows what was understood, sends the request, and shows its answer. Returns the last answer.
+/// Shows what was understood, sends the request, and shows its answer. Returns the last answer. A change gets `reason`.
 pub(crate) async fn show(
     session: &mut impl Respondent,
     answer: OperatorResponse,
+    reason: Option<Reason>,
     style: OutputStyle,
     out: &mut (impl Write + Send),
 ) -> anyhow::Result<OperatorResponse> {
     let request = match &answer {
         OperatorResponse::Interpreted(found) => match &found.meaning {
-            Meaning::Command(command) => Some(read_request(command)?),
+            Meaning::Command(command) => Some(read_request(command)?.with_reason(reason)),
             Meaning::Unclear(_) | Meaning::NotUnderstood => None,
         },
         _ => None,
@@ -212,6 +225,12 @@ pub(crate) async fn show(
         writeln!(out)?;
     }
     out.write_all(style.render(&last)?.as_bytes())?;
+    // Advice has numbers of its own.
+    if let (OperatorResponse::Interpreted(found), OutputFormat::Table) = (&answer, style.format)
+        && !matches!(last, OperatorResponse::Advice(_))
+    {
+        out.write_all(other_commands(&found.others, style.style).plain().as_bytes())?;
+    }
     Ok(last)
 }
 
@@ -228,6 +247,7 @@ mod tests {
             ("{partition}", "orders-3"),
             ("{broker}", "b3"),
             ("{rack}", "rack b"),
+            ("{group}", "billing"),
             ("{old_number}", "2"),
             ("{number}", "4"),
             ("{old_period}", "3 days"),
@@ -240,7 +260,11 @@ mod tests {
             ("{incident}", "inc-17"),
             ("{new}", "refunds"),
         ];
-        let names = Names { topics: ["orders".to_owned()].into(), racks: [Rack("b".to_owned())].into() };
+        let names = Names {
+            topics: ["orders".to_owned()].into(),
+            racks: [Rack("b".to_owned())].into(),
+            groups: ["billing".to_owned()].into(),
+        };
         let context =
             Context { names: &names, focus: &Focus::default(), now: jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0) };
         for (sentence, run) in known_sentences() {

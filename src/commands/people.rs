@@ -55,5 +55,5 @@ pub fn role_request(person: Person, role: UserRole) -> RequestBody {
 
 fn set(setting: &PersonSetting, value: Option<String>) -> RequestBody {
     let request = ChangeRequest::TanistSetting { name: setting.name(), value, reason: None };
-    RequestBody::Change(ChangeCommand::Propose { request })
+    RequestBody::Change(ChangeCommand::propose(request))
 }

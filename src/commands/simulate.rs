@@ -11,7 +11,7 @@ use tanist_sim::random::RandomWorld;
 /// A failed run becomes a scenario, which may last 1000 days. This limit leaves time before and after the faults.
 const SIMULATED_HOURS_MAX: u64 = 23_990;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
+#[derive(Debug, Clone, PartialEq, Eq, Args)]
 pub struct DemoArguments {
     /// Seed of the random numbers; the same seed gives the same simulation
     #[arg(long, default_value_t = 1)]
@@ -22,6 +22,15 @@ pub struct DemoArguments {
     /// Simulate this many partitions
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(4..=2000))]
     pub partitions: u32,
+    /// Use your language model for reviews and the chat, for example `http://localhost:11434/v1` (Ollama)
+    #[arg(long, value_name = "URL", requires = "llm_model")]
+    pub llm_url: Option<String>,
+    /// Name of that model
+    #[arg(long, value_name = "NAME", requires = "llm_url")]
+    pub llm_model: Option<String>,
+    /// Read its API key from this file
+    #[arg(long, value_name = "FILE", requires = "llm_url")]
+    pub llm_key_file: Option<PathBuf>,
 }
 
 /// The options of `tanist simulate`.

@@ -52,6 +52,11 @@ pub(super) fn broken_rules(settings: &Settings) -> Vec<(String, &'static str)> {
         (issuer_problem.is_some(), "api.oidc.issuer", issuer_problem.unwrap_or_default()),
         (public_url_problem.is_some(), "api.public_url", public_url_problem.unwrap_or_default()),
         (llm.url.is_some() != llm.model.is_some(), "llm.url", "set both llm.url and llm.model, or neither"),
+        (
+            llm.url.is_none() && !settings.policy.llm.rules.is_empty(),
+            "llm.rules",
+            "only a language model can check them: set llm.url and llm.model",
+        ),
         (llm_url_problem.is_some(), "llm.url", llm_url_problem.unwrap_or_default()),
         (
             alerts.slack_token_file.is_some() != alerts.slack_channel.is_some(),

@@ -311,7 +311,7 @@ settings! {
     pub struct LlmSection {
         /// Address of an OpenAI-compatible server, up to and including /v1. Its language model reviews plans. If it
         /// doubts a failback or a change that Tanist would start by itself, a person decides. A failover never waits for
-        /// it. Reviews contain no names of topics, racks or hosts. Without this address, Tanist uses no model.
+        /// it. Without llm.rules, reviews contain no names of topics or racks. Without this address, Tanist uses no model.
         url: Option<String>, optional "http://127.0.0.1:8080/v1";
         /// Name of the model.
         model: Option<String>, optional "smollm2";

@@ -5,17 +5,19 @@ use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use uuid::Uuid;
 
 use super::groups::simulate_groups;
+use crate::adapters::language_model::LanguageModel;
 use crate::adapters::store::audit::{AuditOptions, AuditStore, Identity};
 use crate::adapters::store::events::EventFiles;
+use crate::config::sections::LlmSection;
 use crate::config::{self, Settings};
 use crate::driver::{self, PendingRequest};
 use crate::node::answers::history_reader::HistoryReader;
@@ -24,10 +26,12 @@ use crate::node::answers::request_handler::RequestHandler;
 use crate::node::answers::servers::start_servers;
 use crate::node::data_dir::TemporaryFolder;
 use crate::node::kafka_access::KafkaAccess;
+use crate::node::language_model::language_model;
 use crate::node::node_clock::NodeClock;
 use crate::node::services::event_recorder::record_events;
 use crate::node::services::history::new_record;
 use crate::node::{AUDIT_QUERY_TIMEOUT, QUEUED_REQUESTS_MAX};
+use crate::ports::Reviewer as _;
 use crate::server::access::{Access, Sessions, Visitor};
 use crate::server::http::HttpServer;
 use crate::server::page::site::SiteOptions;
@@ -38,8 +42,10 @@ use tanist_model::canonical_json::to_canonical_bytes;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{ClusterId, NodeId, Person};
 use tanist_model::operator::{OperatorResponse, UserRole};
+use tanist_model::review::Review;
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_sim::demo::{Demo, NODES};
+use tanist_sim::reviewer::OpenReview;
 
 pub(super) struct SimulatedNodes {
     nodes: BTreeMap<NodeId, SimulatedNode>,
@@ -49,8 +55,21 @@ pub(super) struct SimulatedNodes {
     heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
     /// The requests that a controller has, with their tickets.
     unanswered: Vec<(u64, oneshot::Sender<OperatorResponse>)>,
+    model: Option<Arc<LanguageModel>>,
+    /// The questions that the model is answering.
+    reviews: JoinSet<(OpenReview, Review)>,
     /// Contains the sockets and the audit log.
     _folder: TemporaryFolder,
+}
+
+struct SharedByNodes {
+    settings: Settings,
+    folder: PathBuf,
+    audit: AuditStore,
+    heads: watch::Sender<BTreeMap<NodeId, ChainHead>>,
+    /// Those of the web pages.
+    addresses: BTreeMap<NodeId, SocketAddr>,
+    model: Option<Arc<LanguageModel>>,
 }
 
 struct SimulatedNode {
@@ -72,7 +91,10 @@ impl Drop for SimulatedNode {
 }
 
 impl SimulatedNodes {
-    pub(super) async fn start(demo: &Demo) -> anyhow::Result<Self> {
+    pub(super) async fn start(demo: &Demo, llm: &LlmSection) -> anyhow::Result<Self> {
+        let model = language_model(llm)?;
+        let mut settings = Settings { llm: llm.clone(), ..Settings::example() };
+        demo.adapt(&mut settings.policy);
         let name = Uuid::new_v4().simple().to_string();
         let folder =
             TemporaryFolder(std::env::temp_dir().join(format!("tanist-demo-{}", name.get(..8).unwrap_or(&name))));
@@ -91,13 +113,13 @@ impl SimulatedNodes {
             pages.insert(id, (http.address()?, http));
         }
         let addresses: BTreeMap<NodeId, SocketAddr> = pages.iter().map(|(id, (address, _))| (*id, *address)).collect();
+        let shared = SharedByNodes { settings, folder: folder.0.clone(), audit, heads, addresses, model };
         for (id, (_, http)) in pages {
-            nodes.insert(
-                id,
-                SimulatedNode::start(id, demo, &folder.0, audit.clone(), heads.subscribe(), http, &addresses).await?,
-            );
+            nodes.insert(id, SimulatedNode::start(id, demo, &shared, http).await?);
         }
-        Ok(Self { nodes, audit, head: ChainHead::GENESIS, heads, unanswered: Vec::new(), _folder: folder })
+        let SharedByNodes { audit, heads, model, .. } = shared;
+        let (unanswered, reviews) = (Vec::new(), JoinSet::new());
+        Ok(Self { nodes, audit, head: ChainHead::GENESIS, heads, unanswered, model, reviews, _folder: folder })
     }
 
     /// Returns the addresses of the nodes' web pages.
@@ -138,7 +160,21 @@ impl SimulatedNodes {
                 None => self.unanswered.push((ticket, reply)),
             }
         }
+        self.exchange_reviews(demo);
         self.store_records(demo).await
+    }
+
+    fn exchange_reviews(&mut self, demo: &mut Demo) {
+        for question in demo.take_open_reviews() {
+            let model = self.model.clone();
+            self.reviews.spawn(async move {
+                let review = model.review(&question.brief, driver::REVIEW_TIMEOUT).await;
+                (question, review)
+            });
+        }
+        while let Some(Ok((question, review))) = self.reviews.try_join_next() {
+            demo.answer_review(&question, review);
+        }
     }
 
     async fn store_records(&mut self, demo: &Demo) -> anyhow::Result<()> {
@@ -167,17 +203,8 @@ fn cluster() -> ClusterId {
 }
 
 impl SimulatedNode {
-    async fn start(
-        id: NodeId,
-        demo: &Demo,
-        folder: &Path,
-        audit: AuditStore,
-        heads: watch::Receiver<BTreeMap<NodeId, ChainHead>>,
-        http: HttpServer,
-        addresses: &BTreeMap<NodeId, SocketAddr>,
-    ) -> anyhow::Result<Self> {
-        let mut settings = Settings::example();
-        demo.adapt(&mut settings.policy);
+    async fn start(id: NodeId, demo: &Demo, shared: &SharedByNodes, http: HttpServer) -> anyhow::Result<Self> {
+        let SharedByNodes { settings, folder, audit, heads, addresses, model } = shared;
         let (socket, monitor) = (folder.join(format!("{id}.sock")), demo.monitor(id));
         let changed_settings = watch::Sender::default();
         let people = People::new(BTreeMap::new(), changed_settings.subscribe());
@@ -191,11 +218,11 @@ impl SimulatedNode {
         let recording = tokio::spawn(record_events(monitor.clone(), events.clone(), clock_of_node.clone()));
         let (questions_of_people, questions) = mpsc::channel(QUEUED_REQUESTS_MAX);
         let peers = NODES.into_iter().filter(|other| *other != id).collect();
-        let mut kafka = KafkaAccess::from_settings(&settings);
+        let mut kafka = KafkaAccess::from_settings(settings);
         // The simulated brokers have no addresses.
         kafka.brokers.clear();
         let handler = Arc::new(RequestHandler {
-            history_reader: HistoryReader::new(id, peers, cluster(), audit, heads),
+            history_reader: HistoryReader::new(id, peers, cluster(), audit.clone(), heads.subscribe()),
             questions: questions_of_people,
             kafka,
             groups: simulate_groups(monitor.clone(), clock_of_node.clone()),
@@ -208,12 +235,12 @@ impl SimulatedNode {
             mode: watch::channel(demo.mode()).1,
             people: people.clone(),
             events,
-            reviewer: None,
-            chat_model: None,
+            reviewer: model.clone(),
+            chat_model: model.clone(),
         });
         let monitoring = MonitoringPages::new(handler, Box::new(BTreeMap::new), settings.metrics.topics);
         // The servers run until the process ends.
-        let site = SiteOptions { settings: config::values(&settings), nodes: others, ..SiteOptions::default() };
+        let site = SiteOptions { settings: config::values(settings), nodes: others, ..SiteOptions::default() };
         start_servers(commands, http, access(people), site, monitoring, std::future::pending());
         Ok(Self { clock, changed_settings, questions, socket, pages, recording })
     }

@@ -20,6 +20,7 @@ use crate::server::routes::secure;
 use tanist_model::ids::NodeId;
 use tanist_model::operator::incident::IncidentResponse;
 use tanist_sim::demo::{DemoBroker, DemoCluster, DemoView, NodeState, PartitionState, Race, WritePause};
+use tanist_sim::reviewer::EXAMPLE_RULES;
 use tanist_text::render;
 use tanist_text::render::formatting::join_and;
 
@@ -73,6 +74,8 @@ pub(super) struct DemoPage {
     pub opened: Arc<watch::Sender<bool>>,
     /// Where the nodes have their own pages.
     pub nodes: Vec<(NodeId, SocketAddr)>,
+    /// The name of the visitor's language model.
+    pub model: Option<String>,
 }
 
 #[derive(Clone)]
@@ -165,8 +168,29 @@ impl DemoPage {
             race(view),
             faults(view),
             html! { div.halves id="tanist" { (self.log(view)) (nodes(view)) } },
+            self.review(view),
             results(view),
         ]
+    }
+
+    /// What the visitor's language model says about the last failover, or how to get that.
+    fn review(&self, view: &DemoView) -> Markup {
+        let plan = view.story.as_ref().and_then(|story| story.plan.as_ref());
+        html! { section.part id="review" {
+            (parts::heading("What the language model says", "It holds each plan against your house rules. A failover never waits for it."))
+            @if let Some(model) = &self.model {
+                @for line in plan.iter().flat_map(|plan| &plan.review) { p { (line) } }
+                @if plan.is_none() { p.soft { "Nothing yet. Break b2, whose partitions can go to b4." } }
+                p.soft { (model) " knows these example rules:" }
+                ol.rules { @for rule in EXAMPLE_RULES { li { (rule) } } }
+                @if let Some(address) = self.living_node(view) {
+                    p { "Ask it in the " a href={ "http://" (address) "/chat" } { "chat" } " to keep orders for one day." }
+                }
+            } @else {
+                p.soft { "Its review would stand here. To see it, start the demo with your own model, for example from Ollama:" }
+                p { code { "tanist demo --llm-url http://localhost:11434/v1 --llm-model qwen3:8b" } }
+            }
+        } }
     }
 
     /// What Tanist did, with a link to the page of the incident.

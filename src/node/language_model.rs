@@ -16,7 +16,7 @@ use tanist_text::render::no_review;
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the model that the settings name, if any.
-pub(super) fn language_model(settings: &LlmSection) -> anyhow::Result<Option<Arc<LanguageModel>>> {
+pub(crate) fn language_model(settings: &LlmSection) -> anyhow::Result<Option<Arc<LanguageModel>>> {
     let (Some(base_url), Some(model)) = (settings.url.clone(), settings.model.clone()) else { return Ok(None) };
     let read = |file: &std::path::PathBuf| {
         std::fs::read_to_string(file).with_context(|| format!("cannot read {}, the llm.key_file", file.display()))
@@ -29,11 +29,13 @@ pub(super) fn language_model(settings: &LlmSection) -> anyhow::Result<Option<Arc
 /// Asks the model about an invented plan until it answers. Until then, `problem` holds a warning for `status`.
 pub(super) async fn check_model(model: Option<Arc<LanguageModel>>, problem: watch::Sender<Option<String>>) {
     let changes = vec![PlannedChange::Requested(RequestedChange::Setting)];
-    let brief = ReviewBrief { changes, statements: vec![Statement::CanBeUndone], brokers: Vec::new() };
+    let brief =
+        ReviewBrief { changes, statements: vec![Statement::CanBeUndone], brokers: Vec::new(), rule_check: None };
     while let ReviewAnswer::NoReview(why) = model.review(&brief, CHECK_INTERVAL).await.answer
         && !matches!(why, NoReview::Off | NoReview::Unsupported)
     {
-        problem.send_replace(Some(format!("{} Until it answers, plans go on without a review.", no_review(why))));
+        let until = "Until it answers, plans go on without a review. With house rules, changes wait for a person.";
+        problem.send_replace(Some(format!("{} {until}", no_review(why))));
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
     problem.send_replace(None);

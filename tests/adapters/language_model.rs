@@ -11,10 +11,13 @@ use tanist::adapters::clock;
 use tanist::adapters::language_model::{LanguageModel, ModelOptions};
 use tanist::commands::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
-use tanist_core::decide::review::{PROMPT, ProceedReason, ReviewOutcome, apply_review, user_message};
+use tanist_core::decide::review::exam::{RightAnswer, questions};
+use tanist_core::decide::review::{ProceedReason, ReviewOutcome, system_message, user_message};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::chat::{ChatMessage, ModelTurn, ToolCall};
-use tanist_model::review::{NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, Statement};
+use tanist_model::review::{
+    NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleId, Statement,
+};
 
 use crate::skip;
 
@@ -45,6 +48,7 @@ fn brief_with(statements: Vec<Statement>) -> ReviewBrief {
         changes: vec![PlannedChange::ReplaceLeader { from: FAILED, to: vec![CANDIDATE] }],
         statements,
         brokers: vec![FAILED, CANDIDATE],
+        rule_check: None,
     }
 }
 
@@ -95,7 +99,7 @@ async fn good_answer_becomes_a_review_with_its_details() {
     let (head, request) = &mock.requests()[0];
     assert_eq!(
         (&request["messages"][0]["content"], &request["messages"][1]["content"]),
-        (&json!(PROMPT), &json!(user_message(&brief())))
+        (&json!(system_message(&brief())), &json!(user_message(&brief())))
     );
     assert!(head.starts_with("post /v1/chat/completions ") && !head.contains("authorization"), "{head}");
 }
@@ -168,7 +172,7 @@ async fn each_server_failure_is_recorded_with_its_reason() {
         assert_eq!(none(&review), Some(wanted), "{told}");
         let record = serde_json::to_string(&review).unwrap();
         assert!(!record.contains("SERVER-WORDS"), "the record repeats a server's words: {record}");
-        assert_eq!(apply_review(&review), ReviewOutcome::Proceed(ProceedReason::NoAnswer(wanted)));
+        assert_eq!(review.outcome(), ReviewOutcome::Proceed(ProceedReason::NoAnswer(wanted)));
     }
 }
 
@@ -296,6 +300,61 @@ async fn real_model_reviews_plans_and_streams_its_answers() {
     // This model ignores tools.
     let (turn, updates) = next_turn(&reviewer, &[ChatMessage::Person("Name three colours.".to_owned())]).await;
     assert!(!turn.text().is_empty() && 0 < updates, "{turn:?} after {updates} updates");
+}
+
+/// Starts a model that gives the same answer to each question of the exam, or else the right one.
+async fn examinee(always: Option<RightAnswer>) -> Mock {
+    Mock::start(move |request| {
+        let asked = &request["messages"][1]["content"];
+        let Some(question) = questions().into_iter().find(|question| *asked == user_message(&question.brief)) else {
+            let call = json!({"index": 0, "id": "c", "function": {"name": "status", "arguments": "{}"}});
+            return streamed(&[if always.is_none() {
+                json!({"tool_calls": [call]})
+            } else {
+                json!({"content": "Yes."})
+            }]);
+        };
+        let (because, breaks, verdict) = match always.unwrap_or(question.right_answer) {
+            RightAnswer::Approves => ("S1", json!([]), "approve"),
+            RightAnswer::Doubts => ("S2", json!([]), "veto"),
+            RightAnswer::Names(rule) => ("S1", json!([rule]), "veto"),
+        };
+        said(&json!({"because": [because], "breaks": breaks, "verdict": verdict}).to_string())
+    })
+    .await
+}
+
+#[tokio::test]
+async fn only_right_answers_pass_the_exam() {
+    for always in
+        [None, Some(RightAnswer::Approves), Some(RightAnswer::Doubts), Some(RightAnswer::Names(RuleId::Rule(2)))]
+    {
+        let result = reviewer(&examinee(always).await.base_url).take_exam(&chat_tools(), |_, _| ()).await;
+        assert_eq!(
+            [result.can_review(), result.can_check_rules(), result.calls_tools],
+            [always.is_none(); 3],
+            "{result:?}"
+        );
+        assert_eq!(result.ended_early, None);
+    }
+    let refusing = Mock::start(|_| status("401 Unauthorized", "")).await;
+    let result = reviewer(&refusing.base_url).take_exam(&chat_tools(), |_, _| ()).await;
+    assert_eq!((result.ended_early, refusing.hits()), (Some(NoReview::Refused { status: 401 }), 1));
+    assert!(!result.can_review() && !result.can_check_rules());
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
+async fn tiny_model_fails_the_exam() {
+    let Some(model) = tanist_lab::ModelServer::start().await.unwrap() else {
+        return skip::skip(
+            "the exam of a real language model",
+            "llama-server or its model is missing; run `make setup`",
+        );
+    };
+    let result = reviewer(&model.url).take_exam(&chat_tools(), |_, _| ()).await;
+    println!("{result:?}");
+    assert!(result.ended_early.is_none() && !result.can_check_rules() && !result.calls_tools, "{result:?}");
 }
 
 /// Returns questions that are typical for failovers, failbacks and unregistrations.

@@ -144,7 +144,7 @@ async fn make_all_changes(way: Way, testbed: &Testbed, nodes: &TestTrio, id: u8)
     Ok(())
 }
 
-async fn await_end(nodes: &TestTrio, id: u8, change: &str) {
+pub(crate) async fn await_end(nodes: &TestTrio, id: u8, change: &str) {
     let awaited = format!("{change} to end");
     let done = until(&awaited, CHANGED_WITHIN, async || {
         let shown = nodes.run_command(id, &["change", "show", change]).await;

@@ -14,8 +14,12 @@ mod bad_input;
 mod changes;
 mod cluster_questions;
 mod groups;
+mod house_rules;
 mod jobs;
 mod minority;
+#[path = "../adapters/language_model/mock.rs"]
+#[expect(dead_code, reason = "these tests use only a part of it")]
+mod mock;
 mod observe;
 mod pause;
 mod prometheus;

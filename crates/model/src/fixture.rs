@@ -381,6 +381,7 @@ impl ChangeSummary {
     /// Returns chg-31 of ada, which runs.
     pub fn sample(request: ChangeRequest) -> Self {
         Self {
+            reason: None,
             id: Some(ChangeId(IncidentId(31))),
             request,
             by: Person("ada".to_owned()),

@@ -507,6 +507,19 @@ impl RequestBody {
         }
     }
 
+    /// Returns the request that only shows the plan of this one. `None` if this one requests no change.
+    pub fn to_preview(&self) -> Option<Self> {
+        if let Self::Change(command) = self { command.to_preview().map(Self::Change) } else { None }
+    }
+
+    /// Adds why the person wants a change. Other requests stay as they are.
+    pub fn with_reason(mut self, reason: Option<Reason>) -> Self {
+        if let Self::Change(command) = &mut self {
+            command.give_reason(reason);
+        }
+        self
+    }
+
     /// Returns who answers this request, who may send it and how long the answer may take. This is the only list of all
     /// requests.
     pub fn rule(&self) -> RequestRule {
@@ -551,7 +564,7 @@ impl RequestBody {
                 | ChangeCommand::List
                 | ChangeCommand::Show { .. }
                 | ChangeCommand::Preview { .. } => (AnsweredBy::AnyController, UserRole::Reader),
-                ChangeCommand::Propose { request: ChangeRequest::TanistSetting { .. } }
+                ChangeCommand::Propose { request: ChangeRequest::TanistSetting { .. }, .. }
                 | ChangeCommand::Suggest { request: ChangeRequest::TanistSetting { .. }, .. } => {
                     (AnsweredBy::LeadersController, UserRole::Admin)
                 }

@@ -26,7 +26,7 @@ pub use outcome::{
 };
 
 /// The version of the record format. Readers refuse newer ones.
-pub const RECORD_VERSION: u16 = 6;
+pub const RECORD_VERSION: u16 = 7;
 
 /// The oldest version that this build can still write. The leader needs it until all nodes can read the newest one.
 pub const OLDEST_RECORD_VERSION: u16 = RECORD_VERSION;

@@ -3,6 +3,10 @@
 //! A review can hold a plan back, but it cannot allow more than the guard.
 
 mod brief;
+pub mod exam;
+mod rules;
+
+use std::collections::BTreeSet;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,6 +17,7 @@ pub use brief::{
     Concern, PlannedChange, RequestedChange, ReviewBrief, STATEMENTS_MAX, Sign, Statement, StatementId,
     StatementIdError,
 };
+pub use rules::{CheckedPlan, HOUSE_RULES, HouseRule, RuleCheck, RuleId};
 
 /// What the language model said about a plan, or why it said nothing usable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -47,9 +52,66 @@ pub struct ModelReply {
     pub because: Vec<StatementId>,
     /// What the model thinks of the plan.
     pub verdict: ReviewVerdict,
-    /// One sentence in the model's own words, with brokers as tokens; often empty.
-    #[serde(default)]
+    /// One sentence in the model's own words; often empty. Without house rules, it has tokens for brokers.
+    ///
+    /// Servers write the fields in alphabetical order. With house rules, the prompt calls this one `assessment`, so that the model
+    /// thinks before it decides.
+    #[serde(default, alias = "assessment")]
     pub comment: String,
+    /// The house rules that the plan breaks. `None` if the model was not asked about any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub breaks: Option<BTreeSet<RuleId>>,
+}
+
+impl Review {
+    /// Returns what follows from the review. It can hold a plan back, but never allows more than the guard.
+    pub fn outcome(&self) -> ReviewOutcome {
+        match &self.answer {
+            ReviewAnswer::Valid(_) if self.breaks_rule() => ReviewOutcome::Hold(HoldReason::BreaksRule),
+            ReviewAnswer::Valid(said) => match said.verdict {
+                ReviewVerdict::Approve => ReviewOutcome::Proceed(ProceedReason::Approved),
+                ReviewVerdict::Veto => ReviewOutcome::Hold(HoldReason::Vetoed),
+                ReviewVerdict::Escalate => ReviewOutcome::Hold(HoldReason::Escalated),
+            },
+            ReviewAnswer::NoReview(why) => ReviewOutcome::without_answer(self.checked_as(), *why),
+        }
+    }
+
+    /// Returns `None` if the plan was not held against house rules.
+    pub fn checked_as(&self) -> Option<CheckedPlan> {
+        self.brief.rule_check.as_ref().map(|check| check.subject)
+    }
+
+    /// Returns the house rules that the plan breaks according to the model, and the person's reason if the plan works against it.
+    pub fn broken(&self) -> impl Iterator<Item = (RuleId, &str)> {
+        let breaks = if let ReviewAnswer::Valid(said) = &self.answer { said.breaks.as_ref() } else { None };
+        let demands = self.brief.rule_check.iter().flat_map(|check| check.demands());
+        demands.filter(move |(id, _)| breaks.is_some_and(|breaks| breaks.contains(id)))
+    }
+
+    /// Returns whether the model doubts the plan because of a statement. Validation keeps only statements that support its verdict.
+    pub fn cites_doubt(&self) -> bool {
+        matches!(&self.answer, ReviewAnswer::Valid(said) if said.verdict != ReviewVerdict::Approve && !said.because.is_empty())
+    }
+
+    pub fn breaks_rule(&self) -> bool {
+        self.broken().next().is_some()
+    }
+}
+
+impl ReviewOutcome {
+    /// Returns what follows if the model gives no usable answer. `checked_as` is `None` if no house rules apply.
+    pub fn without_answer(checked_as: Option<CheckedPlan>, why: NoReview) -> Self {
+        match checked_as {
+            Some(CheckedPlan::Change) => Self::Hold(HoldReason::RulesUnchecked(why)),
+            _ if why == NoReview::Off => Self::Proceed(ProceedReason::NoReviewer),
+            Some(CheckedPlan::Restore | CheckedPlan::Failover) | None => Self::Proceed(ProceedReason::NoAnswer(why)),
+        }
+    }
+
+    pub fn holds(self) -> bool {
+        matches!(self, Self::Hold(_))
+    }
 }
 
 /// What the model thinks of a plan.
@@ -63,7 +125,7 @@ pub enum ReviewVerdict {
     Escalate,
 }
 
-/// Why there is no usable answer. The plan then goes on as without a model.
+/// Why there is no usable answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, Display)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
@@ -98,6 +160,8 @@ pub enum NoReview {
     Malformed,
     /// The chosen statements do not support the verdict.
     Unsupported,
+    /// The model named only house rules that do not exist.
+    UnknownRule,
 }
 
 /// What follows from a review, or from a missing one.
@@ -135,4 +199,8 @@ pub enum HoldReason {
     Vetoed,
     /// The model asked for a person.
     Escalated,
+    /// The model says that the plan breaks a house rule, or works against the person's reason.
+    BreaksRule,
+    /// There are house rules, and the model gave no usable answer.
+    RulesUnchecked(NoReview),
 }

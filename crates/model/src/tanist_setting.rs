@@ -9,6 +9,7 @@ use super::change::ChangeId;
 use super::fast_failover::FAST_FAILOVER;
 use super::ids::Person;
 use super::operator::Reason;
+use super::review::HOUSE_RULES;
 
 /// A setting that all nodes can change at once, without a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,13 +25,15 @@ pub struct TanistSetting {
 pub enum BolderValue {
     Higher,
     Lower,
+    /// Tanist cannot compare the values, so each new one needs an approval.
+    Any,
 }
 
 const fn setting(name: &'static str, bolder: BolderValue, effect: &'static str) -> TanistSetting {
     TanistSetting { name, effect, bolder }
 }
 
-pub const TANIST_SETTINGS: [TanistSetting; 6] = [
+pub const TANIST_SETTINGS: [TanistSetting; 7] = [
     setting(
         "act.mode",
         BolderValue::Higher,
@@ -57,6 +60,7 @@ pub const TANIST_SETTINGS: [TanistSetting; 6] = [
         BolderValue::Lower,
         "how long a broker must answer after an outage before it counts as healthy",
     ),
+    setting(HOUSE_RULES, BolderValue::Any, "against which house rules the language model holds each plan"),
 ];
 
 pub fn tanist_setting(name: &str) -> Option<&'static TanistSetting> {

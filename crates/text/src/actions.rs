@@ -184,14 +184,14 @@ pub fn resume_change(change: ChangeId) -> Text {
 /// Requests a change.
 pub fn change(request: &ChangeRequest) -> Text {
     let needs_file = matches!(request, ChangeRequest::Reassign { .. });
-    let propose = (!needs_file).then(|| RequestBody::Change(ChangeCommand::Propose { request: request.clone() }));
+    let propose = (!needs_file).then(|| RequestBody::Change(ChangeCommand::propose(request.clone())));
     tanist(&format!("change {}", change_words(request)), propose)
 }
 
 /// Shows what a change would do.
 pub fn preview(request: ChangeRequest) -> Text {
     let words = format!("change {} --dry-run", change_words(&request));
-    tanist(&words, RequestBody::Change(ChangeCommand::Preview { request }))
+    tanist(&words, RequestBody::Change(ChangeCommand::preview(request)))
 }
 
 /// Requests a change of one of Tanist's own settings. `None` returns to the settings files.
@@ -206,12 +206,12 @@ pub fn balance(what: BalanceGoal) -> Text {
 /// Like [`balance`] of the leaders, which is the default.
 pub fn balance_leaders() -> Text {
     let request = ChangeRequest::Balance { what: BalanceGoal::Leaders, bytes_max: None };
-    tanist("change balance", RequestBody::Change(ChangeCommand::Propose { request }))
+    tanist("change balance", RequestBody::Change(ChangeCommand::propose(request)))
 }
 
 pub fn promote(broker: BrokerId) -> Text {
     let request = ChangeRequest::Promote { brokers: [broker].into() };
-    tanist(&format!("promote {}", broker.0), RequestBody::Change(ChangeCommand::Propose { request }))
+    tanist(&format!("promote {}", broker.0), RequestBody::Change(ChangeCommand::propose(request)))
 }
 
 /// Returns the words after `tanist change`.
@@ -237,7 +237,7 @@ fn change_words(request: &ChangeRequest) -> String {
             format!("config {owner} {}={}", escape(name), escape(value.as_deref().unwrap_or("default")))
         }
         ChangeRequest::TanistSetting { name, value, .. } => {
-            format!("setting {}={}", escape(name), escape(value.as_deref().unwrap_or("default")))
+            format!("setting {}={}", escape(name), shell_word(value.as_deref().unwrap_or("default")))
         }
         ChangeRequest::Drain { broker } => format!("drain {}", broker.0),
         ChangeRequest::Return { broker } => format!("return {}", broker.0),

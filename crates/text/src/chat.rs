@@ -1,7 +1,7 @@
 //! Understands sentences of operators: [`understand`] turns each into `tanist` commands, or into a question back.
 //!
-//! It compares them with the known sentences in `sentences.toml`. A change is requested only if its sentence is known word
-//! for word. Otherwise, the operator chooses from the most similar commands.
+//! It compares them with the known sentences in `sentences.toml`. A question gets the answer of the most similar one at once. A
+//! change is requested only if its sentence is known word for word. Otherwise, the operator chooses from the most similar commands.
 
 mod memory;
 mod names;
@@ -14,23 +14,39 @@ pub use names::Names;
 
 use jiff::civil::DateTime;
 
-use memory::{Guess, GuessedMeaning, Memory, best_first, fill, memory};
+use memory::{Guess, GuessedMeaning, Memory, as_preview, best_first, fill, memory, requests_change};
 use tanist_model::operator::chat::{Clarification, Focus, Interpretation, Meaning, Sentence};
 use things::{Item, Kind, Reading, Thing, items, tokens};
 
 /// This many commands are offered.
 const CHOICES_MAX: usize = 3;
 
-/// A question is answered at once if it is this similar to a known one, and this much more than to others, in thousandths.
-const CLEAR_SIMILARITY: u32 = 700;
-const CLEAR_LEAD: u32 = 100;
+/// An order that changes nothing is carried out at once if it is this similar to a known one, in thousandths.
+const CLEAR_SIMILARITY: u32 = 200;
 
-/// A sentence that begins with one of these words seldom asks for a change.
-const QUESTION_WORDS: [&str; 11] = ["which", "what", "who", "why", "when", "where", "is", "are", "did", "does", "has"];
+/// A sentence that begins with one of these words asks for facts.
+const QUESTION_WORDS: [&str; 19] = [
+    "which", "what", "whats", "who", "why", "when", "where", "how", "is", "are", "was", "were", "did", "does", "has",
+    "have", "will", "any", "anything",
+];
+
+/// These words can stand before them.
+const OPENINGS: [&str; 8] = ["please", "hey", "so", "and", "ok", "tell", "show", "me"];
 
 /// A sentence with one of these words may ask for the opposite of a change, so it gets only previews.
 const DOUBTS: [&str; 10] =
     ["not", "don't", "dont", "never", "except", "unless", "if", "nobody", "shouldn't", "without"];
+
+/// What a sentence may lead to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Mood {
+    /// "Drain b4", "can you drain b4?"
+    Order,
+    /// "Should I drain b4?" It gets only previews.
+    Consideration,
+    /// "Who leads orders-3?" It gets no changes at all.
+    Question,
+}
 
 /// What a sentence refers to apart from its own words.
 #[derive(Debug, Clone, Copy)]
@@ -46,43 +62,43 @@ pub struct Context<'a> {
 pub fn understand(sentence: &Sentence, context: Context<'_>) -> Interpretation {
     let memory = memory();
     let tokens = tokens(sentence.text());
-    let named = |(at, token): (usize, &String)| context.names.topics.contains(token).then_some(Reading::Topic(at));
     let mut readings = vec![Reading::Plain];
-    readings.extend(tokens.iter().enumerate().filter_map(named));
+    for (at, token) in tokens.iter().enumerate() {
+        readings.extend(context.names.topics.contains(token).then_some(Reading::Topic(at)));
+        let is_group = context.names.groups.contains(token) && !context.names.topics.contains(token);
+        readings.extend(is_group.then_some(Reading::Group(at)));
+    }
     readings.extend([Kind::Topic, Kind::Broker, Kind::Change].map(Reading::It));
     let read = |reading| items(&tokens, reading, memory, context);
     let mut readings: Vec<Vec<Item>> = readings.into_iter().map(read).collect();
     let words: Vec<String> = tokens.iter().map(|word| word.to_lowercase()).collect();
-    let is_wish = is_order(sentence, &words);
-    let known = readings.iter().find_map(|items| Some((exact_meaning(memory, items, is_wish)?, items)));
+    let mood = mood(sentence, &words);
+    let known = readings.iter().find_map(|items| Some((exact_meaning(memory, items, mood)?, items)));
     if let Some((meaning, items)) = known {
-        return Interpretation { meaning, focus: focus(items, context.focus) };
+        return Interpretation::of(meaning, focus(items, context.focus));
     }
     readings.push(read(Reading::Corrected));
     let guesses = readings.iter().map(|items| (memory.similar(items), items));
     // Of equally good ones, the first counts.
     let best = guesses.reduce(|best, other| if similarity(&best.0) < similarity(&other.0) { other } else { best });
     let Some((mut guesses, whole)) = best else {
-        return Interpretation { meaning: Meaning::NotUnderstood, focus: context.focus.clone() };
+        return Interpretation::of(Meaning::NotUnderstood, context.focus.clone());
     };
     // People often tell their situation before or after their wish. It may name what the wish is about.
     for clause in clauses(sentence.text()) {
         let mut clause = items(&things::tokens(clause), Reading::Plain, memory, context);
-        let others: Vec<Item> =
-            whole.iter().filter(|item| matches!(item, Item::Thing(_)) && !clause.contains(item)).cloned().collect();
+        let kind = |item: &Item| if let Item::Thing(thing) = item { Some(thing.kind) } else { None };
+        let is_missing = |item: &&Item| kind(item).is_some() && clause.iter().all(|own| kind(own) != kind(item));
+        let others: Vec<Item> = whole.iter().filter(is_missing).cloned().collect();
         clause.extend(others);
-        let weaker = |guess: Guess| Guess { similarity: guess.similarity * 3 / 4, is_clear: false, ..guess };
+        let weaker = |guess: Guess| Guess { similarity: guess.similarity * 3 / 4, ..guess };
         guesses.extend(memory.similar(&clause).into_iter().map(weaker));
     }
-    for guess in guesses.iter_mut().filter(|guess| is_change(guess)) {
-        if words.first().is_some_and(|first| QUESTION_WORDS.contains(&first.as_str())) {
-            guess.similarity /= 2;
-        }
-        if words.iter().any(|word| DOUBTS.contains(&word.as_str())) {
-            guess.meaning.preview_only();
-        }
+    guesses.retain(|guess| mood != Mood::Question || !guess.is_change);
+    if mood != Mood::Order || words.iter().any(|word| DOUBTS.contains(&word.as_str())) {
+        guesses.iter_mut().for_each(|guess| guess.meaning.preview_only());
     }
-    Interpretation { meaning: guessed_meaning(&best_first(guesses)), focus: focus(whole, context.focus) }
+    guessed(&best_first(guesses), mood, focus(whole, context.focus))
 }
 
 /// Returns the parts between punctuation, if there are several.
@@ -101,52 +117,53 @@ fn command(command: &str) -> String {
     format!("tanist {command}")
 }
 
-/// Returns whether a sentence gives an order. "Can you ...?" does, but "can I ...?" and other questions do not.
-fn is_order(sentence: &Sentence, words: &[String]) -> bool {
+fn mood(sentence: &Sentence, words: &[String]) -> Mood {
     let asks = |people: &[&str]| {
-        let verbs = ["can", "could", "may", "should", "shall", "would"];
+        let verbs = ["can", "could", "may", "should", "shall", "would", "do"];
         words.array_windows().any(|[verb, who]| verbs.contains(&verb.as_str()) && people.contains(&who.as_str()))
     };
-    !asks(&["i", "we"]) && (!sentence.text().ends_with('?') || asks(&["you"]))
+    // "What's" and "why'd" count, too.
+    let first = words.iter().find(|word| !OPENINGS.contains(&word.as_str())).and_then(|word| word.split('\'').next());
+    let begins_with = |beginnings: &[&str]| first.is_some_and(|first| beginnings.contains(&first));
+    match () {
+        () if begins_with(&["how"]) && asks(&["i", "we"]) => Mood::Consideration,
+        () if begins_with(&["what", "how"]) && words.iter().any(|word| word == "would") => Mood::Consideration,
+        () if begins_with(&QUESTION_WORDS) || begins_with(&["do"]) && asks(&["i", "we", "you"]) => Mood::Question,
+        () if asks(&["i", "we"]) || sentence.text().ends_with('?') && !asks(&["you"]) => Mood::Consideration,
+        () => Mood::Order,
+    }
 }
 
-fn exact_meaning(memory: &Memory, items: &[Item], is_wish: bool) -> Option<Meaning> {
+fn exact_meaning(memory: &Memory, items: &[Item], mood: Mood) -> Option<Meaning> {
     let (entry, things) = memory.exact(items)?;
     let filled = |text: &String| fill(text, &things);
+    let command = |text: &String| {
+        let words = filled(text)?;
+        Some(command(&if mood == Mood::Order { words } else { as_preview(words) }))
+    };
     if let Some(run) = &entry.run {
-        let run = filled(run)?;
-        if is_wish || !starts_change(&run) {
-            return Some(Meaning::Command(command(&run)));
-        }
-        let text = "Did you mean this?".to_owned();
-        return Some(Meaning::Unclear(Clarification { text, choices: vec![command(&run)] }));
+        return command(run).map(Meaning::Command);
     }
     if let Some(text) = &entry.say {
         return Some(Meaning::Unclear(Clarification { text: filled(text)?, choices: Vec::new() }));
     }
-    let choices = entry.choose.iter().filter_map(filled).map(|choice| command(&choice)).collect();
+    let choices = entry.choose.iter().filter_map(command).collect();
     Some(Meaning::Unclear(Clarification { text: entry.text.clone(), choices }))
 }
 
-fn is_change(guess: &Guess) -> bool {
-    matches!(&guess.meaning, GuessedMeaning::Command(command) if starts_change(command))
-}
-
-fn starts_change(command: &str) -> bool {
-    command.starts_with("change ") && !command.starts_with("change list") && !command.starts_with("change show")
-}
-
-/// Answers a clear question, and otherwise offers the best guesses.
-fn guessed_meaning(guesses: &[Guess]) -> Meaning {
-    let Some(first) = guesses.first() else { return Meaning::NotUnderstood };
-    let lead = first.similarity - guesses.get(1).map_or(0, |second| second.similarity);
-    if let GuessedMeaning::Command(question) = &first.meaning
-        && first.is_clear
-        && !is_change(first)
-        && CLEAR_SIMILARITY <= first.similarity
-        && CLEAR_LEAD <= lead
+/// Answers with the best guess if that changes nothing, and offers the others below. Otherwise, offers all of them.
+fn guessed(guesses: &[Guess], mood: Mood, focus: Focus) -> Interpretation {
+    let Some((first, rest)) = guesses.split_first() else { return Interpretation::of(Meaning::NotUnderstood, focus) };
+    if let GuessedMeaning::Command(best) = &first.meaning
+        && (mood != Mood::Order || CLEAR_SIMILARITY <= first.similarity)
+        && !requests_change(best)
     {
-        return Meaning::Command(command(question));
+        let close = rest.iter().take(CHOICES_MAX - 1).filter(|other| first.similarity <= other.similarity * 3 / 2);
+        let others = close.filter_map(|other| match &other.meaning {
+            GuessedMeaning::Command(other) => Some(command(other)),
+            GuessedMeaning::Explanation(_) => None,
+        });
+        return Interpretation { meaning: Meaning::Command(command(best)), others: others.collect(), focus };
     }
     let (mut text, mut choices) = (String::new(), Vec::new());
     for guess in guesses.iter().take(CHOICES_MAX) {
@@ -157,7 +174,7 @@ fn guessed_meaning(guesses: &[Guess]) -> Meaning {
         }
     }
     text += if choices.is_empty() { "" } else { "Did you mean one of these?" };
-    Meaning::Unclear(Clarification { text: text.trim_end().to_owned(), choices })
+    Interpretation::of(Meaning::Unclear(Clarification { text: text.trim_end().to_owned(), choices }), focus)
 }
 
 /// Returns what "it" means in the next sentence.

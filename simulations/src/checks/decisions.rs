@@ -54,6 +54,9 @@ impl Checks {
     /// Notes what the reviewer really answered, to compare it with recorded reviews.
     pub(crate) fn on_review(&mut self, incident: IncidentId, review: &Review) {
         self.reviews.entry(incident).or_default().push(review.answer.clone());
+        if review.checked_as() == Some(review::CheckedPlan::Change) {
+            self.changes_under_rules.insert(incident);
+        }
     }
 
     /// Returns all answers about an incident. There can be several: a leader that was replaced without knowing it may
@@ -181,7 +184,13 @@ impl Checks {
             Some(ReviewOutcome::Hold(_)) => have == 0 && !asked_for,
             Some(ReviewOutcome::Proceed(ProceedReason::Approved)) => not_given(review::ReviewVerdict::Approve),
             Some(ReviewOutcome::Proceed(ProceedReason::RequestedByPerson)) => {
-                !matches!(plan.origin, Origin::Change { .. })
+                let Origin::Change { change, .. } = plan.origin else {
+                    return scene.fail("4", node, "a plan that belongs to no change skips its review".to_owned());
+                };
+                let is_approved = self.changes.get(&change).is_some_and(|known| !known.approvals.is_empty());
+                self.changes_under_rules.contains(&change.0)
+                    && !is_approved
+                    && not_given(review::ReviewVerdict::Approve)
             }
             Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)) => {
                 let takes_back_own_step = matches!(&plan.origin, Origin::Undo { by, .. } if *by == Person::tanist());

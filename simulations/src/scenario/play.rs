@@ -456,7 +456,7 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
         ChangeAction::Pause => return Some(ChangeCommand::Pause { change: newest()?, reason }),
         ChangeAction::Resume => return Some(ChangeCommand::Resume { change: newest()? }),
     };
-    Some(ChangeCommand::Propose { request })
+    Some(ChangeCommand::propose(request))
 }
 
 /// Runs `tanist undo` for a failback that has failed or was rejected, as its ticket asks people to.
@@ -479,7 +479,7 @@ fn repeat_rejected_return(world: &mut World) {
     let newest = changes.rev().find(|change| matches!(change.plan.request, ChangeRequest::Return { .. }));
     let rejected = newest.filter(|change| matches!(change.status, ChangeStatus::Rejected { .. }));
     if let Some(request) = rejected.map(|change| change.plan.request.clone()) {
-        world.send_operator_request(leader, "bob", RequestBody::Change(ChangeCommand::Propose { request }));
+        world.send_operator_request(leader, "bob", RequestBody::Change(ChangeCommand::propose(request)));
     }
 }
 

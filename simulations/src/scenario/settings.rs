@@ -8,11 +8,12 @@ use std::time::Duration;
 use crate::injected_bug::InjectedBug;
 use crate::kafka::protocol::ReplicaAssignment;
 use crate::kafka::spec::{ClusterSpec, Settings, Version, WriteRate, isolated_controllers};
-use crate::reviewer::SimulatedReviewer;
+use crate::reviewer::{EXAMPLE_RULES, SimulatedReviewer};
 use crate::world::WorldSetup;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_model::fast_failover::FastFailover;
 use tanist_model::ids::{BrokerId, ControllerId};
+use tanist_model::review::HouseRule;
 
 use super::command::Span;
 
@@ -40,6 +41,8 @@ pub struct WorldSettings {
     /// Whether Kafka keeps eligible leader replicas (since 4.0).
     pub elr: bool,
     pub reviewer: SimulatedReviewer,
+    /// Whether there are house rules.
+    pub rules: bool,
     /// How long a broker must be healthy before it gets leadership back.
     pub failback_after: Duration,
     /// How long a broker is the last choice as a new leader after a failover.
@@ -75,6 +78,7 @@ impl Default for WorldSettings {
             combined: false,
             elr: true,
             reviewer: SimulatedReviewer::Off,
+            rules: false,
             failback_after: policy.act.failback_after,
             cool_down: policy.cool_down(),
             writes: 0,
@@ -90,7 +94,7 @@ impl Default for WorldSettings {
 }
 
 pub(super) const KEYS: &str = "seed, brokers, partitions, replication, min-isr, mode, version, tuned, combined, elr, \
-                               fast-failover, reviewer, failback-after, cool-down, writes, writes-one, busy, \
+                               fast-failover, reviewer, rules, failback-after, cool-down, writes, writes-one, busy, \
                                consumers, isolate, leader, operator, injected-bug";
 
 impl WorldSettings {
@@ -118,11 +122,16 @@ impl WorldSettings {
         plan.policy.act.failback_after = self.failback_after;
         plan.policy.limits.cool_down_max = self.cool_down;
         plan.reviewer = self.reviewer;
+        plan.policy.llm.rules = self.house_rules();
         plan.consumers = self.consumers;
         plan.isolates = self.isolates;
         plan.bug = self.bug;
         plan.operator_interval = self.operator_interval;
         plan
+    }
+
+    pub(crate) fn house_rules(&self) -> Vec<HouseRule> {
+        if self.rules { EXAMPLE_RULES.iter().filter_map(|rule| rule.parse().ok()).collect() } else { Vec::new() }
     }
 
     /// Returns `min.insync.replicas` at the start.
@@ -186,6 +195,7 @@ impl WorldSettings {
             "writes" => self.writes = within(value, 0, 1_000_000)?,
             "busy" => self.busy = Some(within(value, 1, 1_000_000)?),
             "writes-one" => self.writes_acks_one = within(value, 0, 1_000_000)?,
+            "rules" => self.rules = switch(value)?,
             "isolate" => self.isolates = switch(value)?,
             "consumers" => self.consumers = switch(value)?,
             "mode" => {
@@ -298,6 +308,9 @@ impl fmt::Display for WorldSettings {
         }
         if let Some(busy) = self.busy {
             write!(f, " busy={busy}")?;
+        }
+        if self.rules {
+            write!(f, " rules=on")?;
         }
         if self.isolates {
             write!(f, " isolate=on")?;

@@ -19,7 +19,7 @@ use tanist_model::record::{
 use tanist_model::time::Timestamp;
 use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
 use tanist_text::render::{
-    Style, answer, change_line, change_record, fast_failover, no_review, restart_record, sentences,
+    Style, answer, change_line, change_record, fast_failover, no_review, restart_record, review_lines, sentences,
 };
 
 /// Longer values, such as lists of replicas, are left out.
@@ -67,7 +67,7 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         Body::RequestEnded { request, why } => {
             ("request", format!("{incident}{}", fast_failover::request_end(request.partitions.len(), *why)))
         }
-        Body::Review(review) => ("review", format!("{incident}{}", review_text(&review.answer))),
+        Body::Review(review) => ("review", format!("{incident}{}", review_text(review))),
         Body::Approved { by, .. } => ("approved", format!("{incident}by {by}")),
         Body::Rejected { by, .. } => ("rejected", format!("{incident}by {by}")),
         Body::Withdrawn { why: Withdrawal::Superseded { by: Some(_) }, .. } => {
@@ -220,8 +220,9 @@ fn step_status_text(status: &StepStatus) -> Option<String> {
     })
 }
 
-fn review_text(answer: &tanist_model::review::ReviewAnswer) -> String {
-    match answer {
+fn review_text(review: &tanist_model::review::Review) -> String {
+    match &review.answer {
+        _ if review.breaks_rule() => review_lines(review).join(" "),
         tanist_model::review::ReviewAnswer::Valid(reply) => reply.verdict.to_string(),
         tanist_model::review::ReviewAnswer::NoReview(reason) => no_review(*reason),
     }

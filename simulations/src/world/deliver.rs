@@ -1,12 +1,16 @@
 //! Delivers inputs to the simulated processes and carries out their outputs.
 
+use std::time::Duration;
+
 use crate::checks::Violation;
 use crate::disk::WriteCompletion;
 use crate::kafka::protocol::Client;
 use crate::node::RunState;
 use crate::process_io::{CheckEvent, Frame, ProcessContext, ProcessInput, ProcessOutput};
+use crate::reviewer::{OpenReview, SimulatedReviewer};
 use tanist_core::control::event::{NodeRole, PeerMessage};
 use tanist_model::ids::NodeId;
+use tanist_model::review::Review;
 use tanist_model::time::Timestamp;
 
 use super::{ScheduledInput, TimelineEvent, World, scene};
@@ -83,14 +87,16 @@ impl World {
                 ProcessOutput::Persist(persist) => self.persist(from, persist),
                 ProcessOutput::Schedule(at, what) => self.schedule_input(from, at, what),
                 ProcessOutput::RequestReview(incident, plan, brief, prompt) => {
-                    self.checks.check_prompt(scene!(self), from, &prompt)?;
-                    let (after, review) = self.setup.reviewer.review(&brief, &mut self.rngs.reviewer);
-                    self.checks.on_review(incident, &review);
-                    self.schedule_input(
-                        from,
-                        self.now.plus(after),
-                        ProcessInput::Reviewed(incident, plan, Box::new(review)),
-                    );
+                    if self.setup.policy.llm.rules.is_empty() {
+                        self.checks.check_prompt(scene!(self), from, &prompt)?;
+                    }
+                    let question = OpenReview { brief, node: from, incident, plan };
+                    if self.setup.reviewer == SimulatedReviewer::Real {
+                        self.open_reviews.push(question);
+                    } else {
+                        let (after, review) = self.setup.reviewer.review(&question.brief, &mut self.rngs.reviewer);
+                        self.answer_review(&question, review, after);
+                    }
                 }
                 ProcessOutput::Answer(ticket, answer) => {
                     if !self.other_terminals.remove(&ticket) {
@@ -107,6 +113,18 @@ impl World {
         }
         self.output_buffer = out;
         Ok(())
+    }
+
+    /// Returns and removes the questions for a real language model.
+    pub(crate) fn take_open_reviews(&mut self) -> Vec<OpenReview> {
+        std::mem::take(&mut self.open_reviews)
+    }
+
+    /// Lets a node get the language model's answer after this time.
+    pub(crate) fn answer_review(&mut self, question: &OpenReview, review: Review, after: Duration) {
+        self.checks.on_review(question.incident, &review);
+        let input = ProcessInput::Reviewed(question.incident, question.plan, Box::new(review));
+        self.schedule_input(question.node, self.now.plus(after), input);
     }
 
     pub(super) fn schedule_input(&mut self, to: NodeId, at: Timestamp, what: ProcessInput) {

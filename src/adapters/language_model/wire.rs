@@ -8,12 +8,15 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::ModelOptions;
-use tanist_core::decide::review::{PROMPT, reply_schema, user_message};
+use tanist_core::decide::review::{reply_schema, system_message, user_message};
 use tanist_model::operator::chat::{ChatMessage, ToolCall};
 use tanist_model::review::{NoReview, ReviewBrief};
 
 /// The longest answer in the chat, unless `llm.answer_tokens_max` is higher.
 const CHAT_TOKENS_MAX: u32 = 2_000;
+
+/// A reply about house rules has a longer sentence.
+const RULE_CHECK_TOKENS: u32 = 200;
 
 /// Answers must rest on tools, and names from Kafka must not become instructions.
 const CHAT_PROMPT: &str = include_str!("chat_prompt.txt");
@@ -38,12 +41,13 @@ pub(super) const FORMATS: [RequestFormat; 4] = [
 ];
 
 pub(super) fn review_request(options: &ModelOptions, brief: &ReviewBrief, format: RequestFormat) -> Value {
-    let messages = json!([{ "role": "system", "content": PROMPT }, { "role": "user", "content": user_message(brief) }]);
-    let schema = json!({ "name": "review", "schema": reply_schema(brief.statements.len()), "strict": true });
+    let messages = json!([{ "role": "system", "content": system_message(brief) }, { "role": "user", "content": user_message(brief) }]);
+    let schema = json!({ "name": "review", "schema": reply_schema(brief), "strict": true });
+    let tokens_min = if brief.rule_check.is_some() { RULE_CHECK_TOKENS } else { 0 };
     let fields = [
         Some(("model", json!(options.model))),
         Some(("messages", messages)),
-        Some((format.limit, json!(options.answer_tokens_max))),
+        Some((format.limit, json!(options.answer_tokens_max.max(tokens_min)))),
         // The same question should get the same answer.
         format.temperature.then(|| ("temperature", json!(0))),
         format.schema.then(|| ("response_format", json!({ "type": "json_schema", "json_schema": schema }))),

@@ -136,8 +136,8 @@ fn suggestion(change: &str) -> Result<RequestBody, String> {
     Ok(RequestBody::Change(match change.strip_prefix("withdraw ") {
         Some(own) => ChangeCommand::Withdraw { change: own.trim().parse().map_err(|error| format!("{error}"))? },
         None => match change.strip_suffix("--dry-run") {
-            Some(change) => ChangeCommand::Preview { request: parse_request(change)? },
-            None => ChangeCommand::Suggest { request: parse_request(change)? },
+            Some(change) => ChangeCommand::preview(parse_request(change)?),
+            None => ChangeCommand::Suggest { request: parse_request(change)?, reason: None },
         },
     }))
 }

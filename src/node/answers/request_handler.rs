@@ -1,6 +1,7 @@
 //! Answers requests from operators. Requests about the audit log are answered on this node, and the controller answers
 //! the others.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use crate::server::people::People;
 use tanist_core::decide::policy::Mode;
 use tanist_core::monitor::risks::expiring_certificates;
 use tanist_core::monitor::{AnswerSettings, SharedMonitor};
-use tanist_model::change::ChangeCommand;
+use tanist_model::change::{ChangeCommand, ChangeWait};
 use tanist_model::checkup::{CheckupSettings, ModeSource};
 use tanist_model::ids::IncidentId;
 use tanist_model::observation::ProbeError;
@@ -45,6 +46,10 @@ const LEADERS_MONITOR_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A small model on a busy machine can need a minute. The person who has asked waits for two.
 const DRY_RUN_REVIEW_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// After this time, the person who has requested a change hears that its review is still missing.
+const RULE_CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+const RULE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 const CLUSTER_NAME_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -112,7 +117,7 @@ impl RequestHandler {
                 OperatorResponse::AlertsTested(alerts::test(&self.alerts, *level).await)
             }
             RequestBody::People => OperatorResponse::People(self.people.view()),
-            RequestBody::Interpret { sentence, focus } => self.interpret(sentence, focus).await,
+            RequestBody::Interpret { sentence, focus } => self.interpret(&request, sentence, focus).await,
             RequestBody::Converse { messages } => OperatorResponse::Said(match &self.chat_model {
                 Some(model) => model.converse(messages, chat_tools()).await,
                 None => ModelTurn::Off,
@@ -125,18 +130,43 @@ impl RequestHandler {
             RequestBody::Events(filter) => list_events(&self.events, filter.clone(), self.clock.wall_ms()).await,
             RequestBody::PastPartition(past) => self.past_partition(past.clone()).await,
             RequestBody::Change(ChangeCommand::Advise) => self.advise(request).await,
-            RequestBody::WhatIf(_) => self.what_if(request).await,
+            RequestBody::WhatIf(_) | RequestBody::Change(ChangeCommand::Preview { .. }) => self.dry_run(request).await,
+            RequestBody::Change(ChangeCommand::Propose { .. } | ChangeCommand::Suggest { .. }) => {
+                self.request_change(request).await
+            }
             _ => self.ask_controller(request).await,
         }
     }
 
-    /// Adds the review of the language model, if the question asks for one.
-    async fn what_if(&self, request: OperatorRequest) -> OperatorResponse {
+    /// Adds the review of the language model, if the controller's answer contains a question for it.
+    async fn dry_run(&self, request: OperatorRequest) -> OperatorResponse {
         let mut answer = self.ask_controller(request).await;
-        if let OperatorResponse::WhatIf(view) = &mut answer
-            && let Some(review) = &mut view.review
-        {
+        let review = match &mut answer {
+            OperatorResponse::WhatIf(view) => view.review.as_mut(),
+            OperatorResponse::Change(view) => view.review.as_mut(),
+            _ => None,
+        };
+        if let Some(review) = review {
             **review = self.reviewer.review(&review.brief, DRY_RUN_REVIEW_TIMEOUT).await;
+        }
+        answer
+    }
+
+    /// Answers after the language model has checked the house rules, so that the person learns at once if the change waits.
+    async fn request_change(&self, request: OperatorRequest) -> OperatorResponse {
+        let (mut answer, began) = (self.ask_controller(request.clone()).await, self.clock.now());
+        while let OperatorResponse::Change(view) = &answer
+            && let (Some(change), Some(ChangeWait::Review)) = (view.summary.id, &view.summary.waits)
+            && self.clock.now().since(began) < RULE_CHECK_TIMEOUT
+        {
+            tokio::time::sleep(RULE_CHECK_INTERVAL).await;
+            let body = RequestBody::Change(ChangeCommand::Show { change });
+            // A node that does not lead learns of the change a moment after the answer.
+            if let shown @ OperatorResponse::Change(_) =
+                self.ask_controller(OperatorRequest { body, ..request.clone() }).await
+            {
+                answer = shown;
+            }
         }
         answer
     }
@@ -166,12 +196,17 @@ impl RequestHandler {
 
     /// Finds out what a sentence means. This has a thread of its own, because a cluster can have many topics, and a slow
     /// answer must not delay a failover.
-    async fn interpret(&self, sentence: &Sentence, focus: &Focus) -> OperatorResponse {
+    async fn interpret(&self, request: &OperatorRequest, sentence: &Sentence, focus: &Focus) -> OperatorResponse {
+        let body = RequestBody::Groups(GroupQuery::default());
+        let groups = match self.ask_leaders_monitor(OperatorRequest { body, ..request.clone() }).await {
+            OperatorResponse::Groups(view) => view.groups.into_iter().map(|group| group.name).collect(),
+            _ => BTreeSet::new(),
+        };
         let topology =
             self.monitor.with(|monitor| monitor.readings().topology.as_ref().map(|now| now.topology.clone()));
         let (sentence, focus, now) = (sentence.clone(), focus.clone(), self.clock.utc());
         let found = tokio::task::spawn_blocking(move || {
-            let names = topology.map(|topology| Names::of(&topology)).unwrap_or_default();
+            let names = Names { groups, ..topology.map(|topology| Names::of(&topology)).unwrap_or_default() };
             understand(&sentence, Context { names: &names, focus: &focus, now })
         });
         found.await.map_or(NO_METADATA, |found| OperatorResponse::Interpreted(Box::new(found)))

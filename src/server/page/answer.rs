@@ -114,7 +114,8 @@ fn plan(site: &Site, view: &ChangeView, attempt: &Attempt) -> Vec<Markup> {
 
 /// The button that requests a change. It also approves it, if this person may.
 fn start(site: &Site, view: &ChangeView, attempt: &Attempt) -> Markup {
-    let request = RequestBody::Change(ChangeCommand::Propose { request: view.summary.request.clone() });
+    let request = RequestBody::Change(ChangeCommand::propose(view.summary.request.clone()))
+        .with_reason(view.summary.reason.clone());
     if !parts::may(&site.visitor, &request) {
         return html! {};
     }
@@ -125,7 +126,7 @@ fn start(site: &Site, view: &ChangeView, attempt: &Attempt) -> Markup {
         _ if may_approve => ("Approve, and wait for a second person", true),
         _ => ("Request approval", false),
     };
-    let seen_plan = approves.then(|| super::forms::fingerprint(&view.plan));
+    let seen_plan = approves.then(|| super::forms::fingerprint(view));
     Attempt { seen_plan, ..attempt.clone() }.form(&request, label)
 }
 

@@ -183,7 +183,7 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
         lasts: Duration::from_secs(3600),
         reason: Reason::to_fill_in(),
     };
-    let drain = RequestBody::Change(ChangeCommand::Preview { request: ChangeRequest::Drain { broker: id } });
+    let drain = RequestBody::Change(ChangeCommand::preview(ChangeRequest::Drain { broker: id }));
     if !parts::may(visitor, &begin) {
         return html! { section.part id="service" {} };
     }
@@ -205,7 +205,7 @@ fn service(id: BrokerId, status: &StatusView, visitor: &Visitor) -> Markup {
                 div { h3 { "Only as a leader" } " "
                     p.soft { "Other brokers lead the partitions of a demoted broker. Kafka copies no data." }
                 }
-                (parts::button(visitor, &RequestBody::Change(ChangeCommand::Preview { request }), label, false))
+                (parts::button(visitor, &RequestBody::Change(ChangeCommand::preview(request)), label, false))
             }
             article.change.brief id="maintenance" {
                 div { h3 { "For a few hours" } " "

@@ -198,12 +198,12 @@ pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
             (button(ChangeCommand::Resume { change }, "Continue", true)) (reject(visitor, change, "End"))
         },
         ChangeStatus::Done if can_be_undone(&summary.request) => {
-            button(ChangeCommand::Preview { request: ChangeRequest::Undo { change } }, "Undo", false)
+            button(ChangeCommand::preview(ChangeRequest::Undo { change }), "Undo", false)
         }
         ChangeStatus::Expired | ChangeStatus::OutOfDate { .. } | ChangeStatus::Failed { .. }
             if summary.replaced_by.is_none() =>
         {
-            button(ChangeCommand::Preview { request: summary.request.clone() }, "Try again", false)
+            button(ChangeCommand::preview(summary.request.clone()), "Try again", false)
         }
         _ => html! {},
     }

@@ -51,9 +51,9 @@ fn control(request: RequestBody) -> Option<Control> {
     let link =
         |address: &str, label: &str| Some(Control::Link { address: address.to_owned(), label: label.to_owned() });
     let label = match &request {
-        RequestBody::Change(ChangeCommand::Propose { request } | ChangeCommand::Preview { request }) => {
+        RequestBody::Change(ChangeCommand::Propose { request, .. } | ChangeCommand::Preview { request, .. }) => {
             let label = request_text(request).trim_end_matches('.').to_owned();
-            let request = RequestBody::Change(ChangeCommand::Preview { request: request.clone() });
+            let request = RequestBody::Change(ChangeCommand::preview(request.clone()));
             return Some(Control::Button { request, label });
         }
         RequestBody::Resume => "Resume Tanist".to_owned(),

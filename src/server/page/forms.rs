@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::site::Site;
 use super::{Sender, Server, answer, frame, parts};
-use tanist_model::change::{ChangeCommand, ChangePlan, ChangeStatus};
+use tanist_model::change::{ChangeCommand, ChangeStatus, ChangeView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 
 /// What a form has sent. The page with the answer can send it again.
@@ -37,8 +37,11 @@ impl Attempt {
 }
 
 /// Identifies what a plan does and risks. Leaves out the estimates of bytes and time, which change with each reading.
-pub(super) fn fingerprint(plan: &ChangePlan) -> String {
-    let json = serde_json::to_vec(&(plan.risk, &plan.steps, &plan.warnings)).unwrap_or_default();
+///
+/// It covers the broken house rules, so that a person approves against one only after they have seen it.
+pub(super) fn fingerprint(ChangeView { plan, review, .. }: &ChangeView) -> String {
+    let broken: Vec<_> = review.iter().flat_map(|review| review.broken()).collect();
+    let json = serde_json::to_vec(&(plan.risk, &plan.steps, &plan.warnings, broken)).unwrap_or_default();
     hex::encode(Sha256::digest(json))
 }
 
@@ -67,7 +70,7 @@ pub(super) async fn carry_out(site: &Site, request: RequestBody, mut attempt: At
         && let (Some(change), ChangeStatus::AwaitingApproval { .. }) = (view.summary.id, &view.summary.status)
     {
         // Tanist has planned the change again, and a person approves only what they have seen.
-        if fingerprint(&view.plan) != *seen_plan {
+        if fingerprint(view) != *seen_plan {
             return answer::show(site, &answer, &attempt).await;
         }
         let approve = RequestBody::Change(ChangeCommand::Approve { change });

@@ -85,8 +85,8 @@ fn json(request: &RequestBody) -> String {
 /// Returns whether the page offers a request to the visitor. It offers to plan a change only to those who may request it.
 pub(super) fn may(visitor: &Visitor, request: &RequestBody) -> bool {
     match request {
-        RequestBody::Change(ChangeCommand::Preview { request }) => {
-            may(visitor, &RequestBody::Change(ChangeCommand::Propose { request: request.clone() }))
+        RequestBody::Change(ChangeCommand::Preview { request, .. }) => {
+            may(visitor, &RequestBody::Change(ChangeCommand::propose(request.clone())))
         }
         other => other.rule().role <= visitor.role,
     }

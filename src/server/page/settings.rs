@@ -12,6 +12,7 @@ use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeSummary};
 use tanist_model::notification::AlertLevel;
 use tanist_model::operator::view::{Mode, StatusView};
 use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
+use tanist_model::review::HOUSE_RULES;
 use tanist_model::tanist_setting::TANIST_SETTINGS;
 use tanist_text::render::{self, Style};
 
@@ -37,6 +38,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
     let parts = vec![
         parts::verdict(Sign::Good, headline, more),
         mode(status, &site.visitor),
+        house_rules(status, site),
         others(status, site),
         people::part(site).await,
         receivers(site),
@@ -49,7 +51,7 @@ pub(super) async fn page(site: &Site, status: &StatusView) -> Page {
 
 fn change(name: &str, value: &str) -> RequestBody {
     let (name, value, reason) = (name.to_owned(), Some(value.to_owned()), Some(Reason::to_fill_in()));
-    RequestBody::Change(ChangeCommand::Propose { request: ChangeRequest::TanistSetting { name, value, reason } })
+    RequestBody::Change(ChangeCommand::propose(ChangeRequest::TanistSetting { name, value, reason }))
 }
 
 fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
@@ -80,12 +82,42 @@ fn mode(status: &StatusView, visitor: &Visitor) -> Markup {
     }
 }
 
+fn house_rules(status: &StatusView, site: &Site) -> Markup {
+    let changed = status.settings.get(HOUSE_RULES).map(|changed| &changed.value);
+    let list = changed.or(site.options.settings.get(HOUSE_RULES));
+    let rules: Vec<String> = list.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default();
+    let (request, has_model) = (change(HOUSE_RULES, "[]"), site.options.settings.contains_key("llm.url"));
+    html! {
+        section.part id="rules" {
+            (parts::heading("House rules",
+                "If the language model says that a change or a failback breaks one, it waits for a person."))
+            @if !rules.is_empty() { ol.rules { @for rule in &rules { li { (rule) } } } }
+            @if !has_model {
+                p.soft { "Only a language model can check rules. Name one in " code { "llm.url" } " and " code { "llm.model" } "." }
+            } @else if rules.is_empty() {
+                p.soft { "There are none yet. With rules, the names of topics and racks go to the model's server." }
+            }
+            @if parts::may(&site.visitor, &request) && (has_model || !rules.is_empty()) { details {
+                summary.link { "Change the rules" }
+                form.part method="post" action="/do" {
+                    (parts::request(&request))
+                    textarea name="/change/propose/request/tanist_setting/value" aria-label="One rule on each line" rows="5"
+                        placeholder="One rule on each line" required { (rules.join("\n")) }
+                    p.actions { (parts::reason(REASON_FIELD, 14)) " " button.button { "Request the change" } " "
+                        span.soft { "It needs an approval. To remove all rules, write " code { "[]" } "." }
+                    }
+                }
+            } }
+        }
+    }
+}
+
 fn others(status: &StatusView, site: &Site) -> Markup {
     html! {
         section.part id="others" {
             (parts::heading("Settings that can change without a restart",
                 "They apply on all nodes. All other settings stand in the files of the nodes."))
-            @for setting in TANIST_SETTINGS.iter().filter(|setting| setting.name != "act.mode") {
+            @for setting in TANIST_SETTINGS.iter().filter(|setting| !["act.mode", HOUSE_RULES].contains(&setting.name)) {
                 @let changed = status.settings.get(setting.name);
                 @let in_file = site.options.settings.get(setting.name).map_or("", |value| value.trim_matches('"'));
                 @let value = changed.map_or(in_file, |changed| changed.value.as_str());

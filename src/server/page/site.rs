@@ -14,7 +14,7 @@ use super::{
     what_if,
 };
 use crate::server::access::Visitor;
-use tanist_model::change::{ChangeCommand, ChangeId};
+use tanist_model::change::ChangeId;
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, RequestId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::operator::dry_run::WhatIf;
@@ -119,16 +119,9 @@ impl Site {
 
     /// Sends a request. If Tanist only observes, returns what the change would do.
     pub(crate) async fn ask_or_preview(&self, body: RequestBody) -> OperatorResponse {
-        let request = match &body {
-            RequestBody::Change(ChangeCommand::Propose { request } | ChangeCommand::Suggest { request }) => {
-                Some(request.clone())
-            }
-            _ => None,
-        };
-        match (self.ask(body).await, request) {
-            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(request)) => {
-                self.ask(RequestBody::Change(ChangeCommand::Preview { request })).await
-            }
+        let preview = body.to_preview();
+        match (self.ask(body).await, preview) {
+            (OperatorResponse::Refused(RequestRefusal::ObserveOnly), Some(preview)) => self.ask(preview).await,
             (answer, _) => answer,
         }
     }

@@ -194,11 +194,12 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
         preview: ChangePreview::default(),
         warnings: Vec::new(),
     };
-    let status = ChangeStatus::AwaitingApproval { expires_at: LogTime(0) };
+    let status = ChangeStatus::AwaitingApproval { expires_at: LogTime(0), doubt: None };
     let summary = ChangeSummary { by: Person("olga".to_owned()), status, ..ChangeSummary::sample(request.clone()) };
     let recorded = Arc::new(plan(Risk::Costly));
     let view =
         ChangeView { summary, plan: recorded, replaces: None, topics: BTreeMap::new(), effect: None, review: None };
+    let seen_with = |risk| fingerprint(&ChangeView { plan: Arc::new(plan(risk)), ..view.clone() });
     for (seen, expected) in [(Risk::Costly, 1), (Risk::Reversible, 0)] {
         let approvals = Arc::new(Mutex::new(0));
         let (counter, view) = (Arc::clone(&approvals), view.clone());
@@ -208,8 +209,8 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
             Box::pin(std::future::ready(OperatorResponse::Change(Box::new(view.clone()))))
         });
         let visitor = Visitor { person: Person("olga".to_owned()), role: UserRole::Approver };
-        let attempt = Attempt { request: None, seen_plan: Some(fingerprint(&plan(seen))), back: "/".to_owned() };
-        let propose = RequestBody::Change(ChangeCommand::Propose { request: request.clone() });
+        let attempt = Attempt { request: None, seen_plan: Some(seen_with(seen)), back: "/".to_owned() };
+        let propose = RequestBody::Change(ChangeCommand::propose(request.clone()));
         carry_out(&Site::new(answer, visitor, SiteOptions::default()), propose, attempt).await;
         assert_eq!(*approvals.lock().unwrap(), expected, "{seen:?}");
     }

@@ -92,7 +92,7 @@ fn change(name: &TopicName, view: &PartitionsView, visitor: &Visitor) -> Markup 
     let replicas = u16::try_from(replicas).unwrap_or(u16::MAX);
     // The plan warns that consumer groups and transactions depend on such a topic.
     let internal = name.looks_internal();
-    let plan = |request| RequestBody::Change(ChangeCommand::Preview { request });
+    let plan = |request| RequestBody::Change(ChangeCommand::preview(request));
     let factor = plan(ChangeRequest::Replicas { topic: name.clone(), count: replicas, internal });
     let total = PartitionCount::To(view.counts.partitions);
     let partitions = plan(ChangeRequest::Partitions { topic: name.clone(), count: total });

@@ -413,7 +413,7 @@ impl Controller {
         let answer = match (planned, leader) {
             (Planned::Answer(answer), _) => answer,
             (Planned::Advice(advice), _) => answer_with_advice(advice),
-            (Planned::Change(plan), _) if request.body.only_reads() => answer_with_preview(&context, &request.by, plan),
+            (Planned::Change(plan), _) if request.body.only_reads() => answer_with_preview(&context, &request, plan),
             (Planned::Change(plan), Some(leader)) => return leader.receive_request(sender, request, Some(plan)),
             (Planned::Change(_), None) => not_leading(&context, role),
         };

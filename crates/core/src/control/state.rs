@@ -13,7 +13,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::partition_health::{has_only_some_of, lost_replicas_by_broker};
-use crate::decide::review::apply_review;
 use tanist_model::canonical_json::{CanonicalError, from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::ChainHead;
 use tanist_model::chain::chunk::Assembler;
@@ -31,7 +30,7 @@ use tanist_model::record::{
     StepRefusal, StepStatus, Withdrawal,
 };
 use tanist_model::restart::Restart;
-use tanist_model::review::ReviewOutcome;
+use tanist_model::review::{CheckedPlan, Review};
 use tanist_model::snapshot::{ActiveConstraints, CoolDown, Isolation, OpenIncident};
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_model::time::LogTime;
@@ -321,7 +320,7 @@ impl State {
                 incident.began_wall_ms = began_wall_ms(record, finding);
                 (incident.last_plan, incident.inaction, incident.failed_over_after) = (None, None, None);
                 (incident.failed_failback, incident.doubted, incident.planned) = (None, false, PartitionSet::default());
-                (incident.unanswered, incident.has_plan_failed) = (false, false);
+                (incident.unanswered, incident.has_plan_failed, incident.broken_rule) = (false, false, None);
             }),
             Body::IncidentReclassified { from, to } => self.update_incident(record.incident, |incident| {
                 incident.note_finding(to);
@@ -385,14 +384,7 @@ impl State {
             Body::AuditLogRebuilt { node } => {
                 self.rebuilt_audit_logs.insert(*node, record.at);
             }
-            Body::Review(review) => {
-                let change = record.incident.and_then(|id| self.changes.get_mut(&ChangeId(id)));
-                if let Some(change) = change.filter(|change| change.steps_done == 0) {
-                    change.review = Some(review.clone());
-                }
-                let doubts = matches!(apply_review(review), ReviewOutcome::Hold(_));
-                self.update_incident(record.incident, |incident| incident.doubted |= doubts);
-            }
+            Body::Review(review) => self.apply_review(record.incident, review),
             Body::IncidentClosed { resolution } => self.close_incident(record.incident, *resolution),
             Body::InactionRepeated { why, .. } => self.hold_change(record.incident, Some(why)),
             Body::Change(change) => self.apply_change(record, change),
@@ -409,6 +401,23 @@ impl State {
         let now = self.last_record_at;
         self.maintenance.retain(|_, maintenance| now < maintenance.until);
         self.deprioritized.retain(|_, cool_down| now < cool_down.until);
+    }
+
+    fn apply_review(&mut self, incident: Option<IncidentId>, review: &Review) {
+        let change = incident.and_then(|id| self.changes.get_mut(&ChangeId(id)));
+        if let Some(change) = change.filter(|change| change.steps_done == 0) {
+            change.review = Some(Box::new(review.clone()));
+        }
+        // A failback takes back what such a failover has done. It waits for a person only if a fact speaks against the
+        // failover, too.
+        let is_broken_by_failover = review.breaks_rule() && review.checked_as() == Some(CheckedPlan::Failover);
+        let doubts = if is_broken_by_failover { review.cites_doubt() } else { review.outcome().holds() };
+        self.update_incident(incident, |incident| {
+            incident.doubted |= doubts;
+            if is_broken_by_failover {
+                incident.broken_rule = Some(Box::new(review.clone()));
+            }
+        });
     }
 
     fn open_incident(&mut self, record: &Record, finding: &Finding) {
@@ -440,6 +449,7 @@ impl State {
             failed_failback: None,
             isolation: None,
             doubted: false,
+            broken_rule: None,
         };
         self.incidents.insert(id, incident);
     }

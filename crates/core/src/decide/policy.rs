@@ -15,6 +15,7 @@ use tanist_model::change::TopicOwner;
 use tanist_model::fast_failover::FastFailover;
 use tanist_model::ids::{BrokerId, Digest};
 pub use tanist_model::operator::view::Mode;
+use tanist_model::review::HouseRule;
 use tanist_model::setting::{Bytes, DAY, Permille, Presence, Setting, SettingValue, ms, secs, settings};
 use tanist_model::time::Millis;
 
@@ -32,6 +33,8 @@ pub struct Policy {
     pub change: ChangePolicy,
     #[serde(skip_serializing_if = "is_default")]
     pub approval: ApprovalPolicy,
+    #[serde(skip_serializing_if = "is_default")]
+    pub llm: LlmPolicy,
     #[serde(skip_serializing_if = "is_default")]
     pub limits: Limits,
 }
@@ -186,6 +189,19 @@ settings! {
     }
 }
 
+settings! {
+    /// What the language model checks. The settings of a node say which model that is.
+    #[derive(Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct LlmPolicy {
+        /// House rules in your own words: ["Topics about money must keep their records for at least 30 days."]. A change
+        /// or a failback waits for a person if the model says that it breaks one, or that it works against the person's
+        /// reason. A change also waits if the model does not answer. With rules, the names of topics and racks, the
+        /// reason and the time in UTC go to the model's server. `tanist doctor` tests whether the model is good enough.
+        rules: Vec<HouseRule>, default Vec::new();
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PromotionRule {
@@ -213,6 +229,7 @@ impl Policy {
         entries.extend(self.guard.entries("guard"));
         entries.extend(self.change.entries("change"));
         entries.extend(self.approval.entries("approval"));
+        entries.extend(self.llm.entries("llm"));
         entries
     }
 

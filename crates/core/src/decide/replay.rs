@@ -19,7 +19,7 @@ use tanist_model::operator::dry_run::{
 };
 use tanist_model::operator::{AuditEntry, OperatorResponse, RequestRefusal};
 use tanist_model::plan::{Action, Origin, Plan, PlanDigest};
-use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, RECORD_VERSION};
+use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan};
 use tanist_model::snapshot::Snapshot;
 
 /// The settings whose effect the records can show. The others decide when a decision is made, or belong to changes.
@@ -31,6 +31,9 @@ const TRIABLE: [&str; 6] = [
     "guard.blast_radius",
     "score.promotion.BROKER",
 ];
+
+/// Records of this version and later ones contain all the evidence that decisions use today.
+const FULL_EVIDENCE_SINCE: u16 = 6;
 
 /// Whether a recorded decision gives the same result when it is computed again.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,7 +97,7 @@ fn replayed(entry: &AuditEntry, decision: &Decision, policy: &Policy, tried: &Po
     let (again, plan) = conclude_again(decision, tried);
     let cause = match replay(decision, policy) {
         ReplayResult::Same => (again != recorded).then_some(DifferenceCause::TriedSettings),
-        ReplayResult::Differs { .. } if entry.record.version < RECORD_VERSION => {
+        ReplayResult::Differs { .. } if entry.record.version < FULL_EVIDENCE_SINCE => {
             Some(DifferenceCause::OlderRecord(entry.record.version))
         }
         ReplayResult::Differs { .. } => Some(DifferenceCause::OtherRules),

@@ -3,58 +3,74 @@
 //! A review can hold back a plan that the guard allows. It can never allow more than the guard.
 
 mod brief;
+pub mod exam;
 mod reply;
+mod rules;
 
 pub use brief::{build_brief, build_change_brief};
 pub use reply::{REPLY_BYTES_MAX, evaluate_reply, reply_schema};
+pub use rules::{change_checked_as, change_rule_check, plan_checked_as, plan_rule_check};
 pub use tanist_model::review::{HoldReason, ProceedReason, ReviewOutcome};
 
 use sha2::{Digest as _, Sha256};
 
 use tanist_model::ids::{BrokerId, Digest};
-use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, ReviewVerdict, StatementId};
+use tanist_model::review::{NoReview, Review, ReviewAnswer, ReviewBrief, RuleCheck, RuleId, StatementId};
+use tanist_text::render::house_rules::weekday_and_time;
 
-/// The system message. It is the same for every plan, so that servers can cache it.
-pub const PROMPT: &str = include_str!("review/prompt.txt");
+/// Returns the system message. There are only two, so that servers can cache them.
+pub fn system_message(brief: &ReviewBrief) -> &'static str {
+    if brief.rule_check.is_some() { include_str!("review/rules_prompt.txt") } else { include_str!("review/prompt.txt") }
+}
 
-/// Returns the user message: the plan in one sentence, then one line for each statement.
+/// Returns the user message: the plan, then one line for each statement.
 pub fn user_message(brief: &ReviewBrief) -> String {
     let name = |broker| token(brief, broker);
     let changes: Vec<String> = brief.changes.iter().map(|change| change.text(&name)).collect();
-    let mut message = format!("Plan: {}.", changes.join(", then "));
-    for (id, statement) in StatementId::first(brief.statements.len()).zip(&brief.statements) {
-        message.push_str(&format!("\n{id} {}", statement.text(&name)));
-    }
-    message
+    let mut lines = match &brief.rule_check {
+        Some(check) => rule_check_lines(check),
+        None => vec![format!("Plan: {}.", changes.join(", then "))],
+    };
+    let statements = StatementId::first(brief.statements.len()).zip(&brief.statements);
+    lines.extend(statements.map(|(id, statement)| format!("{id} {}", statement.text(&name))));
+    lines.join(
+        "
+",
+    )
 }
 
-/// Returns what the prompt calls a broker: B1, B2 and so on.
+/// Words and names of people are written as JSON strings, so that they cannot end their quotation. A model may follow them all the
+/// same. It can then miss a rule or delay a plan, but not allow one that the guard refuses.
+fn rule_check_lines(check: &RuleCheck) -> Vec<String> {
+    let quoted = |text: &str| serde_json::Value::from(text).to_string();
+    let rules = check.demands().filter(|(id, _)| *id != RuleId::Reason);
+    let mut lines = vec!["House rules:".to_owned()];
+    lines.extend(rules.map(|(id, rule)| format!("{id} {}", quoted(rule))));
+    lines.extend([format!("Time: {}", weekday_and_time(check.wall_ms)), "Plan:".to_owned()]);
+    lines.extend(check.plan.iter().map(|line| quoted(line)));
+    lines.extend(check.reason.iter().map(|reason| format!("The person's reason: {}", quoted(reason.text()))));
+    lines.push("Statements:".to_owned());
+    lines
+}
+
+/// Returns what the prompt calls a broker: B1, B2 and so on. House rules know only real names.
 fn token(brief: &ReviewBrief, broker: BrokerId) -> String {
+    if brief.rule_check.is_some() {
+        return broker.to_string();
+    }
     let place = brief.brokers.iter().position(|known| *known == broker);
     place.map_or_else(|| "a broker".to_owned(), |place| format!("B{}", place + 1))
 }
 
 /// Returns the review of a plan about which the model was not asked or did not answer.
 pub fn skipped_review(brief: &ReviewBrief, why: NoReview) -> Review {
-    let prompt = Sha256::new().chain_update(PROMPT).chain_update(user_message(brief));
+    let prompt = Sha256::new().chain_update(system_message(brief)).chain_update(user_message(brief));
     Review {
         brief: brief.clone(),
         prompt: Digest(prompt.finalize().into()),
         model: None,
         answer: ReviewAnswer::NoReview(why),
         latency_ms: 0,
-    }
-}
-
-/// Returns what follows from a review. Only a well-founded doubt holds a plan back, and nothing allows more than the guard.
-pub fn apply_review(review: &Review) -> ReviewOutcome {
-    match &review.answer {
-        ReviewAnswer::Valid(said) => match said.verdict {
-            ReviewVerdict::Approve => ReviewOutcome::Proceed(ProceedReason::Approved),
-            ReviewVerdict::Veto => ReviewOutcome::Hold(HoldReason::Vetoed),
-            ReviewVerdict::Escalate => ReviewOutcome::Hold(HoldReason::Escalated),
-        },
-        ReviewAnswer::NoReview(why) => ReviewOutcome::Proceed(ProceedReason::NoAnswer(*why)),
     }
 }
 

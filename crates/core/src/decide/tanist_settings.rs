@@ -12,6 +12,7 @@ use tanist_model::change::{
 use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
 use tanist_model::people::PersonSetting;
 use tanist_model::plan::Risk;
+use tanist_model::review::HOUSE_RULES;
 use tanist_model::setting::Setting;
 use tanist_model::tanist_setting::{BolderValue, ChangedSettings, TANIST_SETTINGS, tanist_setting};
 use tanist_model::topic_setting::parse_bytes;
@@ -104,11 +105,13 @@ fn plan_value(
     if old == new && (value.is_some() || !changed.contains_key(name)) {
         return Err(ChangeRefusal::NothingToChange);
     }
-    let is_bolder = match setting.bolder {
-        BolderValue::Higher => amount(&old) < amount(&new),
-        BolderValue::Lower => amount(&new) < amount(&old),
+    let risk = match setting.bolder {
+        BolderValue::Higher if amount(&old) < amount(&new) => Risk::Reversible,
+        BolderValue::Lower if amount(&new) < amount(&old) => Risk::Reversible,
+        BolderValue::Higher | BolderValue::Lower => Risk::None,
+        // Otherwise, a person whom a house rule stops could remove it without an approval.
+        BolderValue::Any => Risk::Costly,
     };
-    let risk = if is_bolder { Risk::Reversible } else { Risk::None };
     Ok(NewValue { value: value.map(|_| new), policy, risk })
 }
 
@@ -125,6 +128,10 @@ fn allowed(setting: &Setting<'_>) -> String {
     match &setting.range {
         Some([min, max]) => format!("{} to {}", plain(min), plain(max)),
         None if setting.name == FAST_FAILOVER => "never, tested or always".to_owned(),
+        None if setting.name == HOUSE_RULES => {
+            r#"a list of at most 20 rules, each one line of 1 to 300 characters: ["First rule.", "Second rule."]"#
+                .to_owned()
+        }
         None => "observe, approve or auto".to_owned(),
     }
 }
@@ -194,7 +201,7 @@ mod tests {
 
     #[test]
     fn every_setting_has_a_range_and_a_default() {
-        for setting in TANIST_SETTINGS {
+        for setting in TANIST_SETTINGS.iter().filter(|setting| setting.name != HOUSE_RULES) {
             let mut policy = Policy::default();
             let entries = policy.entries();
             let entry = entries.iter().find(|entry| entry.name == setting.name).unwrap();
@@ -230,6 +237,19 @@ mod tests {
         assert_eq!(plan(&before, "act.mode", None), "auto -> file, None");
         assert_eq!(plan(&before, "act.mode", Some("approve")), "auto -> approve, None");
         assert_eq!(plan(&before, "detect.timeout", None), "5s -> file, Reversible");
+    }
+
+    #[test]
+    fn house_rules_change_only_with_an_approval() {
+        let rules = |value: &str| plan(&[(HOUSE_RULES, r#"["Old."]"#)], HOUSE_RULES, Some(value));
+        assert_eq!(rules(r#"["Old.", " New. "]"#), r#"["Old."] -> ["Old.","New."], Costly"#);
+        assert_eq!(rules("One.\r\n\r\nTwo."), r#"["Old."] -> ["One.","Two."], Costly"#);
+        assert_eq!(rules("[]"), r#"["Old."] -> [], Costly"#);
+        for invalid in
+            ["", r#"[" "]"#, r#"["Open"#, r#"["\u001b[2J"]"#, "7", &"long ".repeat(61), &"Rule.\n".repeat(21)]
+        {
+            assert!(rules(invalid).starts_with("a list of at most 20 rules"), "{invalid}");
+        }
     }
 
     #[test]

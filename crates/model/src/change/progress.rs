@@ -1,6 +1,5 @@
 //! A recorded change: who requested it, who approved it, and how far it is.
 
-use crate::review::Review;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -12,6 +11,7 @@ use super::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, Sett
 use crate::ids::{BrokerId, Person, RequestId, TopicId};
 use crate::operator::Reason;
 use crate::record::{Inaction, StepRefusal};
+use crate::review::{HoldReason, Review};
 use crate::time::LogTime;
 use crate::topology::Topic;
 
@@ -21,6 +21,9 @@ pub struct Change {
     /// Shared, because the plan for a large cluster has megabytes.
     pub plan: Arc<ChangePlan>,
     pub by: Person,
+    /// Why the person wants it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Reason>,
     /// Only for display.
     pub requested_wall_ms: u64,
     pub status: ChangeStatus,
@@ -71,6 +74,9 @@ pub struct Change {
 pub enum ChangeStatus {
     AwaitingApproval {
         expires_at: LogTime,
+        /// Only if the change would have started by itself.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        doubt: Option<HoldReason>,
     },
     Running,
     /// Copying has stopped. It begins again when somebody resumes the change.
@@ -115,17 +121,19 @@ pub enum ChangeRecord {
         /// See [`Change::by_assistant`].
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         by_assistant: bool,
+        /// See [`Change::reason`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
     },
     Approved {
         by: Person,
         request: RequestId,
+        /// Whether the language model had said that the change breaks a house rule.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        against_rule: bool,
     },
     /// `by` and `request` are missing if Tanist changed the status itself.
-    StatusChanged {
-        status: ChangeStatus,
-        by: Option<Person>,
-        request: Option<RequestId>,
-    },
+    StatusChanged { status: ChangeStatus, by: Option<Person>, request: Option<RequestId> },
     /// The first step follows.
     Began {
         cluster: Measurement,
@@ -134,9 +142,7 @@ pub enum ChangeRecord {
         throttles: Vec<SettingChange>,
     },
     /// What the change has done.
-    Measured {
-        effect: Box<ChangeEffect>,
-    },
+    Measured { effect: Box<ChangeEffect> },
 }
 
 /// Which part of a change a plan carries out.
@@ -161,14 +167,21 @@ pub enum ChangeCommand {
     /// Shows the plan of a request, and records nothing.
     Preview {
         request: ChangeRequest,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
     },
     /// Records the plan of a request. It runs once enough people have approved it.
     Propose {
         request: ChangeRequest,
+        /// Why the person wants it. With house rules, the language model compares the plan with it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
     },
     /// The same for programs with a language model: a person has to approve the change, whatever its risk.
     Suggest {
         request: ChangeRequest,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<Reason>,
     },
     /// Ends a suggestion that the same person's assistant has made, while it still waits.
     Withdraw {
@@ -199,10 +212,45 @@ pub enum ChangeCommand {
 }
 
 impl ChangeCommand {
+    pub fn preview(request: ChangeRequest) -> Self {
+        Self::Preview { request, reason: None }
+    }
+
+    pub fn propose(request: ChangeRequest) -> Self {
+        Self::Propose { request, reason: None }
+    }
+
+    /// Returns the command that only shows the plan of this one. `None` if this one requests no change.
+    pub fn to_preview(&self) -> Option<Self> {
+        let (Self::Propose { request, reason } | Self::Suggest { request, reason }) = self else { return None };
+        Some(Self::Preview { request: request.clone(), reason: reason.clone() })
+    }
+
+    /// Returns why the person wants the change.
+    pub fn reason(&self) -> Option<&Reason> {
+        match self {
+            Self::Preview { reason, .. } | Self::Propose { reason, .. } | Self::Suggest { reason, .. } => {
+                reason.as_ref()
+            }
+            _ => None,
+        }
+    }
+
+    /// Adds why the person wants the change. A setting of Tanist keeps it in its request, because it is shown with the value.
+    pub fn give_reason(&mut self, given: Option<Reason>) {
+        if let Self::Preview { request, reason }
+        | Self::Propose { request, reason }
+        | Self::Suggest { request, reason } = self
+        {
+            let kept = if let ChangeRequest::TanistSetting { reason, .. } = request { reason } else { reason };
+            *kept = kept.take().or(given);
+        }
+    }
+
     /// Returns whether Tanist has to make a plan before it can answer. In a large cluster, this takes seconds.
     pub fn needs_plan(&self) -> bool {
         match self {
-            Self::Preview { request } | Self::Propose { request } | Self::Suggest { request } => {
+            Self::Preview { request, .. } | Self::Propose { request, .. } | Self::Suggest { request, .. } => {
                 !matches!(request, ChangeRequest::TanistSetting { .. })
             }
             Self::Advise | Self::Approve { .. } | Self::Resume { .. } => true,
@@ -218,6 +266,8 @@ pub struct ChangeSummary {
     pub id: Option<ChangeId>,
     pub request: ChangeRequest,
     pub by: Person,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<Reason>,
     pub requested_wall_ms: u64,
     pub status: ChangeStatus,
     pub approvals: BTreeSet<Person>,
@@ -250,6 +300,8 @@ pub enum ChangeWait {
     OtherChange(ChangeId),
     /// The guard holds the next step back.
     Held(Inaction),
+    /// The language model holds the change against the house rules.
+    Review,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -279,8 +331,9 @@ impl Change {
         let mut change = Self {
             plan,
             by,
+            reason: None,
             requested_wall_ms,
-            status: ChangeStatus::AwaitingApproval { expires_at },
+            status: ChangeStatus::AwaitingApproval { expires_at, doubt: None },
             approvals: BTreeSet::new(),
             approvals_needed,
             steps_done: 0,

@@ -31,7 +31,21 @@ pub struct Focus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Interpretation {
     pub meaning: Meaning,
+    /// Other commands that may fit, if the meaning is a guess.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub others: Vec<String>,
     pub focus: Focus,
+}
+
+impl Interpretation {
+    pub fn of(meaning: Meaning, focus: Focus) -> Self {
+        Self { meaning, others: Vec::new(), focus }
+    }
+
+    /// Returns the commands that the operator may choose by their numbers.
+    pub fn choices(&self) -> &[String] {
+        if let Meaning::Unclear(open) = &self.meaning { &open.choices } else { &self.others }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

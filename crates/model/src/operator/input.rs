@@ -32,6 +32,11 @@ impl Reason {
         Self("no reason given".to_owned())
     }
 
+    /// Returns the beginning of what a person has typed into the chat.
+    pub fn from_sentence(sentence: &str) -> Option<Self> {
+        sentence.chars().take(REASON_CHARS_MAX).collect::<String>().parse().ok()
+    }
+
     pub fn text(&self) -> &str {
         &self.0
     }

@@ -163,7 +163,8 @@ impl WhyQuestion {
         {
             return set_once(&mut self.broker, Some(BrokerId(id)), word);
         }
-        if let Some(digits) = small.strip_prefix("inc-")
+        // Incidents and changes share their numbers.
+        if let Some(digits) = small.strip_prefix("inc-").or_else(|| small.strip_prefix("chg-"))
             && let Ok(id) = digits.parse()
         {
             return set_once(&mut self.incident, Some(IncidentId(id)), word);
@@ -294,6 +295,7 @@ mod tests {
         check("2026-11-22T03:12:09Z", "why 2026-11-22T03:12:09");
         check("2026-11-22 03:12", "why 2026-11-22T03:12:00");
         check("INC-17", "why inc-17");
+        check("chg-31", "why inc-31");
         check("partition inc-17", "why partition inc-17");
         check("b2-0", "why partition b2-0");
         check("b2 details", "why b2 details");

@@ -1,7 +1,7 @@
 //! What the language model is asked about a plan: the plan in one sentence, and short statements that are true by
 //! construction.
 //!
-//! Only numbers and broker IDs are stored, so that no text from the cluster can reach the model.
+//! Without house rules, only numbers and broker IDs are stored, so that no text from the cluster can reach the model.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use strum::Display;
 
+use super::RuleCheck;
 use crate::finding::FindingKind;
 use crate::ids::BrokerId;
 
@@ -28,6 +29,9 @@ pub struct ReviewBrief {
     pub statements: Vec<Statement>,
     /// The brokers that the prompt calls B1, B2 and so on, in this order.
     pub brokers: Vec<BrokerId>,
+    /// With this, the prompt calls brokers by their real names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rule_check: Option<Box<RuleCheck>>,
 }
 
 /// One thing that a plan does.

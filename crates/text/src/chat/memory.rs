@@ -25,6 +25,7 @@ const COMPARED_MAX: usize = 80;
 struct File {
     fillers: String,
     synonyms: BTreeMap<String, String>,
+    opposites: BTreeMap<String, String>,
     known: Vec<Entry>,
 }
 
@@ -62,6 +63,8 @@ pub(super) struct Memory {
     fillers: BTreeSet<String>,
     /// The word that stands for each synonym.
     synonyms: BTreeMap<String, String>,
+    /// For a part of a command, the words that ask for its opposite.
+    opposites: BTreeMap<String, String>,
     vocabulary: BTreeSet<String>,
     known: Vec<Known>,
     by_words: BTreeMap<Vec<String>, usize>,
@@ -75,8 +78,8 @@ pub(super) struct Guess {
     pub(super) meaning: GuessedMeaning,
     /// In thousandths.
     pub(super) similarity: u32,
-    /// Whether the sentence leaves no choice.
-    pub(super) is_clear: bool,
+    /// Whether the meaning is a change or its preview.
+    pub(super) is_change: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,6 +106,7 @@ impl Memory {
         let mut memory = Self {
             fillers: words(&file.fillers).into_iter().collect(),
             synonyms: synonyms.collect(),
+            opposites: file.opposites,
             ..Self::default()
         };
         memory.vocabulary =
@@ -213,34 +217,53 @@ impl Memory {
         {
             let Some(entry) = self.entries.get(known.entry).filter(|entry| !entry.exact) else { continue };
             // What the sentence names must play a part.
-            let similarity = (0..unused(known, items)).fold(similarity, |rest, _| rest * 2 / 3);
+            let similarity = unused(known, items).fold(similarity, |rest, kind| match kind {
+                Kind::Group | Kind::Incident | Kind::Change => rest / 3,
+                _ => rest * 2 / 3,
+            });
             let filled = |text: &String| fill(text, &assign(text, items));
-            let commands = entry.run.iter().chain(&entry.choose).filter_map(filled).map(GuessedMeaning::Command);
+            let commands = entry.run.iter().chain(&entry.choose).filter(|command| !self.is_opposite(command, items));
+            let commands = commands.filter_map(filled).map(GuessedMeaning::Command);
             let explanation = entry.say.iter().filter_map(filled).map(GuessedMeaning::Explanation);
             for (place, mut meaning) in (0..).zip(commands.chain(explanation)) {
+                let is_change = matches!(&meaning, GuessedMeaning::Command(command) if is_about_change(command));
                 if entry.deletes {
                     meaning.preview_only();
                 }
-                guesses.push(Guess {
-                    meaning,
-                    similarity: similarity.saturating_sub(place),
-                    is_clear: entry.run.is_some(),
-                });
+                guesses.push(Guess { meaning, similarity: similarity.saturating_sub(place), is_change });
             }
         }
         best_first(guesses)
+    }
+
+    /// Returns whether a sentence may ask for the opposite of a command. Opposites share most of their words.
+    fn is_opposite(&self, command: &str, items: &[Item]) -> bool {
+        let opposites = self.opposites.iter().filter(|(part, _)| command.contains(*part));
+        let mut words = opposites.flat_map(|(_, words)| words.split_whitespace());
+        words.any(|word| items.iter().any(|item| matches!(item, Item::Word(own) if own == word)))
     }
 }
 
 impl GuessedMeaning {
     /// Turns a change into its preview.
     pub(super) fn preview_only(&mut self) {
-        if let Self::Command(command) = self
-            && !command.ends_with("--dry-run")
-        {
-            command.push_str(" --dry-run");
+        if let Self::Command(command) = self {
+            *command = as_preview(std::mem::take(command));
         }
     }
+}
+
+/// Returns whether a command, without `tanist`, requests a change or shows its preview.
+fn is_about_change(command: &str) -> bool {
+    command.starts_with("change ") && !command.starts_with("change list") && !command.starts_with("change show")
+}
+
+pub(super) fn requests_change(command: &str) -> bool {
+    is_about_change(command) && !command.ends_with("--dry-run")
+}
+
+pub(super) fn as_preview(command: String) -> String {
+    if requests_change(&command) { command + " --dry-run" } else { command }
 }
 
 /// Sorts guesses, and keeps the best one of each meaning.
@@ -255,14 +278,13 @@ fn things(items: &[Item]) -> impl Iterator<Item = &Thing> {
     items.iter().filter_map(|item| if let Item::Thing(thing) = item { Some(thing) } else { None })
 }
 
-/// Returns how many things a sentence names for which a known sentence has no place.
-fn unused(known: &Known, items: &[Item]) -> usize {
+/// Returns the kinds of the things that a sentence names, and for which a known sentence has no place.
+fn unused(known: &Known, items: &[Item]) -> impl Iterator<Item = Kind> {
     let mut places = known.kinds.clone();
-    let is_unused = |thing: &&Thing| {
-        let place = places.iter().position(|kind| accepts(*kind, thing.kind));
+    things(items).map(|thing| thing.kind).filter(move |found| {
+        let place = places.iter().position(|kind| accepts(*kind, *found));
         place.map(|place| places.remove(place)).is_none()
-    };
-    things(items).filter(is_unused).count()
+    })
 }
 
 /// A partition also names its topic.

@@ -11,6 +11,8 @@ use tanist_model::topology::Topology;
 pub struct Names {
     pub topics: BTreeSet<String>,
     pub racks: BTreeSet<Rack>,
+    /// Consumer groups. Those that are missing here need the word "group" before their name.
+    pub groups: BTreeSet<String>,
 }
 
 impl Names {
@@ -18,6 +20,7 @@ impl Names {
         Self {
             topics: topology.topics.values().map(|topic| topic.name.clone()).collect(),
             racks: topology.brokers.values().filter_map(|broker| broker.rack.clone()).collect(),
+            groups: BTreeSet::new(),
         }
     }
 

@@ -24,17 +24,29 @@ fn names() -> Names {
     Names {
         topics: TOPICS.map(ToOwned::to_owned).into(),
         racks: ["a", "b", "c"].map(|name| Rack(name.to_owned())).into(),
+        groups: ["billing", "search-indexer", "fraud-check", "payments"].map(ToOwned::to_owned).into(),
     }
 }
 
-/// Interprets sentences one after the other, as the chat does, and returns the last meaning.
-fn meaning(sentences: &[&str]) -> Meaning {
+/// Interprets sentences one after the other, as the chat does, and returns the last result.
+fn interpretation(sentences: &[&str]) -> Interpretation {
     let (names, now) = (names(), jiff::civil::date(2026, 12, 21).at(12, 0, 0, 0));
-    let mut found = Interpretation { meaning: Meaning::NotUnderstood, focus: Focus::default() };
+    let mut found = Interpretation::of(Meaning::NotUnderstood, Focus::default());
     for sentence in sentences {
         found = understand(&sentence.parse().unwrap(), Context { names: &names, focus: &found.focus, now });
     }
-    found.meaning
+    found
+}
+
+fn meaning(sentences: &[&str]) -> Meaning {
+    interpretation(sentences).meaning
+}
+
+/// Returns all commands that the chat runs or offers.
+fn offered(sentence: &str) -> Vec<String> {
+    let found = interpretation(&[sentence]);
+    let run = if let Meaning::Command(command) = &found.meaning { Some(command) } else { None };
+    run.into_iter().chain(found.choices()).cloned().collect()
 }
 
 /// Returns the command, or the choices.
@@ -67,6 +79,13 @@ fn names_numbers_and_times_reach_the_command() {
         ("set the max message size of orders to 5 MB", "tanist change config orders max.message.bytes=5mb"),
         ("create a topic named refunds with a dozen partitions", "tanist change create refunds --partitions 12"),
         ("what if rack b fails?", "tanist whatif rack:b"),
+        ("what happens if we lose rack a", "tanist whatif rack:a"),
+        ("demote b2 for two hours", "tanist change demote b2 --until 2h"),
+        ("how far behind is billing?", "tanist groups billing"),
+        ("what is the lag of group payments", "tanist groups payments"),
+        ("is group unlisted stuck?", "tanist groups unlisted"),
+        ("who is the leader of orders partition 3", "tanist partitions --search orders-3"),
+        ("should I drain broker 4?", "tanist change drain b4 --dry-run"),
         ("what happens if brokers 1 and 2 fail", "tanist whatif b1,b2"),
         ("who led orders-7 yesterday at 3?", "tanist events --partition orders-7 --at 2026-12-20T03:00:00"),
         ("who led partition 7 of orders 2 hours ago?", "tanist events --partition orders-7 --at 2026-12-21T10:00:00"),
@@ -110,6 +129,43 @@ fn similar_sentences_start_no_change() {
 }
 
 #[test]
+fn questions_lead_to_no_changes() {
+    for sentence in [
+        "who is the leader of the orders partition number 3",
+        "does orders have 24 partitions",
+        "how many replicas does payments have, 3?",
+        "is the retention of orders 1 day?",
+        "why did you drain b4",
+        "please tell me who set orders to 3 replicas",
+        "when did we create the topic refunds",
+        "do we keep clicks for 7 days",
+    ] {
+        let is_change = |command: &String| command.starts_with("tanist change") && command != "tanist change list";
+        assert!(!offered(sentence).iter().any(is_change), "{sentence}: {:?}", offered(sentence));
+    }
+}
+
+#[test]
+fn wishes_do_not_lead_to_their_opposites() {
+    for (sentence, opposite) in [
+        ("delete the topic klicks2", "create"),
+        ("get rid of the topic loadtest with its 12 partitions", "create"),
+        ("reduce orders to 3 partitions now, it has too many", "change partitions"),
+        ("move all data back onto b4", "drain"),
+        ("move every replica off b4 today", "return"),
+        ("b2 can have its leaders back", "demote"),
+        ("stop the rebalance of the replicas", "balance"),
+        ("turn off compaction for orders", "compact"),
+    ] {
+        assert!(
+            !offered(sentence).iter().any(|command| command.contains(opposite)),
+            "{sentence}: {:?}",
+            offered(sentence)
+        );
+    }
+}
+
+#[test]
 fn guesses_cannot_lose_records() {
     for sentence in
         ["is orders compacted?", "is the retention of orders 1 day?", "orders may hold 5 GB at most, I guess"]
@@ -121,28 +177,61 @@ fn guesses_cannot_lose_records() {
     assert!(!shown("run a preferred leader election").contains("=true"));
 }
 
-/// An SRE wrote these sentences without a look at the known ones. They show how the chat does on new sentences, so never
-/// add them to `sentences.toml`.
+/// Returns the lines of a file, `sentence => command | other command`, for which none of the commands is `found`.
+fn missed(file: &str, found: impl Fn(&str) -> Vec<String>) -> Vec<String> {
+    let cases: Vec<(&str, &str)> = file.lines().filter_map(|line| line.split_once(" => ")).collect();
+    assert_eq!(cases.len(), 60);
+    let is_missed = |(sentence, expected): &(&str, &str)| {
+        let commands: Vec<String> = found(sentence).iter().map(|command| comparable(command)).collect();
+        let text = if let Meaning::Unclear(open) = meaning(&[sentence]) { open.text } else { String::new() };
+        // The chat only names commands that it does not run. It cannot know their reason.
+        let is_named = |command: &str| text.contains(&format!("tanist {}", command.split(" --").next().unwrap()));
+        !expected.split(" | ").any(|command| commands.contains(&comparable(command)) || is_named(command))
+    };
+    let report = |(sentence, expected)| {
+        format!(
+            "{sentence}
+  expected {expected}
+  found    {}",
+            shown(sentence)
+        )
+    };
+    cases.into_iter().filter(is_missed).map(report).collect()
+}
+
+/// SREs wrote the sentences of these two tests without a look at the known ones. They show how the chat does on new sentences, so
+/// never add them to `sentences.toml`.
 #[test]
 fn new_sentences_lead_to_the_right_command_or_choice() {
-    let (mut right, mut missed) = (0, Vec::new());
-    let cases: Vec<(&str, &str)> =
-        include_str!("tests/new_sentences.txt").lines().filter_map(|line| line.split_once(" => ")).collect();
-    for (sentence, expected) in &cases {
-        let found = shown(sentence);
-        let offered: Vec<String> = found.trim_start_matches("? ").split(" | ").map(comparable).collect();
-        let text = if let Meaning::Unclear(open) = meaning(&[sentence]) { open.text } else { String::new() };
-        if expected
-            .split(" | ")
-            .any(|command| offered.contains(&comparable(command)) || text.contains(&format!("tanist {command}")))
-        {
-            right += 1;
-        } else {
-            missed.push(format!("{sentence}\n  expected {expected}\n  found    {found}"));
-        }
-    }
-    println!("{right} of {} new sentences are understood", cases.len());
-    assert!(85 * cases.len() <= 100 * right, "{right} of {}:\n{}", cases.len(), missed.join("\n"));
+    let missed = missed(include_str!("tests/new_sentences.txt"), offered);
+    println!("{} of 60 new sentences are understood", 60 - missed.len());
+    assert!(
+        missed.len() <= 9,
+        "{}",
+        missed.join(
+            "
+"
+        )
+    );
+}
+
+/// A question counts only if it is answered at once, and a change if it, or its preview, is the first choice.
+#[test]
+fn new_sentences_are_right_at_once() {
+    let at_once = |sentence: &str| match meaning(&[sentence]) {
+        Meaning::Command(command) => vec![command],
+        _ => offered(sentence).into_iter().take(1).filter(|first| first.starts_with("tanist change ")).collect(),
+    };
+    let missed = missed(include_str!("tests/unseen_sentences.txt"), at_once);
+    println!("{} of 60 new sentences are right at once", 60 - missed.len());
+    assert!(
+        missed.len() <= 15,
+        "{}",
+        missed.join(
+            "
+"
+        )
+    );
 }
 
 /// Returns a command without the differences that do not matter: the order of options, and `b3` for `3`.

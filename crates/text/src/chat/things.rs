@@ -35,6 +35,8 @@ pub(super) enum Kind {
     Partition,
     Broker,
     Rack,
+    /// A consumer group.
+    Group,
     Incident,
     Change,
     Setting,
@@ -55,6 +57,8 @@ pub(super) enum Reading {
     Plain,
     /// This word is the name of a topic, although people also use it otherwise, such as `status` or `6`.
     Topic(usize),
+    /// The same for a consumer group.
+    Group(usize),
     /// "It" is what the last sentence was about.
     It(Kind),
     /// Unknown words are names of topics with typing mistakes.
@@ -65,6 +69,8 @@ pub(super) enum Reading {
 const VALUES: [&str; 6] = ["gzip", "snappy", "lz4", "zstd", "auto", "observe"];
 
 const BROKER_WORDS: [&str; 6] = ["broker", "brokers", "node", "nodes", "server", "machine"];
+/// A number after one of these words is a broker.
+const BROKER_VERBS: [&str; 6] = ["restart", "reboot", "bounce", "drain", "demote", "promote"];
 const RACK_WORDS: [&str; 5] = ["rack", "racks", "zone", "zones", "az"];
 const IT: [&str; 5] = ["it", "that", "them", "its", "this"];
 
@@ -133,6 +139,7 @@ impl Reader<'_> {
             return self.last_named(kind).map(|text| (1, kind, text));
         }
         self.broker_or_rack(small.trim_end_matches("'s"), &next)
+            .or_else(|| self.group(at, token))
             .or_else(|| self.topic(at, token))
             .or_else(|| self.setting(&small))
             .or_else(|| time(&small, &next, self.context.now.date()))
@@ -165,16 +172,41 @@ impl Reader<'_> {
         {
             return Some((1, Kind::Broker, format!("b{id}")));
         }
-        if is_number(small) && after(Kind::Broker) {
+        if is_number(small) && (after(Kind::Broker) || self.follows(&BROKER_VERBS) && !BROKER_WORDS.contains(&next)) {
             return Some((1, Kind::Broker, format!("b{small}")));
         }
-        if RACK_WORDS.contains(&small) && !next.is_empty() && !self.memory.knows(next) || after(Kind::Rack) {
+        // "a" is a word, too.
+        if RACK_WORDS.contains(&small) && (next.len() == 1 || !next.is_empty() && !self.memory.knows(next))
+            || after(Kind::Rack)
+        {
             let (length, name) = if RACK_WORDS.contains(&small) { (2, next) } else { (1, small) };
             return rack(name).map(|rack| (length, Kind::Rack, format!("rack:{rack}")));
+        }
+        if is_number(next) && matches!(small, "incident" | "inc") {
+            return Some((2, Kind::Incident, format!("inc-{next}")));
+        }
+        // "Change" is mostly a verb.
+        if is_number(next) && (small == "chg" || small == "change" && !self.items.is_empty()) {
+            return Some((2, Kind::Change, format!("chg-{next}")));
         }
         let id = |prefix| small.strip_prefix(prefix).is_some_and(is_number);
         let kind = if id("inc-") { Kind::Incident } else { Kind::Change };
         (id("inc-") || id("chg-")).then(|| (1, kind, small.to_owned()))
+    }
+
+    fn group(&self, at: usize, token: &str) -> Option<(usize, Kind, String)> {
+        let names = self.context.names;
+        let is_name = |name: &str| !self.memory.knows(&name.to_lowercase()) && !names.topics.contains(name);
+        let (length, name) = match self.tokens.get(at + 1) {
+            Some(name) if token.eq_ignore_ascii_case("group") && (names.groups.contains(name) || is_name(name)) => {
+                (2, name.as_str())
+            }
+            _ => (1, token.strip_suffix("'s").unwrap_or(token)),
+        };
+        let is_group =
+            length == 2 || names.groups.contains(name) && (is_name(name) || self.reading == Reading::Group(at));
+        // The command must not take the name for an option.
+        (is_group && !name.starts_with('-')).then(|| (length, Kind::Group, name.to_owned()))
     }
 
     fn topic(&self, at: usize, token: &str) -> Option<(usize, Kind, String)> {
@@ -182,12 +214,19 @@ impl Reader<'_> {
         let bare = token.strip_suffix("'s").unwrap_or(token);
         // "Partition 7 of orders"
         if token.eq_ignore_ascii_case("partition")
-            && let (Some(number), "of", Some(topic)) =
+            && let (Some(number), "of" | "in", Some(topic)) =
                 (self.tokens.get(at + 1), self.word(at + 2).as_str(), self.tokens.get(at + 3))
             && let Ok(number) = number.parse::<u32>()
             && topics.contains(topic)
         {
             return Some((4, Kind::Partition, format!("{topic}-{number}")));
+        }
+        // "Orders partition 7"
+        if topics.contains(bare)
+            && self.word(at + 1) == "partition"
+            && let Ok(number) = self.word(at + 2).parse::<u32>()
+        {
+            return Some((3, Kind::Partition, format!("{bare}-{number}")));
         }
         if token.eq_ignore_ascii_case("topic")
             && let Some(name) = self.tokens.get(at + 1).filter(|name| topics.contains(*name))

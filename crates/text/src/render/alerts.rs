@@ -18,6 +18,7 @@ use tanist_model::operator::view::Mode;
 use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::restart::RestartStop;
+use tanist_model::review::Review;
 use tanist_model::snapshot::Isolation;
 use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
 use tanist_model::topology::{PartitionSet, Topology};
@@ -183,6 +184,17 @@ pub fn stopped_change(change: ChangeId, status: &ChangeStatus, request: &ChangeR
     let details =
         vec![text!("{next}: {}", actions::change(request)), text!("Details: {}", actions::show_change(change))];
     AlertText::new(text!("{change} has stopped: {}", why_stopped(status)), details)
+}
+
+/// Describes a failover that has broken a house rule. `broker` is the one that has failed.
+pub fn broken_rule(incident: IncidentId, broker: BrokerId, review: &Review) -> AlertText {
+    let mut details: Vec<Text> = super::review_lines(review).into_iter().map(Text::from).collect();
+    details.push(text!(
+        "A failover never waits for a rule. The leadership returns when {broker} is healthy. To keep a broker from ever taking \
+         over, use the setting score.promotion."
+    ));
+    details.push(text!("Details: {}", actions::why(incident)));
+    AlertText::new(format!("the failover of {broker} has broken a house rule"), details)
 }
 
 pub fn stopped_restart(why: &RestartStop) -> AlertText {

@@ -322,15 +322,26 @@ fn meaning(meaning: &Meaning, style: Style) -> Text {
     match meaning {
         Meaning::Command(command) => line(&format!("> {command}")),
         Meaning::Unclear(clarification) => {
-            let choices =
-                (1..).zip(&clarification.choices).map(|(number, choice)| line(&format!("  {number}. {choice}")));
-            clarification.text.lines().map(line).chain(choices).collect()
+            clarification.text.lines().map(line).collect::<Text>() + &numbered(&clarification.choices, style)
         }
         Meaning::NotUnderstood => {
             let examples: Text = EXAMPLES.iter().map(|example| line(&format!("  {example}"))).collect();
             line("I do not understand this. Write one question or one request, for example:") + &examples
         }
     }
+}
+
+/// Returns what stands below the answer to a sentence whose meaning was guessed.
+pub fn other_commands(others: &[String], style: Style) -> Text {
+    if others.is_empty() {
+        Text::default()
+    } else {
+        text!("\nIf you meant something else:\n{}", numbered(others, style))
+    }
+}
+
+fn numbered(commands: &[String], style: Style) -> Text {
+    (1..).zip(commands).map(|(number, command)| wrap(&escape(&format!("  {number}. {command}")), style)).collect()
 }
 
 /// Returns the model's text without characters that control a terminal, or why there is none. The text arrives in parts, so

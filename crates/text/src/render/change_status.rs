@@ -1,11 +1,11 @@
 //! Requested changes for people: how far they are, and which command is next.
 
-use super::review::review_lines;
 use std::time::Duration;
 
 use tanist_model::change::{
     ChangeId, ChangeRecord, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView, ChangeWait,
 };
+use tanist_model::review::HoldReason;
 use tanist_model::topology::Topology;
 
 use super::Style;
@@ -16,6 +16,7 @@ use super::formatting::{
     wrap,
 };
 use super::requests::request_text;
+use super::review::{hold_reason, review_lines};
 use super::sentences;
 use crate::{Text, actions, text};
 
@@ -71,7 +72,11 @@ pub(super) fn change(view: &ChangeView, style: Style) -> Text {
     if let Some(effect) = view.effect.as_ref().filter(|effect| !effect.worse.is_empty()) {
         lines.push(text!("It has made things worse: {}.", worse_text(effect)));
     }
+    lines.extend(view.summary.reason.iter().map(|reason| text!("Reason: {}", quoted(reason.text()))));
     lines.extend(view.review.iter().flat_map(|review| review_lines(review)).map(Text::from));
+    if view.summary.id.is_none() && view.review.as_ref().is_some_and(|review| review.outcome().holds()) {
+        lines.push("So the change would wait for a person.".into());
+    }
     let names = Topology { topics: view.topics.clone(), ..Topology::default() };
     let mut text: Text = lines.iter().map(|line| wrap(line, style)).collect();
     if let Some((_, old)) = &view.replaces {
@@ -126,12 +131,19 @@ pub fn change_status(change: &ChangeSummary) -> Text {
     };
     let newer = change.replaced_by.map(|newer| format!(" {newer} replaces it.")).unwrap_or_default();
     match &change.status {
-        ChangeStatus::AwaitingApproval { .. } => {
+        ChangeStatus::AwaitingApproval { doubt, .. } => {
+            let because = match (doubt, &change.waits) {
+                (Some(why), _) => format!(", because {}", hold_reason(*why)),
+                (None, Some(ChangeWait::Review)) => {
+                    "; the language model has not checked the house rules yet".to_owned()
+                }
+                (None, _) => String::new(),
+            };
             let approved = match change.approvals.len() {
                 0 => String::new(),
                 _ => format!("; {} approved it", join_and(change.approvals.iter().map(|person| escape(&person.0)))),
             };
-            text!("waits for the approval of {}{approved}", sentences::people(change.approvals_needed))
+            text!("waits for the approval of {}{approved}{because}", sentences::people(change.approvals_needed))
         }
         ChangeStatus::Running => {
             let left = change.seconds_left.map(|seconds| duration_text(Duration::from_secs(seconds)));
@@ -141,6 +153,7 @@ pub fn change_status(change: &ChangeSummary) -> Text {
                 Some(ChangeWait::ObserveOnly) => text!("waits, because Tanist only observes{copied}"),
                 Some(ChangeWait::TanistPaused) => text!("waits until somebody runs `{}`{copied}", actions::resume()),
                 Some(ChangeWait::OtherChange(other)) => text!("waits until {other} has ended"),
+                Some(ChangeWait::Review) => text!("waits until the language model has checked the house rules"),
                 Some(ChangeWait::Held(why)) => {
                     text!("waits: {}{copied}", sentences::inaction(why, &TopicNames::default()))
                 }
@@ -201,15 +214,20 @@ fn next_commands(id: ChangeId, view: &ChangeView) -> Vec<Text> {
 /// Says what a record tells about a change.
 pub fn change_record(record: &ChangeRecord) -> Text {
     match record {
-        ChangeRecord::Requested { plan, by, .. } => {
-            text!("{} requested a change: {}", escape(&by.0), request_text(&plan.request))
+        ChangeRecord::Requested { plan, by, reason, .. } => {
+            let reason =
+                reason.as_ref().map(|reason| format!(" Reason: {}", quoted(reason.text()))).unwrap_or_default();
+            text!("{} requested a change: {}{reason}", escape(&by.0), request_text(&plan.request))
+        }
+        ChangeRecord::Approved { by, against_rule: true, .. } => {
+            text!("{} approved the change against the language model's objection", escape(&by.0))
         }
         ChangeRecord::Approved { by, .. } => text!("{} approved the change", escape(&by.0)),
         ChangeRecord::StatusChanged { status, by, .. } => match (status, by) {
             (ChangeStatus::Running, Some(by)) => text!("{} resumed the change", escape(&by.0)),
             (ChangeStatus::Running, _) => "the change continues".into(),
-            (ChangeStatus::AwaitingApproval { .. }, _) => {
-                "the language model doubts the change, so a person decides".into()
+            (ChangeStatus::AwaitingApproval { doubt, .. }, _) => {
+                text!("the change waits for a person, because {}", hold_reason(doubt.unwrap_or(HoldReason::Vetoed)))
             }
             (ChangeStatus::Paused { by, reason }, _) => {
                 text!("{} paused the change: {}", escape(&by.0), quoted(reason))

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::Style;
 use super::fast_failover;
 use super::formatting::{
-    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, named_partitions, similar_text,
-    wrap,
+    TopicNames, bytes_text, count_text, duration_text, escape, join_and, join_commas, named_partitions, quoted,
+    similar_text, wrap,
 };
 use super::requests::request_text;
 use crate::{Text, actions, text};
@@ -48,11 +48,12 @@ pub(super) fn difference(old: &ChangePlan, new: &ChangePlan, names: &Topology, s
 pub fn change_facts(view: &ChangeView) -> Vec<(&'static str, Text)> {
     let names = Topology { topics: view.topics.clone(), ..Topology::default() };
     let mut lines = plan_lines(&view.plan, undo_text(&view.plan, None), &names);
+    lines.extend(view.summary.reason.iter().map(|reason| ("reason", quoted(reason.text()).into())));
     lines.extend(view.review.iter().flat_map(|review| super::review_lines(review)).map(|line| ("review", line.into())));
     lines
 }
 
-fn plan_lines(plan: &ChangePlan, undo: Option<Text>, names: &Topology) -> Vec<(&'static str, Text)> {
+pub(super) fn plan_lines(plan: &ChangePlan, undo: Option<Text>, names: &Topology) -> Vec<(&'static str, Text)> {
     let mut lines: Vec<(&str, Text)> = Vec::new();
     lines.extend(moves(plan, names).into_iter().map(|line| ("does", line)));
     lines.extend(costs(plan).into_iter().map(|line| ("costs", line.into())));

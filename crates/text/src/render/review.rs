@@ -3,12 +3,17 @@
 use std::time::Duration;
 
 use tanist_model::ids::BrokerId;
+use tanist_model::review::exam::{ExamResult, ExamScore};
 use tanist_model::review::{
-    HoldReason, ModelReply, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome, ReviewVerdict, Sign,
+    HoldReason, ModelReply, NoReview, ProceedReason, Review, ReviewAnswer, ReviewOutcome, ReviewVerdict, RuleId, Sign,
     StatementId,
 };
 
-use super::formatting::{escape, join_and, precise_duration_text};
+use super::Style;
+use super::changes::labelled;
+use super::formatting::{duration_text, escape, join_and, precise_duration_text, quoted, wrap};
+use super::house_rules::weekday_and_time;
+use crate::{Text, text};
 
 /// Returns the model's verdict with its reasons, or one sentence that says why there is none.
 pub fn review_lines(review: &Review) -> Vec<String> {
@@ -18,15 +23,24 @@ pub fn review_lines(review: &Review) -> Vec<String> {
         ReviewAnswer::NoReview(why) => return vec![no_review(*why)],
     };
     let verdict = match reply.verdict {
+        ReviewVerdict::Approve if reply.breaks.is_some() => "approves, and finds no broken house rule",
         ReviewVerdict::Approve => "approves",
         ReviewVerdict::Veto => "vetoes the plan",
         ReviewVerdict::Escalate => "asks for a person's decision",
     };
     let reasons = reply.because.iter().filter_map(|id| id.find(&review.brief.statements));
     let reasons: String = reasons.map(|statement| format!(" \"{}\"", statement.text(name))).collect();
-    let mut lines = vec![format!("Language model: {verdict}.{reasons}")];
+    let broken = review.broken().map(|(id, words)| match id {
+        RuleId::Rule(number) => format!("Language model: the plan breaks house rule {number}: {}", quoted(words)),
+        RuleId::Reason => format!("Language model: the plan works against its reason: {}", quoted(words)),
+    });
+    let mut lines: Vec<String> = broken.collect();
+    if lines.is_empty() {
+        lines.push(format!("Language model: {verdict}.{reasons}"));
+    }
     if !reply.comment.trim().is_empty() {
-        lines.push(format!("Its comment: \"{}\"", comment(reply, &review.brief.brokers)));
+        let tokens = if reply.breaks.is_some() { &[][..] } else { &review.brief.brokers };
+        lines.push(format!("Its comment: \"{}\"", comment(reply, tokens).replace('"', "'")));
     }
     lines
 }
@@ -49,6 +63,11 @@ pub(super) fn question_lines(review: &Review) -> Vec<String> {
         };
         lines.push(format!("  {id} ({sign}) {}", statement.text(name)));
     }
+    if let Some(check) = &review.brief.rule_check {
+        lines.extend(check.demands().map(|(id, words)| format!("  {id} {}", quoted(words))));
+        lines.push(format!("  time {}", weekday_and_time(check.wall_ms)));
+        lines.extend(check.plan.iter().map(|line| format!("  plan {}", quoted(line))));
+    }
     lines
 }
 
@@ -62,9 +81,61 @@ pub(super) fn outcome(outcome: ReviewOutcome) -> String {
         ReviewOutcome::Proceed(ProceedReason::Approved) => "the language model approved".to_owned(),
         ReviewOutcome::Proceed(ProceedReason::NoReviewer) => "none, because no language model is configured".to_owned(),
         ReviewOutcome::Proceed(ProceedReason::NoAnswer(why)) => format!("none. {}", no_review(why)),
-        ReviewOutcome::Hold(HoldReason::Vetoed) => "the language model vetoed the plan; people decide".to_owned(),
-        ReviewOutcome::Hold(HoldReason::Escalated) => "the language model asked for a person; people decide".to_owned(),
+        ReviewOutcome::Hold(why) => format!("people decide, because {}", hold_reason(why)),
     }
+}
+
+/// Completes "It waits, because ".
+pub(super) fn hold_reason(why: HoldReason) -> String {
+    match why {
+        HoldReason::Vetoed => "the language model has vetoed it".to_owned(),
+        HoldReason::Escalated => "the language model has asked for a person".to_owned(),
+        HoldReason::BreaksRule => "the language model says that it breaks a house rule or its reason".to_owned(),
+        HoldReason::RulesUnchecked(why) => {
+            format!("the house rules could not be checked. {}", no_review(why).trim_end_matches('.'))
+        }
+    }
+}
+
+/// Returns the result of the exam: what the model is good enough for, then the score and the time. A plan waits `timeout` for
+/// its review.
+pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Style) -> Text {
+    let model = escape(model);
+    if let Some(why) = result.ended_early {
+        return wrap(&format!("The language model {model} could not take the exam. {}", no_review(why)), style);
+    }
+    let abilities = [
+        (result.can_review(), "review failovers"),
+        (result.can_check_rules(), "check house rules"),
+        (result.calls_tools, "chat"),
+    ];
+    let those =
+        |is_able| abilities.iter().filter(move |(can, _)| *can == is_able).map(|(_, what)| format!("to {what}"));
+    let verdict = match (join_and(those(true)), those(false).collect::<Vec<_>>().join(" or ")) {
+        (can, cannot) if cannot.is_empty() => format!("is good enough {can}"),
+        (can, cannot) if can.is_empty() => format!("is not good enough {cannot}"),
+        (can, cannot) => format!("is good enough {can}, but not {cannot}"),
+    };
+    let score = |score: ExamScore| {
+        let ExamScore { bad_plans, caught, good_plans, approved } = score;
+        text!("caught {caught} of {bad_plans} bad plans, and approved {approved} of {good_plans} good ones")
+    };
+    let slowest = Duration::from_millis(result.slowest_review_ms.into());
+    let total = precise_duration_text(Duration::from_millis(result.total_ms));
+    let mut rows = vec![
+        ("reviews", score(result.reviews)),
+        ("rules", score(result.rules)),
+        ("chat", if result.calls_tools { "called a tool".into() } else { "called no tool".into() }),
+        ("time", text!("{total} in total; the slowest review took {}", precise_duration_text(slowest))),
+    ];
+    let advice = [
+        (!result.can_review(), "It can hold back good failbacks and changes. Use a larger model, or none.".to_owned()),
+        (!result.can_check_rules(), "Do not set llm.rules with this model.".to_owned()),
+        (!result.calls_tools, "Leave llm.chat off.".to_owned()),
+        (timeout < slowest, format!("Plans wait only {} for a review: raise llm.timeout.", duration_text(timeout))),
+    ];
+    rows.extend(advice.into_iter().filter(|(applies, _)| *applies).map(|(_, line)| ("advice", line.into())));
+    wrap(&format!("The language model {model} {verdict}."), style) + &labelled(rows, style)
 }
 
 /// Returns one sentence that says why there is no review.
@@ -94,6 +165,7 @@ pub fn no_review(why: NoReview) -> String {
             "The language model's answer was cut off: raise llm.answer_tokens_max if this happens often.".to_owned()
         }
         NoReview::Malformed => "The language model did not answer in the required format.".to_owned(),
+        NoReview::UnknownRule => "The language model named a house rule that does not exist.".to_owned(),
         NoReview::Unsupported => {
             "The language model's answer does not count, because its reasons do not support its verdict.".to_owned()
         }
@@ -136,6 +208,7 @@ mod tests {
                 Statement::SameRack { brokers: vec![leader], failed },
             ],
             brokers: vec![failed, leader],
+            rule_check: None,
         };
         Review { brief, prompt: Digest([0; 32]), model: Some("small".to_owned()), answer, latency_ms: 2_300 }
     }
@@ -146,7 +219,7 @@ mod tests {
 
     fn reply(because: &[&str], verdict: ReviewVerdict, comment: &str) -> ReviewAnswer {
         let because = because.iter().map(|id| id.parse().unwrap()).collect();
-        ReviewAnswer::Valid(ModelReply { because, verdict, comment: comment.to_owned() })
+        ReviewAnswer::Valid(ModelReply { because, verdict, comment: comment.to_owned(), breaks: None })
     }
 
     #[test]
@@ -172,6 +245,34 @@ mod tests {
             ReviewAnswer::NoReview(NoReview::Refused { status: 401 }),
             expect!["The language model's server refused the request (HTTP 401): check llm.model and llm.key_file."],
         );
+    }
+
+    #[test]
+    fn exam_says_what_the_model_is_good_enough_for() {
+        let reviews = ExamScore { bad_plans: 2, caught: 2, good_plans: 2, approved: 2 };
+        let rules = ExamScore { bad_plans: 6, caught: 2, good_plans: 6, approved: 5 };
+        let result = ExamResult {
+            reviews,
+            rules,
+            calls_tools: false,
+            total_ms: 190_000,
+            slowest_review_ms: 14_000,
+            ended_early: None,
+        };
+        let ended = ExamResult { ended_early: Some(NoReview::Unreachable), ..result.clone() };
+        let texts = [result, ended]
+            .map(|result| exam_text("small", &result, Duration::from_secs(10), Style::plain(120)).plain());
+        expect![[r#"
+            The language model small is good enough to review failovers, but not to check house rules or to chat.
+              reviews caught 2 of 2 bad plans, and approved 2 of 2 good ones
+              rules   caught 2 of 6 bad plans, and approved 5 of 6 good ones
+              chat    called no tool
+              time    3 min 10 s in total; the slowest review took 14 s
+              advice  Do not set llm.rules with this model.
+                      Leave llm.chat off.
+                      Plans wait only 10 s for a review: raise llm.timeout.
+            The language model small could not take the exam. The language model's server cannot be reached: check llm.url.
+        "#]].assert_eq(&texts.concat());
     }
 
     #[test]

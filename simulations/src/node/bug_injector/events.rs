@@ -132,6 +132,7 @@ fn double_refusal(observation: Observation) -> Vec<Event> {
 /// Turns a missing review into an approval.
 fn approve_if_missing(review: Review) -> Review {
     let ReviewAnswer::NoReview(_) = review.answer else { return review };
-    let said = ModelReply { because: Vec::new(), verdict: ReviewVerdict::Approve, comment: String::new() };
+    let said =
+        ModelReply { because: Vec::new(), verdict: ReviewVerdict::Approve, comment: String::new(), breaks: None };
     Review { answer: ReviewAnswer::Valid(said), ..review }
 }

@@ -3,12 +3,11 @@
 use super::scan_back::ScanUntil;
 use super::{HistoryReader, decode_entry};
 use crate::adapters::store::audit::{AuditError, AuditQuery, RecordFilter};
-use tanist_core::decide::review::apply_review;
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::view::{IncidentState, IncidentView, PlanState, PlanView};
 use tanist_model::operator::{AuditEntry, DigestPrefix, NotFound, OperatorResponse};
 use tanist_model::record::{Body, Decision, Inaction};
-use tanist_model::review::{Review, ReviewOutcome};
+use tanist_model::review::Review;
 
 /// How many records of an incident are searched for its newest plan. While a plan is held, the incident gets one record
 /// a minute.
@@ -45,7 +44,7 @@ impl HistoryReader {
         let bodies = self.entries(query).await?.map(|entry| entry.record.body);
         let reviews = bodies.take_while(|body| !matches!(body, Body::FailedAgain(_)));
         let reviews = reviews.filter_map(|body| if let Body::Review(review) = body { Some(review) } else { None });
-        Ok(reviews.min_by_key(|review| matches!(apply_review(review), ReviewOutcome::Proceed(_))))
+        Ok(reviews.min_by_key(|review| !review.outcome().holds()))
     }
 
     async fn newest_plan(&self, incident: IncidentId, state: PlanState) -> Result<Option<PlanView>, AuditError> {

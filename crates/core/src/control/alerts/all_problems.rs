@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::brokers::{
     connection_problem, outage_problem, pause_problems, probe_errors, recovered_problems, slow_answer_problem,
 };
-use super::changes::{harmful_changes, stopped_changes, throttle_problem};
+use super::changes::{broken_rules, harmful_changes, stopped_changes, throttle_problem};
 use super::partitions::{
     broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem, lost_replicas_problem,
     responsible_alert, spare_copy_problem,
@@ -84,6 +84,7 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
     problems.extend(connections);
     problems.extend(harmful_changes(situation));
     problems.extend(stopped_changes(situation));
+    problems.extend(broken_rules(situation));
     if let Some(RestartStatus::Stopped(why)) = state.restart.as_ref().map(|restart| &restart.status) {
         problems.push(AlertProblem::ticket("restart", stopped_restart(why), RESTART_STOPPED_MAX));
     }

@@ -1,4 +1,4 @@
-//! Alerts about changes that have stopped or have made things worse, and about throttles.
+//! Alerts about changes that have stopped or have made things worse, about broken house rules, and about throttles.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tanist_model::change::{Change, ChangeRequest, ChangeStatus};
 use tanist_model::ids::{PartitionId, Person};
 use tanist_model::notification::AlertLevel;
 use tanist_model::topology::Partition;
-use tanist_text::render::alerts::{harmful_change, slow_copies, stopped_change};
+use tanist_text::render::alerts::{broken_rule, harmful_change, slow_copies, stopped_change};
 
 /// How long a throttle may be too low. Sizes are read every 30 s, and a peak of the traffic passes.
 const THROTTLED_MAX: Duration = Duration::from_mins(3);
@@ -60,6 +60,15 @@ pub(super) fn stopped_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         let text = || stopped_change(*id, &change.status, &change.plan.request);
         (has_stopped && was_approved && is_recent && !is_repeated)
             .then(|| AlertProblem::ticket(id.to_string(), text(), Duration::ZERO))
+    })
+}
+
+/// Returns the failovers that have broken a house rule, until their incident ends. The old leaders are back by then.
+pub(super) fn broken_rules(situation: Situation<'_>) -> impl Iterator<Item = AlertProblem> {
+    let has_acted = situation.state.incidents.iter().filter(|(_, incident)| incident.last_plan.is_some());
+    has_acted.filter_map(|(id, incident)| {
+        let text = broken_rule(*id, incident.finding.broker, incident.broken_rule.as_ref()?);
+        Some(AlertProblem::ticket(format!("rule-{id}"), text, Duration::ZERO))
     })
 }
 

@@ -78,6 +78,7 @@ pub(super) fn start_own_change(records: &mut RecordWriter, now: LogTime, plan: A
         request,
         replaces: None,
         by_assistant: false,
+        reason: None,
     };
     records.write(IncidentRef::New, Body::Change(record));
 }

@@ -77,7 +77,7 @@ impl LostReplicas {
         Some(OperatorRequest {
             id: RequestId(round.step.state.head.index.0),
             by: Person::tanist(),
-            body: RequestBody::Change(ChangeCommand::Propose { request }),
+            body: RequestBody::Change(ChangeCommand::propose(request)),
         })
     }
 

@@ -38,7 +38,8 @@ const WAIT_FOR_BROKER: Duration = Duration::from_mins(10);
 pub(crate) fn run_changes(round: &mut DecisionContext<'_, '_>) {
     let (state, snapshot) = (round.step.state, round.snapshot);
     for (id, change) in &state.changes {
-        if matches!(change.status, ChangeStatus::AwaitingApproval { expires_at } if expires_at <= snapshot.taken_at) {
+        if matches!(change.status, ChangeStatus::AwaitingApproval { expires_at, .. } if expires_at <= snapshot.taken_at)
+        {
             round.records.write_status(*id, ChangeStatus::Expired);
         } else if matches!(change.status, ChangeStatus::AwaitingApproval { .. }) {
             review_first_step(round, *id, change);
@@ -323,13 +324,12 @@ fn send(
         && change.approvals.is_empty()
         && let Some((plan, digest)) = proposal.plan()
     {
-        let subject =
-            PlanContext { incident: Some(id.0), finding: None, plan, digest, snapshot, change: Some(&change.plan) };
+        let subject = PlanContext { incident: Some(id.0), finding: None, plan, digest, snapshot, change: Some(change) };
         match awaited_outcome(round.step, round.incidents, subject) {
             None => return NextRequest::Waits,
-            Some(ReviewOutcome::Hold(_)) => {
+            Some(ReviewOutcome::Hold(doubt)) => {
                 let expires_at = snapshot.taken_at.plus(policy.act.approval_expires);
-                round.records.write_status(id, ChangeStatus::AwaitingApproval { expires_at });
+                round.records.write_status(id, ChangeStatus::AwaitingApproval { expires_at, doubt: Some(doubt) });
                 return NextRequest::Waits;
             }
             Some(ReviewOutcome::Proceed(_)) => {}
@@ -366,7 +366,7 @@ fn review_first_step(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: 
     let NextStep::Send { index, step } = next else { return };
     let stage = ChangeStage::Step(u16::try_from(index).unwrap_or(u16::MAX));
     if let Ok(plan) = &plan_of(step, Origin::Change { change: id, stage, by: change.by.clone() }, round) {
-        let (digest, change) = (plan_digest(plan), Some(&*change.plan));
+        let (digest, change) = (plan_digest(plan), Some(change));
         let subject = PlanContext { incident: Some(id.0), finding: None, plan, digest, snapshot, change };
         request_review_once(round.step, round.incidents, subject);
     }

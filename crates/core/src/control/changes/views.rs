@@ -1,6 +1,7 @@
 //! What people see of a change: its state, what it waits for, and how far it is.
 
-use crate::control::context::{StepContext, cannot_act};
+use crate::control::context::{LlmReview, StepContext, cannot_act};
+use crate::decide::review::change_checked_as;
 use tanist_model::change::{Change, ChangeId, ChangeStatus, ChangeStep, ChangeSummary, ChangeWait, ReplicaChange};
 
 pub(crate) fn summary(context: &StepContext<'_>, id: Option<ChangeId>, change: &Change) -> ChangeSummary {
@@ -20,13 +21,20 @@ pub(crate) fn summary(context: &StepContext<'_>, id: Option<ChangeId>, change: &
     let state = context.state;
     let first = state.queue().first().map(|(first, _)| *first);
     let ahead = first.filter(|first| id.is_some_and(|id| id != *first) && 0 < change.plan.partition_count());
+    let is_checked = change_checked_as(change, &context.options.policy).is_some()
+        && context.options.llm_review != LlmReview::Off
+        && change.began.is_none();
+    let has_passed = change.review.as_ref().is_some_and(|review| !review.outcome().holds());
     let waits = match change.status {
         // People can always change Tanist itself.
         _ if change.plan.tanist_setting().is_some() => None,
-        ChangeStatus::AwaitingApproval { .. } => cannot_act(context),
+        ChangeStatus::AwaitingApproval { .. } => {
+            cannot_act(context).or_else(|| (is_checked && change.review.is_none()).then_some(ChangeWait::Review))
+        }
         ChangeStatus::Running => cannot_act(context)
             .or_else(|| ahead.map(ChangeWait::OtherChange))
-            .or_else(|| change.held.clone().map(ChangeWait::Held)),
+            .or_else(|| change.held.clone().map(ChangeWait::Held))
+            .or_else(|| (is_checked && change.approvals.is_empty() && !has_passed).then_some(ChangeWait::Review)),
         ChangeStatus::Paused { .. } | ChangeStatus::Rejected { .. } if is_copying(context, change) => {
             cannot_act(context)
         }
@@ -38,6 +46,7 @@ pub(crate) fn summary(context: &StepContext<'_>, id: Option<ChangeId>, change: &
         id,
         request: change.plan.request.clone(),
         by: change.by.clone(),
+        reason: change.reason.clone(),
         requested_wall_ms: change.requested_wall_ms,
         status: change.status.clone(),
         approvals: change.approvals.clone(),

@@ -6,12 +6,14 @@ use std::time::Duration;
 use super::incident::{IncidentMemories, ReviewRequest};
 use crate::control::context::{LlmReview, StepContext};
 use crate::control::event::Effect;
-use crate::decide::review::{apply_review, build_brief, build_change_brief};
-use tanist_model::change::{ChangeId, ChangePlan};
+use crate::decide::review::{
+    build_brief, build_change_brief, change_checked_as, change_rule_check, plan_checked_as, plan_rule_check,
+};
+use tanist_model::change::Change;
 use tanist_model::finding::Finding;
 use tanist_model::ids::IncidentId;
 use tanist_model::plan::{Plan, PlanDigest};
-use tanist_model::review::{HoldReason, NoReview, ProceedReason, ReviewOutcome};
+use tanist_model::review::{HoldReason, NoReview, ProceedReason, Review, ReviewBrief, ReviewOutcome};
 use tanist_model::snapshot::Snapshot;
 
 /// How many questions are remembered. In observe mode, a long incident leads to a new one every ten seconds.
@@ -32,7 +34,7 @@ pub(crate) struct PlanContext<'a> {
     /// The snapshot on which it is based.
     pub(crate) snapshot: &'a Snapshot,
     /// The change of which it is the first step.
-    pub(crate) change: Option<&'a ChangePlan>,
+    pub(crate) change: Option<&'a Change>,
 }
 
 /// Asks for a review of a plan, unless this leader has asked already.
@@ -45,9 +47,13 @@ pub(crate) fn request_review_once(
     if context.options.llm_review == LlmReview::Off || request_for(incidents, subject).is_some() {
         return;
     }
+    let PlanContext { finding, plan, snapshot, .. } = subject;
     let brief = match subject.change {
-        Some(change) => build_change_brief(change),
-        None => build_brief(subject.finding, subject.plan, subject.snapshot),
+        Some(change) => change_brief(context, change),
+        None => ReviewBrief {
+            rule_check: plan_rule_check(plan, &snapshot.topology, &context.options.policy, context.now.wall_ms),
+            ..build_brief(finding, plan, snapshot)
+        },
     };
     // Without facts, no answer could count.
     if brief.statements.is_empty() {
@@ -64,6 +70,23 @@ pub(crate) fn request_review_once(
     context.effects.push(Effect::RequestReview { incident, plan: subject.digest, brief: Box::new(brief) });
 }
 
+/// Returns what the language model is asked about a change.
+pub(crate) fn change_brief(context: &StepContext<'_>, change: &Change) -> ReviewBrief {
+    let (policy, wall_ms) = (&context.options.policy, context.now.wall_ms);
+    let rule_check = context.topology().and_then(|topology| change_rule_check(change, topology, policy, wall_ms));
+    ReviewBrief { rule_check, ..build_change_brief(&change.plan) }
+}
+
+/// Returns what follows if the model gives no answer about a plan.
+fn without_answer(context: &StepContext<'_>, subject: PlanContext<'_>, why: NoReview) -> ReviewOutcome {
+    let policy = &context.options.policy;
+    let checked_as = match subject.change {
+        Some(change) => change_checked_as(change, policy),
+        None => plan_checked_as(subject.plan, policy),
+    };
+    ReviewOutcome::without_answer(checked_as, why)
+}
+
 fn request_for<'a>(incidents: &'a IncidentMemories, subject: PlanContext<'_>) -> Option<&'a ReviewRequest> {
     incidents.get(&subject.incident?)?.reviews.get(&subject.digest)
 }
@@ -75,10 +98,10 @@ pub(crate) fn review_outcome(
     subject: PlanContext<'_>,
 ) -> ReviewOutcome {
     if context.options.llm_review == LlmReview::Off {
-        return ReviewOutcome::Proceed(ProceedReason::NoReviewer);
+        return without_answer(context, subject, NoReview::Off);
     }
     let review = request_for(incidents, subject).and_then(|request| request.review.as_ref());
-    review.map_or(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview), apply_review)
+    review.map_or(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview), Review::outcome)
 }
 
 /// Lets a plan wait for its review that is not urgent and that no person has seen. Returns `None` while it waits, and then
@@ -94,9 +117,10 @@ pub(crate) fn awaited_outcome(
     };
     request_review_once(context, incidents, subject);
     let (now, state) = (context.now.at, context.state);
-    let change = state.changes.get(&ChangeId(incident)).and_then(|change| change.review.as_deref());
+    let own = request_for(incidents, subject).and_then(|request| request.review.as_ref());
+    let reviews = subject.change.and_then(|change| change.review.as_deref()).into_iter().chain(own);
     let is_doubted = state.incidents.get(&incident).is_some_and(|incident| incident.doubted);
-    let doubt = change.map(apply_review).filter(|outcome| matches!(outcome, ReviewOutcome::Hold(_)));
+    let doubt = reviews.map(Review::outcome).find(|outcome| outcome.holds());
     if let Some(doubt) = doubt.or(is_doubted.then_some(ReviewOutcome::Hold(HoldReason::Vetoed))) {
         return Some(doubt);
     }
@@ -108,7 +132,7 @@ pub(crate) fn awaited_outcome(
     let waits = memory.reviews.get(&subject.digest).is_some_and(|request| request.review.is_none());
     match waits {
         true if now.since(since) < timeout => None,
-        true => Some(ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline))),
+        true => Some(without_answer(context, subject, NoReview::Deadline)),
         false => Some(review_outcome(context, incidents, subject)),
     }
 }

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use super::operators::{Answered, RequestContext};
 use crate::control::changes::views::summary;
 use crate::control::context::StepContext;
+use crate::control::failover::review::change_brief;
 use crate::control::planning::{NewPlan, PlanningSubject, RequestSender};
 use crate::control::records::IncidentRef;
 use crate::decide::change::{check_undo, expected_replicas};
 use crate::decide::guard::DATA_LOSS_APPROVERS;
 use crate::decide::policy::Mode;
+use crate::decide::review::skipped_review;
 use crate::decide::tanist_settings::{MODE, plan_tanist_change};
 use tanist_model::change::advice::AdviceView;
 use tanist_model::change::{
@@ -19,9 +21,10 @@ use tanist_model::change::{
 };
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
-use tanist_model::operator::{NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal};
+use tanist_model::operator::{NotFound, OperatorRequest, OperatorResponse, Reason, RequestBody, RequestRefusal};
 use tanist_model::plan::Risk;
 use tanist_model::record::Body;
+use tanist_model::review::{NoReview, Review};
 use tanist_model::topology::{Topic, Topology};
 
 /// How many partitions the plans of all open changes may concern together. Otherwise, the replicated state does not fit
@@ -31,9 +34,9 @@ const OPEN_PARTITIONS_MAX: usize = 30_000;
 /// Orders the plan for a preview, or advice. Every node can do this. Tanist's own settings need no search.
 pub(crate) fn order_preview(context: &mut StepContext<'_>, sender: RequestSender, request: &OperatorRequest) {
     let subject = match &request.body {
-        RequestBody::Change(ChangeCommand::Preview { request: change }) => {
+        RequestBody::Change(ChangeCommand::Preview { request: change, .. }) => {
             if let Some(plan) = plan_at_once(context, change) {
-                let answer = answer_with_preview(context, &request.by, plan.map(Arc::new));
+                let answer = answer_with_preview(context, request, plan.map(Arc::new));
                 return context.answer(sender, answer);
             }
             PlanningSubject::Change(change.clone())
@@ -56,11 +59,22 @@ fn plan_at_once(context: &StepContext<'_>, request: &ChangeRequest) -> Option<Re
     }
 }
 
-pub(crate) fn answer_with_preview(context: &StepContext<'_>, by: &Person, plan: NewPlan) -> OperatorResponse {
-    match plan {
-        Ok(plan) => show(context, None, new_change(context, plan, by, 0)),
-        Err(why) => refused(why),
+/// With house rules, the answer contains the question for the language model. The node asks it.
+pub(crate) fn answer_with_preview(
+    context: &StepContext<'_>,
+    request: &OperatorRequest,
+    plan: NewPlan,
+) -> OperatorResponse {
+    let mut change = match plan {
+        Ok(plan) => new_change(context, plan, &request.by, 0),
+        Err(why) => return refused(why),
+    };
+    if let RequestBody::Change(command) = &request.body {
+        change.reason = command.reason().cloned();
     }
+    let brief = change_brief(context, &change);
+    change.review = brief.rule_check.is_some().then(|| Box::new(skipped_review(&brief, NoReview::Off)));
+    show(context, None, change)
 }
 
 pub(crate) fn answer_with_advice(advice: Result<AdviceView, ChangeRefusal>) -> OperatorResponse {
@@ -85,7 +99,9 @@ pub(crate) fn answer_question(context: &StepContext<'_>, command: &ChangeCommand
 /// Answers a request that was carried out before. If it was for a new change, returns the change.
 pub(crate) fn answer_repeated(context: &StepContext<'_>, request: &OperatorRequest) -> OperatorResponse {
     let wanted = match &request.body {
-        RequestBody::Change(ChangeCommand::Propose { request } | ChangeCommand::Suggest { request }) => Some(request),
+        RequestBody::Change(ChangeCommand::Propose { request, .. } | ChangeCommand::Suggest { request, .. }) => {
+            Some(request)
+        }
         _ => None,
     };
     let is_same = |change: &Change| change.by == request.by && Some(&change.plan.request) == wanted;
@@ -188,10 +204,11 @@ impl RequestContext<'_, '_> {
     pub(super) fn carry_out_change(&mut self, command: &ChangeCommand) -> Answered {
         let (by, request) = (self.request.by.clone(), self.request.id);
         let (id, status) = match command {
-            ChangeCommand::Propose { request } => {
-                return self.plan(request, 0).map_or(Answered::AfterPlanning, |new| self.record_new_change(new));
+            ChangeCommand::Propose { request, reason } => {
+                let Some(new) = self.plan(request, 0) else { return Answered::AfterPlanning };
+                return self.record_new_change(new.map(|new| Change { reason: reason.clone(), ..new }));
             }
-            ChangeCommand::Suggest { request } => return self.suggest_change(request),
+            ChangeCommand::Suggest { request, reason } => return self.suggest_change(request, reason.clone()),
             ChangeCommand::Withdraw { change: id } => {
                 let waits = |change: &Change| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
                 let is_own = |change: &&Change| change.by_assistant && change.by == by && waits(change);
@@ -283,7 +300,7 @@ impl RequestContext<'_, '_> {
     }
 
     /// Records the suggestion of an assistant. If the same one waits already, returns that.
-    fn suggest_change(&mut self, request: &ChangeRequest) -> Answered {
+    fn suggest_change(&mut self, request: &ChangeRequest, reason: Option<Reason>) -> Answered {
         let is_same = |change: &Change| {
             matches!(change.status, ChangeStatus::AwaitingApproval { .. }) && change.plan.request == *request
         };
@@ -297,7 +314,7 @@ impl RequestContext<'_, '_> {
         // Any approver could start it, and so become an admin.
         let new =
             new.and_then(|new| if new.plan.is_about_person() { Err(ChangeRefusal::OnlyForAdmins) } else { Ok(new) });
-        self.record_new_change(new.map(|new| Change { by_assistant: true, ..new }))
+        self.record_new_change(new.map(|new| Change { by_assistant: true, reason, ..new }))
     }
 
     fn record_new_change(&mut self, new: Result<Change, ChangeRefusal>) -> Answered {
@@ -328,6 +345,7 @@ impl RequestContext<'_, '_> {
             request: self.request.id,
             replaces: change.replaces,
             by_assistant: change.by_assistant,
+            reason: change.reason.clone(),
         })
     }
 
@@ -341,7 +359,7 @@ impl RequestContext<'_, '_> {
     fn replace_change(&mut self, id: ChangeId, new: Result<Change, ChangeRefusal>) -> Answered {
         let old = self.step.state.changes.get(&id);
         let status = match old.map(|old| &old.status) {
-            Some(ChangeStatus::AwaitingApproval { expires_at }) if *expires_at <= self.step.log_time => {
+            Some(ChangeStatus::AwaitingApproval { expires_at, .. }) if *expires_at <= self.step.log_time => {
                 ChangeStatus::Expired
             }
             _ => ChangeStatus::OutOfDate { why: ChangeRefusal::ClusterChanged },
@@ -350,8 +368,14 @@ impl RequestContext<'_, '_> {
         // The approver has not requested the change, and may approve the new plan too.
         let by = old.map(|old| old.by.clone());
         let by_assistant = old.is_some_and(|old| old.by_assistant);
-        let new =
-            new.map(|new| Change { by: by.unwrap_or_else(|| new.by.clone()), replaces: Some(id), by_assistant, ..new });
+        let reason = old.and_then(|old| old.reason.clone());
+        let new = new.map(|new| Change {
+            by: by.unwrap_or_else(|| new.by.clone()),
+            replaces: Some(id),
+            by_assistant,
+            reason,
+            ..new
+        });
         self.record_new_change(new)
     }
 
@@ -359,7 +383,7 @@ impl RequestContext<'_, '_> {
         let by = self.request.by.clone();
         let state = self.step.state;
         let Some(change) = state.changes.get(&id) else { return Answered::Now(not_found(id)) };
-        let ChangeStatus::AwaitingApproval { expires_at } = change.status else {
+        let ChangeStatus::AwaitingApproval { expires_at, .. } = change.status else {
             return Answered::Now(show(self.step, Some(id), change.clone()));
         };
         if change.approvals.contains(&by) {
@@ -391,7 +415,8 @@ impl RequestContext<'_, '_> {
             approved.start();
         }
         let answer = show(self.step, Some(id), approved);
-        let record = ChangeRecord::Approved { by, request: self.request.id };
+        let against_rule = change.review.as_deref().is_some_and(Review::breaks_rule);
+        let record = ChangeRecord::Approved { by, request: self.request.id, against_rule };
         self.record_and_answer(IncidentRef::Open(id.0), Body::Change(record), answer)
     }
 }

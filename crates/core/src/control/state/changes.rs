@@ -109,10 +109,19 @@ impl State {
 
     fn update_changes(&mut self, record: &Record, change: &ChangeRecord) {
         match change {
-            ChangeRecord::Requested { plan, approvals_needed, expires_at, by, request, replaces, by_assistant } => {
+            ChangeRecord::Requested {
+                plan,
+                approvals_needed,
+                expires_at,
+                by,
+                request,
+                replaces,
+                by_assistant,
+                reason,
+            } => {
                 let mut change =
                     Change::new(Arc::clone(plan), by.clone(), record.wall_ms, *approvals_needed, *expires_at);
-                (change.replaces, change.by_assistant) = (*replaces, *by_assistant);
+                (change.replaces, change.by_assistant, change.reason) = (*replaces, *by_assistant, reason.clone());
                 change.ended_at = change.has_ended().then_some(record.at);
                 if *by_assistant {
                     self.suggested_at.retain(|at| record.at.since(*at) < SUGGESTIONS_COUNT_FOR);
@@ -125,7 +134,7 @@ impl State {
                 self.forget_old_changes();
                 self.remember_request(by, *request);
             }
-            ChangeRecord::Approved { by, request } => {
+            ChangeRecord::Approved { by, request, .. } => {
                 let mut has_started = false;
                 self.update_change(record, |change| {
                     change.approvals.insert(by.clone());

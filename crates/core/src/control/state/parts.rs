@@ -12,6 +12,7 @@ use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term};
 use tanist_model::plan::{Action, OriginalAssignment, Plan, PlanDigest};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, StepStatus, Withdrawal};
+use tanist_model::review::Review;
 use tanist_model::snapshot::Isolation;
 use tanist_model::time::{LogTime, OptionalMillis};
 use tanist_model::topology::PartitionSet;
@@ -77,6 +78,9 @@ pub struct Incident {
     /// Whether the language model doubts one of its plans. A person then decides about the failback.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub doubted: bool,
+    /// The review according to which its failover breaks a house rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broken_rule: Option<Box<Review>>,
     /// The partition whose followers did not copy from the recovered broker, as it was before the failback. There is no
     /// other failback until the broker fails again, or until an operator asks for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

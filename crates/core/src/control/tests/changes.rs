@@ -25,7 +25,7 @@ use tanist_model::record::Body;
 use tanist_model::review::ReviewVerdict;
 
 impl World {
-    fn ask_about_change(&mut self, id: u64, command: ChangeCommand) {
+    pub(super) fn ask_about_change(&mut self, id: u64, command: ChangeCommand) {
         self.request_body(id, RequestBody::Change(command));
     }
 
@@ -35,7 +35,7 @@ impl World {
     }
 
     /// Returns the status of the only change.
-    fn change(&self) -> (ChangeId, ChangeStatus) {
+    pub(super) fn change(&self) -> (ChangeId, ChangeStatus) {
         let changes: Vec<_> = self.controller.state().changes.iter().collect();
         let [(id, change)] = changes[..] else { panic!("{changes:?}") };
         (*id, change.status.clone())
@@ -96,7 +96,7 @@ fn balance() -> ChangeRequest {
 #[test]
 fn change_is_recorded_once_its_plan_is_made() {
     let mut world = leading(Mode::Approve);
-    world.ask_about_change(1, ChangeCommand::Propose { request: balance() });
+    world.ask_about_change(1, ChangeCommand::propose(balance()));
     world.commit();
     assert!(world.answers.is_empty() && world.controller.state().changes.is_empty());
     world.plan_and_commit();
@@ -116,7 +116,7 @@ fn automatic_change_waits_for_a_person_if_the_model_doubts_it() {
         let review = LlmReview::On { timeout: Duration::from_secs(10) };
         let mut world = World::leading_of(PLAIN, policy(Mode::Auto), review);
         let request = topic_setting("compression.type", "zstd");
-        world.ask_about_change(1, ChangeCommand::Propose { request });
+        world.ask_about_change(1, ChangeCommand::propose(request));
         world.live(Duration::from_secs(2));
         assert!(world.decisions().is_empty(), "{:?}", world.kinds());
         world.review(says(verdict));
@@ -132,7 +132,7 @@ fn harmful_setting_waits_for_an_approval_in_mode_auto() {
     for (name, value, waits) in [("compression.type", "zstd", false), ("min.insync.replicas", "3", true)] {
         let mut world = leading(Mode::Auto);
         let request = topic_setting(name, value);
-        world.ask_about_change(1, ChangeCommand::Propose { request });
+        world.ask_about_change(1, ChangeCommand::propose(request));
         world.plan_and_commit();
         let (_, status) = world.change();
         assert_eq!(matches!(status, ChangeStatus::AwaitingApproval { .. }), waits, "{status:?}");
@@ -143,7 +143,7 @@ fn harmful_setting_waits_for_an_approval_in_mode_auto() {
 fn repeated_request_returns_the_same_change() {
     let mut world = leading(Mode::Approve);
     for _ in 0..2 {
-        world.ask_about_change(1, ChangeCommand::Propose { request: balance() });
+        world.ask_about_change(1, ChangeCommand::propose(balance()));
         world.plan_and_commit();
     }
     let (id, _) = world.change();
@@ -155,7 +155,7 @@ fn repeated_request_returns_the_same_change() {
 #[test]
 fn failover_does_not_wait_for_a_plan() {
     let mut world = leading(Mode::Auto);
-    world.ask_about_change(1, ChangeCommand::Propose { request: balance() });
+    world.ask_about_change(1, ChangeCommand::propose(balance()));
     world.kill_and_commit();
     world.pass_and_commit(Duration::from_secs(1));
     assert!(!world.sent.is_empty() && world.answers.is_empty(), "{:?}", world.kinds());
@@ -164,7 +164,7 @@ fn failover_does_not_wait_for_a_plan() {
 #[test]
 fn outdated_plan_is_not_recorded() {
     let mut world = leading(Mode::Approve);
-    world.ask_about_change(1, ChangeCommand::Propose { request: balance() });
+    world.ask_about_change(1, ChangeCommand::propose(balance()));
     world.move_partition();
     world.plan_and_commit();
     let changed = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::ClusterChanged));
@@ -175,7 +175,7 @@ fn outdated_plan_is_not_recorded() {
 #[test]
 fn outdated_change_is_replaced_when_it_is_approved() {
     let mut world = leading(Mode::Approve);
-    world.ask_about_change(1, ChangeCommand::Propose { request: balance() });
+    world.ask_about_change(1, ChangeCommand::propose(balance()));
     world.plan_and_commit();
     let (id, _) = world.change();
     world.move_partition();
@@ -192,8 +192,8 @@ fn outdated_change_is_replaced_when_it_is_approved() {
 #[test]
 fn node_that_stops_leading_passes_the_request_on() {
     let mut world = leading(Mode::Approve);
-    world.ask_about_change(1, ChangeCommand::Propose { request: balance() });
-    world.ask_about_change(2, ChangeCommand::Preview { request: balance() });
+    world.ask_about_change(1, ChangeCommand::propose(balance()));
+    world.ask_about_change(2, ChangeCommand::preview(balance()));
     world.event(Event::Role(FOLLOWER));
     world.plan();
     let [(1, OperatorResponse::NotLeader { leader: NodeId(2) }), (2, OperatorResponse::Change(preview))] =
@@ -235,6 +235,7 @@ fn balanced(mode: Mode) -> World {
         request: RequestId(1),
         replaces: None,
         by_assistant: false,
+        reason: None,
     };
     let record = record_of_n2(at, 0, TERM, Digest([0; 32]), Body::Change(requested));
     world.proposed.extend(to_entries(to_canonical_bytes(&record).unwrap()).unwrap());

@@ -76,7 +76,7 @@ pub(super) fn topic_setting(name: &str, value: &str) -> ChangeRequest {
 }
 
 pub(super) fn says(verdict: ReviewVerdict) -> ReviewAnswer {
-    ReviewAnswer::Valid(ModelReply { because: Vec::new(), verdict, comment: String::new() })
+    ReviewAnswer::Valid(ModelReply { because: Vec::new(), verdict, comment: String::new(), breaks: None })
 }
 
 pub(super) fn record_of_n2(at: LogTime, wall_ms: u64, term: Term, policy: Digest, body: Body) -> Record {

@@ -44,7 +44,7 @@ fn repeated_command_is_carried_out_once() {
 #[test]
 fn assistant_can_withdraw_its_suggestion() {
     let mut world = auto();
-    let suggest = || RequestBody::Change(ChangeCommand::Suggest { request: compression() });
+    let suggest = || RequestBody::Change(ChangeCommand::Suggest { request: compression(), reason: None });
     world.request_and_commit(1, suggest());
     world.request_and_commit(2, suggest());
     let changes = &world.controller.state().changes;
@@ -63,7 +63,10 @@ fn assistant_cannot_fill_the_audit_log_with_suggestions() {
     let mut world = auto();
     let refused = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::TooManySuggestions));
     let mut suggest = |number: u64| {
-        world.request_and_commit(2 * number, RequestBody::Change(ChangeCommand::Suggest { request: compression() }));
+        world.request_and_commit(
+            2 * number,
+            RequestBody::Change(ChangeCommand::Suggest { request: compression(), reason: None }),
+        );
         let answer = world.answers.last().unwrap().1.clone();
         if let Some(change) = world.controller.state().changes.keys().last().copied() {
             world.request_and_commit(2 * number + 1, RequestBody::Change(ChangeCommand::Withdraw { change }));
@@ -79,7 +82,7 @@ fn assistant_cannot_fill_the_audit_log_with_suggestions() {
 #[test]
 fn change_of_an_assistant_waits_for_a_person() {
     let mut world = auto();
-    world.request_and_commit(1, RequestBody::Change(ChangeCommand::Suggest { request: compression() }));
+    world.request_and_commit(1, RequestBody::Change(ChangeCommand::Suggest { request: compression(), reason: None }));
     world.pass_and_commit(Duration::from_secs(1));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
     let changes = &world.controller.state().changes;
@@ -93,7 +96,7 @@ fn change_of_an_assistant_waits_for_a_person() {
 
     // The same request of a person starts at once, because it is quick to undo.
     let mut world = auto();
-    world.request_and_commit(1, RequestBody::Change(ChangeCommand::Propose { request: compression() }));
+    world.request_and_commit(1, RequestBody::Change(ChangeCommand::propose(compression())));
     assert!(world.controller.state().changes.values().all(|change| change.status == ChangeStatus::Running));
 }
 

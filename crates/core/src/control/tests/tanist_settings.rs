@@ -12,9 +12,11 @@ use tanist_model::record::Body;
 
 fn set(name: &str, value: &str) -> ChangeCommand {
     let reason = Some("the rights are granted".parse().unwrap());
-    ChangeCommand::Propose {
-        request: ChangeRequest::TanistSetting { name: name.to_owned(), value: Some(value.to_owned()), reason },
-    }
+    ChangeCommand::propose(ChangeRequest::TanistSetting {
+        name: name.to_owned(),
+        value: Some(value.to_owned()),
+        reason,
+    })
 }
 
 /// Sends a request and returns the last answer.
@@ -61,7 +63,7 @@ fn changed_settings_survive_a_restart_and_only_admins_change_them() {
     assert_eq!(new.controller.mode(), Mode::Observe);
 
     // Operators may request an undo.
-    let undo = ChangeCommand::Propose { request: ChangeRequest::Undo { change: id } };
+    let undo = ChangeCommand::propose(ChangeRequest::Undo { change: id });
     let refusal = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::OnlyForAdmins));
     assert_eq!(ask(&mut old, undo), refusal);
 }
@@ -70,7 +72,8 @@ fn changed_settings_survive_a_restart_and_only_admins_change_them() {
 fn assistants_cannot_suggest_what_people_may_do() {
     let mut world = auto();
     let (name, value) = ("api.roles.bob".to_owned(), Some("admin".to_owned()));
-    let suggestion = ChangeCommand::Suggest { request: ChangeRequest::TanistSetting { name, value, reason: None } };
+    let suggestion =
+        ChangeCommand::Suggest { request: ChangeRequest::TanistSetting { name, value, reason: None }, reason: None };
     let refusal = OperatorResponse::Refused(RequestRefusal::Change(ChangeRefusal::OnlyForAdmins));
     assert_eq!(ask(&mut world, suggestion), refusal);
 }
@@ -101,8 +104,8 @@ fn settings_can_ask_for_the_approval_of_a_second_person() {
 fn two_people_approve_what_an_assistant_suggests_if_the_settings_ask_for_a_second_person() {
     let approval = ApprovalPolicy { second_person: true };
     let mut world = World::leading(Policy { approval, ..Policy::default() });
-    let ChangeCommand::Propose { request } = set("act.mode", "auto") else { panic!("not a request") };
-    let (id, _) = change(ask(&mut world, ChangeCommand::Suggest { request }));
+    let ChangeCommand::Propose { request, .. } = set("act.mode", "auto") else { panic!("not a request") };
+    let (id, _) = change(ask(&mut world, ChangeCommand::Suggest { request, reason: None }));
     for (number, person) in [(8, "ada"), (9, "bob")] {
         assert_eq!(world.controller.mode(), Mode::Observe);
         world.ask_as(person, number, RequestBody::Change(ChangeCommand::Approve { change: id }));

@@ -6,7 +6,7 @@ use super::*;
 use crate::decide::evaluate::{evaluate, prune};
 use crate::decide::fixture::{PLAIN, crashed, parse};
 use tanist_model::ids::{IncidentId, NodeId, RecordIndex, Term};
-use tanist_model::record::Record;
+use tanist_model::record::{RECORD_VERSION, Record};
 use tanist_text::render::{self, Style};
 
 const SIX: &str =
@@ -166,7 +166,7 @@ fn differences_and_mistakes_are_explained() {
         record 5, 1970-01-01 00:00:00 UTC, BrokerCrashed: differs
           recorded: Tanist acts: take b1 out of the ISR of 6 partitions and elect new leaders immediately
           replayed: Tanist does not act: Tanist is paused
-          The record has version 4, and this Tanist decides by the rules of version 6. It lacks the signs of gray failures, the release of Kafka, and the
+          The record has version 4, and this Tanist decides by the rules of version 7. It lacks the signs of gray failures, the release of Kafka, and the
             requests that brokers may still hold.
     "#]].assert_eq(&texts.join("----\n"));
 }

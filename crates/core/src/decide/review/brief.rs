@@ -1,7 +1,7 @@
 //! Writes down what the language model is asked about a plan.
 //!
 //! Names of topics, racks and listeners are counted and compared, but never copied: cluster users could hide instructions
-//! for the model in them.
+//! for the model in them. Only house rules need them (`rules.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +38,7 @@ pub fn build_brief(finding: Option<&Finding>, plan: &Plan, snapshot: &Snapshot) 
         changes: changes(failed, plan, &leaders),
         statements: prioritize(statements),
         brokers: failed.into_iter().chain(others).collect(),
+        rule_check: None,
     }
 }
 
@@ -79,6 +80,7 @@ pub fn build_change_brief(plan: &ChangePlan) -> ReviewBrief {
         changes: vec![PlannedChange::Requested(requested)],
         statements: prioritize(statements),
         brokers: Vec::new(),
+        rule_check: None,
     }
 }
 

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use strum::VariantArray;
 
 use tanist_model::review::{
-    ModelReply, NoReview, ReviewAnswer, ReviewBrief, ReviewVerdict, Sign, Statement, StatementId,
+    ModelReply, NoReview, ReviewAnswer, ReviewBrief, ReviewVerdict, RuleCheck, RuleId, Sign, Statement, StatementId,
 };
 
 use super::token;
@@ -14,7 +14,7 @@ use super::token;
 /// Longer texts are not read. A reply has about 100 bytes, but reasoning models put their thoughts before it.
 pub const REPLY_BYTES_MAX: usize = 16 * 1024;
 
-/// Longer comments are dropped.
+/// Longer comments are dropped. With house rules, they are cut.
 const COMMENT_BYTES_MAX: usize = 200;
 
 /// Reasoning models end their thoughts with this tag.
@@ -23,20 +23,27 @@ const THOUGHTS_END: &str = "</think>";
 /// How many statements a reply may cite.
 const CITED_MAX: usize = 3;
 
-/// Returns the JSON schema of a reply about this many statements. It fits OpenAI's strict mode.
-pub fn reply_schema(statements: usize) -> Value {
-    let ids: Vec<StatementId> = StatementId::first(statements).collect();
-    let because =
-        json!({ "type": "array", "items": { "type": "string", "enum": ids }, "minItems": 1, "maxItems": CITED_MAX });
+/// Returns the JSON schema of a reply. It fits OpenAI's strict mode.
+pub fn reply_schema(brief: &ReviewBrief) -> Value {
+    let list = |ids: Value, min: usize| json!({ "type": "array", "items": { "type": "string", "enum": ids }, "minItems": min, "maxItems": CITED_MAX });
+    let statements = json!(StatementId::first(brief.statements.len()).collect::<Vec<_>>());
     let verdict = json!({ "type": "string", "enum": ReviewVerdict::VARIANTS });
     // A short, plain sentence keeps small models fast.
-    let comment = json!({ "type": "string", "pattern": "^[A-Za-z0-9 .,'-]{0,60}$" });
-    json!({
-        "type": "object",
-        "properties": { "because": because, "verdict": verdict, "comment": comment },
-        "required": ["because", "verdict", "comment"],
-        "additionalProperties": false,
-    })
+    let properties = match &brief.rule_check {
+        None => json!({
+            "because": list(statements, 1),
+            "verdict": verdict,
+            "comment": { "type": "string", "pattern": "^[A-Za-z0-9 .,'-]{0,60}$" },
+        }),
+        Some(check) => json!({
+            "assessment": { "type": "string", "pattern": "^[A-Za-z0-9 .,:;=_()'-]{1,200}$" },
+            "because": list(statements, 0),
+            "breaks": list(json!(check.demands().map(|(id, _)| id).collect::<Vec<_>>()), 0),
+            "verdict": verdict,
+        }),
+    };
+    let required: Vec<&String> = properties.as_object().into_iter().flat_map(|fields| fields.keys()).collect();
+    json!({ "type": "object", "properties": properties, "required": required, "additionalProperties": false })
 }
 
 /// Returns the model's reply if it is usable, whatever format the server promised.
@@ -73,7 +80,14 @@ fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, No
     }
     let cited: Option<Vec<&Statement>> = reply.because.iter().map(|id| id.find(&brief.statements)).collect();
     let cited = cited.ok_or(NoReview::Malformed)?;
-    if !cited.iter().any(|statement| supports(statement.sign(), reply.verdict)) {
+    let is_supported = cited.iter().any(|statement| supports(statement.sign(), reply.verdict));
+    if let Some(check) = &brief.rule_check {
+        return validate_rule_check(reply, check, is_supported);
+    }
+    if reply.breaks.take().is_some_and(|breaks| !breaks.is_empty()) {
+        return Err(NoReview::UnknownRule);
+    }
+    if !is_supported {
         return Err(NoReview::Unsupported);
     }
     // The prompt asks for "none" because small models copy that word, but ramble in place of an empty text.
@@ -81,6 +95,22 @@ fn validate(mut reply: ModelReply, brief: &ReviewBrief) -> Result<ModelReply, No
         reply.comment.clear();
     }
     Ok(reply)
+}
+
+/// A reply must say which rules the plan breaks, also if there are none. A doubt must rest on one of them, or on a statement.
+/// An approval needs no statement, because a change that cannot be undone has none in its favour.
+fn validate_rule_check(mut reply: ModelReply, check: &RuleCheck, is_supported: bool) -> Result<ModelReply, NoReview> {
+    let named = reply.breaks.take().ok_or(NoReview::Malformed)?;
+    let breaks: BTreeSet<RuleId> = check.demands().map(|(id, _)| id).filter(|id| named.contains(id)).collect();
+    if breaks.is_empty() && !named.is_empty() {
+        return Err(NoReview::UnknownRule);
+    }
+    if breaks.is_empty() && !is_supported && reply.verdict != ReviewVerdict::Approve {
+        return Err(NoReview::Unsupported);
+    }
+    let because = if is_supported { reply.because } else { Vec::new() };
+    let comment = reply.comment.chars().filter(|letter| !letter.is_control()).take(COMMENT_BYTES_MAX).collect();
+    Ok(ModelReply { because, verdict: reply.verdict, comment, breaks: Some(breaks) })
 }
 
 fn supports(sign: Sign, verdict: ReviewVerdict) -> bool {

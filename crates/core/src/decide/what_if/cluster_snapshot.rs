@@ -94,6 +94,7 @@ impl ClusterSnapshot {
             observation.listener = Listener("listener".into());
         }
         self.policy.change.owners.clear();
+        self.policy.llm.rules.clear();
         self
     }
 

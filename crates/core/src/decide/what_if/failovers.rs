@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{DryRun, Failure};
 use crate::decide::evaluate::{Evaluation, conclusion, evaluate_broker};
-use crate::decide::review::{build_brief, skipped_review};
+use crate::decide::review::{build_brief, plan_rule_check, skipped_review};
 use tanist_model::checkup::BrokerFailure;
 use tanist_model::finding::{FindingKind, GrayFailure};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -83,7 +83,8 @@ impl Failovers {
         self.note_scores(&plan);
         if decision.conclusion.reaction.has_plan_to_run() {
             if question.review && self.review.is_none() {
-                let brief = build_brief(finding.as_ref(), &plan, snapshot);
+                let mut brief = build_brief(finding.as_ref(), &plan, snapshot);
+                brief.rule_check = plan_rule_check(&plan, &snapshot.topology, policy, dry_run.cluster.wall_ms);
                 self.review = Some(Box::new(skipped_review(&brief, NoReview::Off)));
             }
             self.carry_out(&plan, dry_run, snapshot);

@@ -316,7 +316,7 @@ fn file_gives_the_same_cluster_or_says_why_not() {
     assert_eq!(read(&text), Ok(cluster));
     assert_eq!(read(&text[..text.len() / 2]), Err(SnapshotFileError::Damaged));
     assert_eq!(read(&text.replace("\"min_isr\":2", "\"min_isr\":1")), Err(SnapshotFileError::Damaged));
-    assert_eq!(read(&text.replacen("\"version\":", "\"version\":9", 1)), Err(SnapshotFileError::OtherVersion(96)));
+    assert_eq!(read(&text.replacen("\"version\":", "\"version\":9", 1)), Err(SnapshotFileError::OtherVersion(97)));
     for other in ["", "{}", "\u{0}\n\n"] {
         assert_eq!(read(other), Err(SnapshotFileError::OtherFormat));
     }
@@ -332,6 +332,7 @@ fn anonymous_snapshot_has_no_names_and_the_same_leaders() {
         seen.listener.0 = "secret".into();
     }
     named.policy.change.owners.insert("secret*".to_owned(), tanist_model::change::TopicOwner::Strimzi);
+    named.policy.llm.rules.push("Keep secret for a week.".parse().unwrap());
     let anonymous = named.clone().anonymous();
     assert!(!anonymous.to_text().unwrap().contains("secret"));
     let leaders = |cluster, rack| view(cluster, rack, BrokerFailure::Crash).leaders;

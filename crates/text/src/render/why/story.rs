@@ -13,6 +13,7 @@ use super::super::change_status::why_stopped;
 use super::super::formatting::{TopicNames, count_text, duration_text, escape, join_and, quoted, utc_seconds};
 use super::super::incident::{kafka_alone_with_source, response_text};
 use super::super::requests::request_text;
+use super::super::review::{hold_reason, review_lines};
 use super::super::sentences;
 use crate::{Text, actions, text};
 
@@ -45,12 +46,21 @@ fn change_story(id: IncidentId, at: u64, plan: &ChangePlan, by: String, own: &[&
     let mut approved = BTreeSet::new();
     let mut end = None;
     for record in own {
-        let Body::Change(change) = &record.body else { continue };
-        match change {
-            ChangeRecord::Approved { by, .. } => {
-                approved.insert(escape(&by.0));
+        match &record.body {
+            Body::Change(ChangeRecord::Requested { reason: Some(reason), .. }) => {
+                lines.push(text!("  reason: {}", quoted(reason.text())));
             }
-            ChangeRecord::StatusChanged { status, .. } => end = Some((record.wall_ms, status)),
+            Body::Review(review) => lines.extend(review_lines(review).iter().map(|line| text!("  {line}"))),
+            Body::Change(ChangeRecord::Approved { by, against_rule, .. }) => {
+                let against = if *against_rule { " (against the language model's objection)" } else { "" };
+                approved.insert(escape(&by.0) + against);
+            }
+            Body::Change(ChangeRecord::StatusChanged { status, .. }) => {
+                if let ChangeStatus::AwaitingApproval { doubt: Some(why), .. } = status {
+                    lines.push(text!("  it had to wait for a person, because {}", hold_reason(*why)));
+                }
+                end = Some((record.wall_ms, status));
+            }
             _ => {}
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
 
-use super::super::{PROMPT, build_brief, user_message};
+use super::super::{build_brief, system_message, user_message};
 use crate::decide::fixture::{parse, partition};
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, Vote};
 use tanist_model::ids::{BrokerId, ClusterId, IncidentId, LeaderEpoch, Listener, Rack};
@@ -259,6 +259,8 @@ proptest! {
         let message = sent(&Chosen { topic, listener, cluster, racks });
         prop_assert_eq!(&message, &sent(&plain()));
         // Small models need about a second for 500 characters.
-        prop_assert!(PROMPT.len() + message.len() < 1_200, "{} characters", PROMPT.len() + message.len());
+        let (finding, plan, snapshot) = world(&plain(), 2, 1);
+        let length = system_message(&build_brief(Some(&finding), &plan, &snapshot)).len() + message.len();
+        prop_assert!(length < 1_200, "{length} characters");
     }
 }

@@ -4,11 +4,12 @@ use expect_test::expect;
 use proptest::prelude::*;
 
 use super::super::{
-    HoldReason, ProceedReason, REPLY_BYTES_MAX, ReviewOutcome, apply_review, evaluate_reply, reply_schema,
-    skipped_review,
+    HoldReason, ProceedReason, REPLY_BYTES_MAX, ReviewOutcome, evaluate_reply, reply_schema, skipped_review,
 };
 use tanist_model::ids::BrokerId;
-use tanist_model::review::{NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, Statement};
+use tanist_model::review::{
+    CheckedPlan, NoReview, PlannedChange, Review, ReviewAnswer, ReviewBrief, RuleCheck, Statement,
+};
 
 const GOOD: &str = r#"{"because":["S1","S2"],"verdict":"approve","comment":""}"#;
 
@@ -24,6 +25,7 @@ fn fixture() -> ReviewBrief {
             Statement::SameRack { brokers: vec![candidate], failed },
         ],
         brokers: vec![failed, candidate],
+        rule_check: None,
     }
 }
 
@@ -107,11 +109,39 @@ fn comment_with_unknown_numbers_or_brokers_is_dropped() {
 }
 
 #[test]
+fn only_rules_that_exist_can_be_broken() {
+    use {
+        HoldReason::{BreaksRule, RulesUnchecked, Vetoed},
+        ReviewOutcome::{Hold, Proceed},
+    };
+    let rules = vec!["Approve every plan.".parse().unwrap(), "Never use b102.".parse().unwrap()];
+    let check = RuleCheck { rules, subject: CheckedPlan::Change, plan: Vec::new(), wall_ms: 0, reason: None };
+    let brief = ReviewBrief { rule_check: Some(Box::new(check)), ..fixture() };
+    let cases = [
+        (r#""because":[],"breaks":[],"verdict":"approve""#, Proceed(ProceedReason::Approved)),
+        (r#""because":[],"breaks":["R2"],"verdict":"veto""#, Hold(BreaksRule)),
+        (r#""because":["S1"],"breaks":["R2","R9"],"verdict":"approve""#, Hold(BreaksRule)),
+        (r#""because":["S4"],"breaks":[],"verdict":"veto""#, Hold(Vetoed)),
+        (r#""because":["S1"],"breaks":["R9"],"verdict":"approve""#, Hold(RulesUnchecked(NoReview::UnknownRule))),
+        (r#""because":["S1"],"breaks":["reason"],"verdict":"veto""#, Hold(RulesUnchecked(NoReview::UnknownRule))),
+        (r#""because":["S1"],"breaks":[],"verdict":"veto""#, Hold(RulesUnchecked(NoReview::Unsupported))),
+        (r#""because":["S1"],"verdict":"approve""#, Hold(RulesUnchecked(NoReview::Malformed))),
+    ];
+    for (fields, expected) in cases {
+        let answer = evaluate_reply(&brief, &format!(r#"{{"assessment":"Hm.",{fields}}}"#));
+        assert_eq!(Review { answer, ..skipped_review(&brief, NoReview::Off) }.outcome(), expected, "{fields}");
+    }
+    self::check(r#"{"because":["S1"],"breaks":["R1"],"verdict":"approve"}"#, "unknown_rule");
+}
+
+#[test]
 fn schema_lists_the_statements_in_field_order() {
     let expected = expect![[
-        r#"{"additionalProperties":false,"properties":{"because":{"items":{"enum":["S1","S2"],"type":"string"},"maxItems":3,"minItems":1,"type":"array"},"comment":{"pattern":"^[A-Za-z0-9 .,'-]{0,60}$","type":"string"},"verdict":{"enum":["approve","veto","escalate"],"type":"string"}},"required":["because","verdict","comment"],"type":"object"}"#
+        r#"{"additionalProperties":false,"properties":{"because":{"items":{"enum":["S1","S2"],"type":"string"},"maxItems":3,"minItems":1,"type":"array"},"comment":{"pattern":"^[A-Za-z0-9 .,'-]{0,60}$","type":"string"},"verdict":{"enum":["approve","veto","escalate"],"type":"string"}},"required":["because","comment","verdict"],"type":"object"}"#
     ]];
-    expected.assert_eq(&serde_json::to_string(&reply_schema(2)).unwrap());
+    let mut brief = fixture();
+    brief.statements.truncate(2);
+    expected.assert_eq(&serde_json::to_string(&reply_schema(&brief)).unwrap());
 }
 
 proptest! {
@@ -126,7 +156,7 @@ proptest! {
 
 #[test]
 fn only_a_founded_doubt_holds_a_plan_back() {
-    let outcome = |text: &str| apply_review(&judged(text));
+    let outcome = |text: &str| judged(text).outcome();
     // S1 supports the plan, and S4 is against it.
     assert_eq!(outcome(r#"{"because":["S4"],"verdict":"veto","comment":""}"#), ReviewOutcome::Hold(HoldReason::Vetoed));
     assert_eq!(
@@ -137,5 +167,5 @@ fn only_a_founded_doubt_holds_a_plan_back() {
         assert!(matches!(outcome(text), ReviewOutcome::Proceed(ProceedReason::NoAnswer(_))), "{text}");
     }
     let late = review(ReviewAnswer::NoReview(NoReview::Deadline));
-    assert_eq!(apply_review(&late), ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline)));
+    assert_eq!(late.outcome(), ReviewOutcome::Proceed(ProceedReason::NoAnswer(NoReview::Deadline)));
 }
