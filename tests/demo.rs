@@ -260,8 +260,13 @@ async fn demo_asks_the_model_of_its_visitor() {
     demo.wait_for("the failover of b2 has broken a house rule");
     let word =
         |prefix: &str| demo.seen.split_whitespace().find_map(|word| word.strip_prefix(prefix)).expect("an address");
-    let page = fetch(word("http://"), "/", word("http://"));
-    assert!(page.contains("b4 would lead."), "{page}");
+    // The page follows the simulation a moment later.
+    let page = || fetch(word("http://"), "/", word("http://"));
+    let shows_review = |_| {
+        std::thread::sleep(Duration::from_millis(50));
+        page().contains("b4 would lead.")
+    };
+    assert!((0..600).any(shows_review), "{}", page());
     let script = format!("echo hello | \"$0\" chat --server unix:{}", word("unix:"));
     let chat = Command::new("sh").args(["-c", &script, env!("CARGO_BIN_EXE_tanist")]).output().expect("sh starts");
     assert!(String::from_utf8_lossy(&chat.stdout).contains("Hello from the model."), "{chat:?}");
