@@ -28,7 +28,7 @@ async fn run(nodes: &TestTrio, node: u8, command: &[&str], exit_code: i32, parts
     println!("$ tanist {}\n{printed}", command.join(" "));
     let words = printed.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(parts.iter().all(|part| words.contains(part)), "{parts:?} are not all in {printed}");
-    printed.split([' ', ',']).find(|word| word.starts_with("chg-")).unwrap_or_default().to_owned()
+    printed.split([' ', ',', '\n']).find(|word| word.starts_with("chg-")).unwrap_or_default().to_owned()
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn change_that_breaks_a_rule_waits_for_a_person() {
         let story = ["had to wait for a person", "against the language model's objection", "done"];
         run(&nodes, leader, &["why", &held], 0, &[&objection[..], &story].concat()).await;
 
-        let sentence = format!("use zstd compression for {topic}");
+        let sentence = format!("set compression.type of {topic} to uncompressed");
         let fine =
             run(&nodes, leader, &["ask", &sentence], 0, &["no broken house rule", &format!("Reason: {sentence:?}")])
                 .await;
