@@ -185,7 +185,13 @@ fn missed(file: &str, found: impl Fn(&str) -> Vec<String>) -> Vec<String> {
         let commands: Vec<String> = found(sentence).iter().map(|command| comparable(command)).collect();
         let text = if let Meaning::Unclear(open) = meaning(&[sentence]) { open.text } else { String::new() };
         // The chat only names commands that it does not run. It cannot know their reason.
-        let is_named = |command: &str| text.contains(&format!("tanist {}", command.split(" --").next().unwrap()));
+        let text = text.replace("--broker b", "--broker ");
+        let is_named = |command: &str| {
+            text.contains(&format!(
+                "tanist {}",
+                command.split(" --reason").next().unwrap().replace("--broker b", "--broker ")
+            ))
+        };
         !expected.split(" | ").any(|command| commands.contains(&comparable(command)) || is_named(command))
     };
     let report = |(sentence, expected)| {
