@@ -38,8 +38,9 @@ pub(super) fn busiest<'c, 'a: 'c>(
     // A replica keeps its rate of records when it stops growing, so a partition that was busy yesterday still has one. The
     // rate of bytes is that of the last half minute, but a new producer does not show in it yet.
     let traffic = |change: &PartitionMove<'_>| {
+        let replicas = || snapshot.topology.partitions.get(&change.id).into_iter().flat_map(|known| &known.replicas);
         let fastest =
-            |rates: &PerReplica<u64>| rates.replica_values(change.id).map(|(_, rate)| rate).max().unwrap_or(0);
+            |rates: &PerReplica<u64>| replicas().filter_map(|broker| rates.get(&change.id, *broker)).max().unwrap_or(0);
         (0 < fastest(&snapshot.bytes_in_per_sec), fastest(&snapshot.records_in_per_sec))
     };
     let mut written: Vec<_> = changes.map(|change| (traffic(change), change)).collect();
