@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::node::node_clock::NodeClock;
 use crate::node::services::consumer_groups::GroupReports;
-use tanist_core::monitor::groups::{DescribedGroup, GroupMonitor, GroupsReading, LogRange};
+use tanist_core::monitor::groups::{Commit, DescribedGroup, GroupMonitor, GroupsReading, LogRange};
 use tanist_core::monitor::{SharedMonitor, TopicMetrics};
 use tanist_model::ids::{Offset, PartitionId};
 use tanist_model::operator::group::{GroupState, Member, ReadingCost};
@@ -26,7 +26,7 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
         while !reports.is_closed() {
             if let Some((context, topics)) = monitor.with(|known| known.group_context().zip(known.topic_metrics())) {
                 let reading = reading(&topics, clock.wall_ms());
-                groups.note_logs(&reading);
+                groups.note_logs(&reading, &context);
                 reports.send_replace(Some(Arc::new(groups.report(reading, &context, ReadingCost::default()))));
             }
             tokio::time::sleep(INTERVAL).await;
@@ -49,12 +49,18 @@ fn reading(TopicMetrics { topology, log_ends }: &TopicMetrics, wall_ms: u64) -> 
         let (mut members, mut commits) = (Vec::new(), BTreeMap::new());
         for (number, percent) in (0..).zip(percentages) {
             let own: Vec<PartitionId> = reading.logs.keys().copied().filter(|id| id.number % 2 == number).collect();
-            commits
-                .extend(own.iter().filter_map(|id| Some((*id, Offset(reading.logs.get(id)?.end.0 * percent / 100)))));
+            let commit = |log: &LogRange| Commit { offset: Offset(log.end.0 * percent / 100), has_epoch: true };
+            commits.extend(own.iter().filter_map(|id| Some((*id, commit(reading.logs.get(id)?)))));
             let name = format!("{group}-{}", number + 1);
             members.push((Member { id: name.clone(), name, host: format!("app-{}", number + 1) }, own));
         }
-        let found = DescribedGroup { coordinator, state: GroupState::Stable, members: Some(members), commits };
+        let found = DescribedGroup {
+            coordinator,
+            state: GroupState::Stable,
+            members: Some(members),
+            subscribes: true,
+            commits,
+        };
         reading.groups.insert(group.to_owned(), found);
     }
     reading

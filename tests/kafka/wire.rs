@@ -153,7 +153,7 @@ async fn consumer_groups_name_their_topics(cluster: &Cluster, kafka: &KafkaConne
         let groups: Vec<String> = body(broker.groups(WITHIN).await).into_iter().map(|group| group.name).collect();
         found.extend(body(broker.commits(&groups, WITHIN).await));
     }
-    assert_eq!(found, [("billing".to_owned(), Ok(vec![(at(0), 0)]))]);
+    assert_eq!(found, [("billing".to_owned(), Ok(vec![(at(0), 0, None)]))]);
 }
 
 async fn brokers_and_racks_are_listed(cluster: &Cluster, kafka: &KafkaConnections) {

@@ -17,6 +17,10 @@ use crate::json::schema_as;
 /// How many names the answer to a wrong name offers.
 const SIMILAR_MAX: usize = 3;
 
+/// The topics in which Kafka stores the commits of groups, and the state of transactions. It creates each at its first use.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Topology {
     pub cluster: ClusterId,

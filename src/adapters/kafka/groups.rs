@@ -15,7 +15,7 @@ use super::wire::{
 };
 use crate::adapters::clock;
 use tanist_core::kafka::Client;
-use tanist_core::monitor::groups::{DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions};
+use tanist_core::monitor::groups::{Commit, DescribedGroup, GroupsReading, LogRange, TimeAnswers, TimeQuestions};
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::operator::group::{GroupState, ReadingCost};
 use tanist_model::time::Timestamp;
@@ -90,7 +90,7 @@ impl GroupReader {
             self.denied.extend(denied.into_iter().map(|name| (name, now)));
         }
         reading.denied = self.denied.len();
-        let read = reading.groups.values().flat_map(|group| group.commits.keys().copied());
+        let read = reading.groups.values().flat_map(|group| group.partitions(topology));
         let partitions: BTreeSet<PartitionId> = read.chain(more).collect();
         let mut look_up = async |point| self.look_up(names, partitions.iter().map(|id| (*id, point)).collect()).await;
         let (starts, stable) = (look_up(LogPoint::Start).await, look_up(LogPoint::LastStable).await);
@@ -187,7 +187,7 @@ impl Link {
             let commits = self.ask(async |open| open.commits(&all, TIMEOUT).await).await?;
             let mut commits: BTreeMap<String, _> = commits.into_iter().collect();
             let mut members = self.members(some).await?;
-            for ListedGroup { name, state, .. } in some {
+            for ListedGroup { name, state, protocol } in some {
                 let commits = match commits.remove(name) {
                     Some(Ok(commits)) => commits,
                     Some(Err(code)) if is_denial(code) => {
@@ -197,16 +197,20 @@ impl Link {
                     // It has just been deleted, or has moved to another coordinator.
                     Some(Err(_)) | None => continue,
                 };
-                let commits = commits
-                    .iter()
-                    .filter_map(|(at, offset)| Some((names.id(at)?, Offset(u64::try_from(*offset).ok()?))));
+                let commits = commits.iter().filter_map(|(at, offset, epoch)| {
+                    Some((
+                        names.id(at)?,
+                        Commit { offset: Offset(u64::try_from(*offset).ok()?), has_epoch: epoch.is_some() },
+                    ))
+                });
                 let members = if *state == GroupState::Empty { Some(Vec::new()) } else { members.remove(name) };
                 let members = members.map(|all| {
                     all.into_iter()
                         .map(|(member, own)| (member, own.iter().filter_map(|at| names.id(at)).collect()))
                         .collect()
                 });
-                let group = DescribedGroup { coordinator: broker, state: *state, members, commits: commits.collect() };
+                let (subscribes, commits) = (*protocol != GroupProtocol::None, commits.collect());
+                let group = DescribedGroup { coordinator: broker, state: *state, members, subscribes, commits };
                 found.groups.insert(name.clone(), group);
             }
         }

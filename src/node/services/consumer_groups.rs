@@ -109,7 +109,7 @@ impl GroupWatch {
         let topology = &context.topology;
         let more = self.reads_all_partitions.then(|| topology.partitions.keys().copied());
         let reading = reader.read(topology, more.into_iter().flatten()).await;
-        let mut questions = groups.note_logs(&reading);
+        let mut questions = groups.note_logs(&reading, context);
         for _ in 0..SEARCH_STEPS_MAX {
             if questions.is_empty() {
                 break;

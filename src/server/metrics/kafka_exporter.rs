@@ -72,8 +72,8 @@ pub(super) fn write_groups(page: &mut MetricsWriter<'_>, topics: &TopicMetrics, 
     let members =
         groups.iter().filter_map(|group| Some(([("consumergroup", group.name.as_str())], group.member_count?)));
     page.gauge("kafka_consumergroup_members", "Number of members", members)?;
-    let times =
-        groups.iter().map(|group| ([("consumergroup", group.name.as_str())], group.progress.lag.time.as_secs()));
+    let known = groups.iter().filter(|group| group.progress.is_known());
+    let times = known.map(|group| ([("consumergroup", group.name.as_str())], group.progress.lag.time.as_secs()));
     page.gauge("tanist_consumergroup_lag_seconds", "Age of the oldest record that the group has not read", times)?;
     let mut each_and_sum = |name: &str, help: &str, value: fn(&GroupPartition) -> Option<u64>| {
         let mut sums: BTreeMap<[(&str, &str); 2], u64> = BTreeMap::new();
@@ -88,6 +88,8 @@ pub(super) fn write_groups(page: &mut MetricsWriter<'_>, topics: &TopicMetrics, 
         page.gauge(name, help, values)?;
         page.gauge(&format!("{name}_sum"), &format!("{help}, summed over the partitions"), sums)
     };
-    each_and_sum("kafka_consumergroup_current_offset", "Committed offset", |row| Some(row.committed.0))?;
-    each_and_sum("kafka_consumergroup_lag", "Unread records", |row| row.end.map(|_| row.progress.lag.records))
+    each_and_sum("kafka_consumergroup_current_offset", "Committed offset", |row| Some(row.committed?.0))?;
+    each_and_sum("kafka_consumergroup_lag", "Unread records", |row| {
+        row.committed.and(row.end).map(|_| row.progress.lag.records)
+    })
 }

@@ -7,7 +7,7 @@ use super::frame::Tab;
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use crate::server::access::Visitor;
-use tanist_model::operator::group::{GroupQuery, GroupView, GroupsView, Progress};
+use tanist_model::operator::group::{GroupQuery, GroupView, GroupsView, Progress, Standing};
 use tanist_model::operator::{OperatorResponse, RequestBody, TopicName};
 use tanist_text::Text;
 use tanist_text::render::{self, Style, groups as text};
@@ -20,14 +20,14 @@ pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
     let (sign, headline, more, [first, second]) = match ask(site, query).await {
         Ok(view) => match view.groups.first().filter(|_| name.is_some()) {
             Some(group) => {
-                let (now, sign) = (view.read_wall_ms, sign(group.diagnosis.is_some(), group.partition_count));
+                let (now, sign) = (view.read_wall_ms, sign(group));
                 let more = explanation(group, now, &site.visitor);
                 (sign, text::verdict(group, now), more, [members(group, now), partitions(group, now)])
             }
             None => {
                 let more = parts::linked(&text::blind_spots(&view).join(" "));
                 let all = html! { (search()) (list(&view, &site.visitor)) };
-                (sign(0 < view.in_trouble, view.count), text::headline(&view), more, [all, html! {}])
+                (view.groups.first().map_or(Sign::Unknown, sign), text::headline(&view), more, [all, html! {}])
             }
         },
         Err(why) => {
@@ -63,11 +63,12 @@ async fn ask(site: &Site, query: GroupQuery) -> Result<Box<GroupsView>, Text> {
     }
 }
 
-fn sign(is_in_trouble: bool, known: usize) -> Sign {
-    match (is_in_trouble, known) {
-        (true, _) => Sign::Warning,
-        (false, 0) => Sign::Unknown,
-        (false, _) => Sign::Good,
+fn sign(group: &GroupView) -> Sign {
+    match group.standing() {
+        Standing::InTrouble => Sign::Warning,
+        Standing::NotKnown => Sign::Unknown,
+        Standing::KeepsUp if group.retention.is_some() => Sign::Warning,
+        Standing::KeepsUp => Sign::Good,
     }
 }
 
@@ -97,7 +98,7 @@ fn list(view: &GroupsView, visitor: &Visitor) -> Markup {
         (link, vec![html! { (text::members_text(group)) }, topics], group.progress)
     });
     html! {
-        @for group in view.groups.iter().filter(|group| group.diagnosis.is_some()).take(text::EXPLAINED_MAX) {
+        @for group in text::explained(view) {
             p { b { (text::verdict(group, now)) } " " (explanation(group, now, visitor)) }
         }
         (table("Group", &["Members", "Topics"], rows.collect(), now))

@@ -6,10 +6,12 @@
 //! All times here are wall-clock times, because Kafka's records have those. No decision depends on them.
 
 mod cause;
+mod members;
 mod position;
 mod report;
 #[cfg(test)]
 mod tests;
+mod unread;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,13 +21,15 @@ use std::time::Duration;
 use super::leader_logs::LeaderLog;
 use super::{DurationCounts, Monitor};
 use cause::{CoordinatorState, KafkaHealth, Pings};
+use members::{Membership, Readers};
 use position::{Position, Tolerance};
 pub use report::GroupReport;
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::observation::TopicSettings;
-use tanist_model::operator::group::{GroupState, GroupsView, Member, ReadingCost};
+use tanist_model::operator::group::{GroupState, GroupsView, JumpKind, Member, MissingEvidence, ReadingCost};
 use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
+use unread::{Transactions, UnreadEvidence};
 
 /// After a longer gap between two readings, or a jump of the clock, the earlier ones say nothing about now.
 const GAP_MAX: Duration = Duration::from_mins(10);
@@ -36,11 +40,14 @@ const SEARCHES_MAX: usize = 500;
 /// While leaders or coordinators move, one reading can lack a partition or a group. So only this many in a row count.
 const MISSES_MIN: u8 = 2;
 
-/// Fewer unread offsets may be aborted records and markers of transactions.
-const UNREAD_RECORDS_MIN: u64 = 10;
+/// A group without members, or a topic that none of them reads, is probably no longer used after this time.
+const ABANDONED_AFTER: Duration = Duration::from_hours(24);
 
-/// For how long a rebalance is remembered.
-const REBALANCES_KEPT_FOR: Duration = Duration::from_mins(5);
+/// People who come to work in the morning should still learn of a jump in the night.
+const JUMPS_KEPT_FOR: Duration = Duration::from_hours(24);
+
+/// Jumps in the partitions of a topic count as one if they follow each other within this time.
+const SAME_JUMP_WITHIN: Duration = Duration::from_mins(5);
 
 /// What the brokers have said about all groups. The commits were read before the logs, so no lag is negative.
 #[derive(Debug, Clone, Default)]
@@ -62,7 +69,16 @@ pub struct DescribedGroup {
     pub state: GroupState,
     /// Each member with its partitions. `None` if Tanist does not know the group's protocol.
     pub members: Option<Vec<(Member, Vec<PartitionId>)>>,
-    pub commits: BTreeMap<PartitionId, Offset>,
+    /// Whether its consumers subscribe to whole topics. Others assign partitions themselves, and are never members.
+    pub subscribes: bool,
+    pub commits: BTreeMap<PartitionId, Commit>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Commit {
+    pub offset: Offset,
+    /// Most consumers add the leader epoch of the record that they have read (KIP-320). Tools that set offsets do not.
+    pub has_epoch: bool,
 }
 
 /// The offsets that consumers can read.
@@ -89,6 +105,32 @@ pub struct GroupContext {
     response_times: BTreeMap<BrokerId, DurationCounts>,
 }
 
+impl DescribedGroup {
+    /// Returns the partitions that the group reads or has read, with or without a commit.
+    pub fn partitions(&self, topology: &Topology) -> BTreeSet<PartitionId> {
+        let assigned = self.members.iter().flatten().flat_map(|(_, own)| own);
+        let mut partitions: BTreeSet<PartitionId> = self.commits.keys().chain(assigned).copied().collect();
+        if self.subscribes {
+            let topics: BTreeSet<TopicId> = partitions.iter().map(|id| id.topic).collect();
+            let all = topics.into_iter().flat_map(|topic| topology.partitions.range(PartitionId::all_of(topic)));
+            partitions.extend(all.map(|(id, _)| *id));
+        }
+        partitions
+    }
+}
+
+impl GroupContext {
+    fn transactions(&self) -> Transactions {
+        // Kafka hides both topics from users that may not describe them.
+        let exists = |name| self.topology.topics.values().any(|topic| topic.name == name);
+        if exists(OFFSETS_TOPIC) && !exists(TRANSACTIONS_TOPIC) {
+            Transactions::NeverUsed
+        } else {
+            Transactions::Possible
+        }
+    }
+}
+
 impl Monitor {
     /// Returns `None` if the metadata is not known yet.
     pub fn group_context(&self) -> Option<GroupContext> {
@@ -112,41 +154,58 @@ pub struct GroupMonitor {
     /// The partitions whose search has had an answer, but has not found the time yet. No second search begins for them.
     already_searched: BTreeSet<PartitionId>,
     pings: Pings,
+    transactions: Transactions,
 }
 
 #[derive(Debug, Default)]
 struct Group {
     coordinator: BrokerId,
-    state: GroupState,
-    members: Option<Vec<Member>>,
+    membership: Membership,
+    subscribes: bool,
     positions: BTreeMap<PartitionId, Position>,
+    uncommitted: BTreeMap<PartitionId, Uncommitted>,
     tolerance: Tolerance,
     /// How many readings in a row have lacked the group.
     misses: u8,
     /// The last reading at which no partition was behind.
     kept_up_at: Timestamp,
-    /// When its last member left.
-    emptied_at: Option<Timestamp>,
-    /// The recent readings that showed a rebalance or other members, oldest first.
-    rebalances: Vec<Timestamp>,
+    /// Whether it has committed since it last had members. Its consumers then assign partitions themselves.
+    commits_without_members: bool,
+    /// The newest jump of each kind in each topic: its records, and when it last grew.
+    jumps: BTreeMap<(TopicId, JumpKind), (u64, Timestamp)>,
+}
+
+/// A partition of a group that has never committed for it.
+#[derive(Debug, Clone, Copy)]
+struct Uncommitted {
+    /// The index of the member that reads it.
+    owner: Option<usize>,
+    range: Option<LogRange>,
 }
 
 impl GroupMonitor {
     /// Notes where the logs end. Returns what to ask Kafka about the past of those with older unread records.
-    pub fn note_logs(&mut self, reading: &GroupsReading) -> TimeQuestions {
+    pub fn note_logs(&mut self, reading: &GroupsReading, context: &GroupContext) -> TimeQuestions {
         let now = timestamp(reading.wall_ms);
         if now < self.now || GAP_MAX < now.since(self.now) {
             *self = Self::default();
         }
-        self.now = now;
-        let mut slowest: BTreeMap<PartitionId, Offset> = BTreeMap::new();
-        for (id, offset) in reading.groups.values().flat_map(|group| &group.commits) {
-            slowest.entry(*id).and_modify(|lowest| *lowest = (*lowest).min(*offset)).or_insert(*offset);
+        (self.now, self.transactions) = (now, context.transactions());
+        let mut slowest: BTreeMap<PartitionId, (Offset, LogRange)> = BTreeMap::new();
+        for (name, found) in &reading.groups {
+            let known = self.groups.get(name);
+            for (id, commit) in &found.commits {
+                let Some(range) = reading.logs.get(id).copied() else { continue };
+                let position = known.and_then(|group| group.positions.get(id));
+                let evidence = position.map_or_else(UnreadEvidence::default, |position| position.evidence);
+                let oldest = evidence.oldest_unread(commit.offset, range, self.transactions);
+                let (lowest, _) = slowest.entry(*id).or_insert((oldest, range));
+                *lowest = oldest.min(*lowest);
+            }
         }
         let mut unknown = Vec::new();
-        for (id, committed) in slowest {
-            let Some(range) = reading.logs.get(&id) else { continue };
-            let (log, oldest) = (self.logs.entry(id).or_default(), range.oldest_unread(committed));
+        for (id, (oldest, range)) in slowest {
+            let log = self.logs.entry(id).or_default();
             log.note(now, range.end);
             log.forget_before(oldest);
             if log.knows_time_of(oldest) {
@@ -185,9 +244,8 @@ impl GroupMonitor {
         let kafka = KafkaHealth::new(context, &self.pings, &reading.silent_brokers);
         self.groups.values_mut().for_each(|group| group.misses = group.misses.saturating_add(1));
         for (name, found) in reading.groups {
-            let group = self.groups.entry(name).or_default();
-            group.note_commits(&found.commits, &reading.logs, &self.logs, now);
-            group.note_members(found, now);
+            let logs = Logs { ranges: &reading.logs, histories: &self.logs, transactions: self.transactions };
+            self.groups.entry(name).or_default().note(found, logs, topology, now);
         }
         let mut views = Vec::new();
         self.groups.retain(|name, group| {
@@ -197,12 +255,7 @@ impl GroupMonitor {
                 // Somebody has deleted the group, or Tanist may no longer describe it.
                 return false;
             }
-            for position in group.positions.values_mut() {
-                position.judge(group.tolerance, is_missing || coordinator == CoordinatorState::RefusesCommits, now);
-            }
-            if !group.is_behind() {
-                group.kept_up_at = now;
-            }
+            group.judge(is_missing || coordinator == CoordinatorState::RefusesCommits, now);
             views.push(group.view(name, coordinator, &kafka, now));
             true
         });
@@ -215,46 +268,70 @@ impl GroupMonitor {
     }
 }
 
+/// What is known about the logs at one reading.
+#[derive(Debug, Clone, Copy)]
+struct Logs<'a> {
+    ranges: &'a BTreeMap<PartitionId, LogRange>,
+    histories: &'a BTreeMap<PartitionId, LeaderLog>,
+    transactions: Transactions,
+}
+
 impl Group {
-    fn note_commits(
-        &mut self,
-        commits: &BTreeMap<PartitionId, Offset>,
-        ranges: &BTreeMap<PartitionId, LogRange>,
-        logs: &BTreeMap<PartitionId, LeaderLog>,
-        now: Timestamp,
-    ) {
-        self.positions.retain(|id, _| commits.contains_key(id));
-        for (id, offset) in commits {
-            let position = self.positions.entry(*id).or_insert_with(|| Position::new(*offset, now));
-            position.note(*offset, ranges.get(id).copied().zip(logs.get(id)), self.tolerance, now);
+    fn note(&mut self, found: DescribedGroup, logs: Logs<'_>, topology: &Topology, now: Timestamp) {
+        self.subscribes = found.subscribes;
+        self.note_commits(&found, logs, now);
+        let assigned = (0_usize..).zip(found.members.iter().flatten());
+        let owners: BTreeMap<PartitionId, usize> =
+            assigned.flat_map(|(owner, (_, partitions))| partitions.iter().map(move |id| (*id, owner))).collect();
+        self.positions.iter_mut().for_each(|(id, position)| position.owner = owners.get(id).copied());
+        let partitions = found.partitions(topology);
+        let uncommitted = partitions.iter().filter(|id| !found.commits.contains_key(id));
+        self.uncommitted = uncommitted
+            .map(|id| (*id, Uncommitted { owner: owners.get(id).copied(), range: logs.ranges.get(id).copied() }))
+            .collect();
+        self.membership.note(found.state, found.members, &partitions.iter().map(|id| id.topic).collect(), now);
+        (self.coordinator, self.misses) = (found.coordinator, 0);
+    }
+
+    fn note_commits(&mut self, found: &DescribedGroup, logs: Logs<'_>, now: Timestamp) {
+        let (was_empty, is_empty) = (self.membership.state == GroupState::Empty, found.state == GroupState::Empty);
+        self.commits_without_members &= is_empty;
+        self.positions.retain(|id, _| found.commits.contains_key(id));
+        self.jumps.retain(|_, (_, at)| now.since(*at) < JUMPS_KEPT_FOR);
+        for (id, commit) in &found.commits {
+            let position = self.positions.entry(*id).or_insert_with(|| Position::new(*commit, now));
+            // A consumer can have run between two readings, so the commit itself must look like that of a tool.
+            let is_set = was_empty && !commit.has_epoch && (position.commit.has_epoch || self.subscribes && is_empty);
+            for (kind, records) in position.jumps_to(commit.offset, is_set) {
+                let (sum, at) = self.jumps.entry((id.topic, kind)).or_insert((0, now));
+                let earlier = if now.since(*at) < SAME_JUMP_WITHIN { *sum } else { 0 };
+                (*sum, *at) = (earlier.saturating_add(records), now);
+            }
+            let has_read = position.commit.offset < commit.offset && !is_set;
+            self.commits_without_members |= has_read && was_empty && is_empty && !self.subscribes;
+            let log = logs.ranges.get(id).copied().zip(logs.histories.get(id));
+            position.note(*commit, log, logs.transactions, self.tolerance, now);
         }
         self.tolerance = Tolerance::of(self.positions.values());
     }
 
-    fn note_members(&mut self, found: DescribedGroup, now: Timestamp) {
-        let assigned = (0_usize..).zip(found.members.iter().flatten());
-        let owners: BTreeMap<PartitionId, usize> =
-            assigned.flat_map(|(owner, (_, partitions))| partitions.iter().map(move |id| (*id, owner))).collect();
-        let topics: BTreeSet<TopicId> = owners.keys().map(|id| id.topic).collect();
+    /// Decides which partitions count, and which are behind. While Kafka does not serve the group, its delay is excused.
+    fn judge(&mut self, cannot_commit: bool, now: Timestamp) {
         for (id, position) in &mut self.positions {
-            position.owner = owners.get(id).copied();
-            // During a rebalance, the assignments are incomplete.
-            if found.state == GroupState::Stable && !topics.is_empty() {
-                position.is_subscribed = topics.contains(&id.topic);
-            }
+            let readers = self.membership.readers(id.topic);
+            position.is_subscribed = match readers {
+                None | Some(Readers::Members(_)) => true,
+                Some(Readers::LostAt(at)) => now.since(*at) < ABANDONED_AFTER,
+                Some(Readers::MayHaveLeft) => position.has_records_younger_than(ABANDONED_AFTER),
+                Some(Readers::Unsubscribed) => false,
+            };
+            let doubt = (readers == Some(&Readers::MayHaveLeft)).then_some(MissingEvidence::MayHaveLeftTopic);
+            position.judge(doubt, self.tolerance, cannot_commit, now);
         }
-        let members = found.members.map(|all| all.into_iter().map(|(member, _)| member).collect::<Vec<_>>());
-        let ids = |members: &[Member]| members.iter().map(|member| member.id.clone()).collect::<BTreeSet<_>>();
-        let has_other_members =
-            self.members.as_ref().zip(members.as_ref()).is_some_and(|(old, new)| ids(old) != ids(new));
-        if has_other_members || found.state == GroupState::Rebalancing {
-            self.rebalances.push(now);
+        self.uncommitted.retain(|id, _| matches!(self.membership.readers(id.topic), None | Some(Readers::Members(_))));
+        if !self.is_behind() {
+            self.kept_up_at = now;
         }
-        self.rebalances.retain(|at| now.since(*at) < REBALANCES_KEPT_FOR);
-        if found.state == GroupState::Empty && self.state != GroupState::Empty {
-            self.emptied_at = Some(now);
-        }
-        (self.coordinator, self.state, self.members, self.misses) = (found.coordinator, found.state, members, 0);
     }
 
     fn is_behind(&self) -> bool {
@@ -267,11 +344,23 @@ impl Group {
     }
 }
 
+impl Uncommitted {
+    /// Only an empty log shows that nothing waits.
+    fn is_known(self) -> bool {
+        self.range.is_some_and(|range| range.end <= range.start)
+    }
+}
+
 impl LogRange {
-    /// Returns the offset whose age is the lag in time. It skips one offset, because a transaction ends with a marker, and
-    /// many consumers commit the offset of that marker when they have read everything.
-    fn oldest_unread(self, committed: Offset) -> Offset {
-        Offset(committed.0.saturating_add(1)).max(self.start)
+    /// Returns how many offsets a consumer with this commit can still read. Deleted records do not count.
+    fn offsets_after(self, committed: Offset) -> u64 {
+        self.end.0.saturating_sub(committed.max(self.start).0)
+    }
+
+    /// Returns how many records Kafka has deleted before a group with this commit has read them.
+    fn deleted_after(self, committed: Offset) -> u64 {
+        // A single offset may be the marker of a transaction.
+        Some(self.start.0.saturating_sub(committed.0)).filter(|deleted| 1 < *deleted).unwrap_or(0)
     }
 }
 

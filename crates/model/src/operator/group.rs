@@ -27,9 +27,10 @@ pub struct GroupsView {
     pub query: GroupQuery,
     /// The worst comes first. A long list is cut.
     pub groups: Vec<GroupView>,
-    /// The number of selected groups, and of those among them that have a diagnosis.
+    /// The number of selected groups, of those that do not keep up, and of those about which this is not known.
     pub count: usize,
     pub in_trouble: usize,
+    pub not_known: usize,
     /// The number of groups that Kafka lists, but that Tanist may not describe.
     pub denied: usize,
     /// Brokers that did not answer. They may know more groups.
@@ -52,11 +53,13 @@ pub struct GroupView {
     pub name: String,
     pub state: GroupState,
     pub progress: Progress,
-    /// `None` if the group keeps up.
+    /// Why the group does not keep up, or why this is not known.
     pub diagnosis: Option<Diagnosis>,
     /// Whether a partition has had no commit for many minutes although it has unread records.
     pub has_stopped: bool,
     pub retention: Option<RetentionRisk>,
+    /// Those of the last day, the newest first.
+    pub jumps: Vec<CommitJump>,
     /// The topics that it reads.
     pub topics: BTreeSet<String>,
     /// `None` if Tanist cannot read the members, as in groups with the protocol of KIP-1071.
@@ -65,6 +68,34 @@ pub struct GroupView {
     /// The worst come first. Both lists are empty unless the query names this group, and long ones are cut.
     pub members: Vec<MemberView>,
     pub partitions: Vec<GroupPartition>,
+}
+
+/// Whether a group keeps up, the worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Standing {
+    InTrouble,
+    NotKnown,
+    /// There is evidence for each of its partitions.
+    KeepsUp,
+}
+
+/// The commits of a group in one topic have moved over records without reading them, or have moved back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CommitJump {
+    pub kind: JumpKind,
+    pub topic: String,
+    pub records: u64,
+    pub at_wall_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum JumpKind {
+    /// Kafka had deleted the records before the group came to them.
+    OverDeleted,
+    /// The offsets were set forward while the group had no members.
+    Forward,
+    Back,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
@@ -92,16 +123,17 @@ pub struct MemberView {
     pub progress: Progress,
 }
 
-/// A partition for which a group has committed an offset.
+/// A partition that a group reads, or for which it has committed an offset.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupPartition {
     pub partition: NamedPartition,
-    pub committed: Offset,
+    /// `None` if the group has never committed for it.
+    pub committed: Option<Offset>,
     /// The last high watermark that Tanist could read.
     pub end: Option<Offset>,
     /// The name of the member that reads it.
     pub member: Option<String>,
-    /// `false` if the members read only other topics now. The partition then does not count for the lag of the group.
+    /// `false` if the group has left the topic. The partition then does not count for the lag of the group.
     pub is_subscribed: bool,
     pub progress: Progress,
 }
@@ -111,7 +143,7 @@ pub struct GroupPartition {
 pub struct Progress {
     /// The number of unread records, and the age of the oldest one.
     pub lag: Lag,
-    /// Whether the real lag may be larger.
+    /// Whether the real lag may be larger. Unless the lag is already too large, it is then not known.
     pub is_lower_bound: bool,
     /// Whether the lag is more than the time between two commits explains.
     pub is_behind: bool,
@@ -141,6 +173,8 @@ pub enum Pace {
 pub struct Diagnosis {
     pub cause: LagCause,
     pub partition: NamedPartition,
+    /// The records that wait for the group in the whole topic of this partition.
+    pub records_in_topic: u64,
     pub member: Option<Member>,
     pub rates: Option<Rates>,
     /// The mean response time of the partition's leader or of the group's coordinator, whichever is slower.
@@ -164,6 +198,12 @@ pub enum LagCause {
     NoMembers {
         since_wall_ms: Option<u64>,
     },
+    /// The members that read only this topic have gone, and those for other topics go on.
+    NoReader {
+        since_wall_ms: u64,
+    },
+    /// All members leave and new ones join, again and again, while the same records wait.
+    CrashLoop,
     Rebalances,
     /// The member commits for none of its partitions.
     StuckMember {
@@ -173,9 +213,8 @@ pub enum LagCause {
     StuckPartition {
         since_wall_ms: u64,
     },
-    OffsetsReset {
-        at_wall_ms: u64,
-    },
+    /// [`GroupView::jumps`] has the details.
+    OffsetsReset,
     /// The partition receives far more records than the others of its topic.
     HotPartition,
     /// The producers write more than when the group last kept up.
@@ -195,8 +234,16 @@ pub enum LagCause {
 pub enum MissingEvidence {
     /// Tanist has not watched long enough since its start, or since something has changed.
     TooEarly,
-    /// The unread offsets may belong to transactions, which consumers skip without a commit.
-    FewRecords,
+    /// The partition has records, but the group has never committed for it.
+    NoCommit,
+    /// The commit lies after the end of the log, for example because the topic was created again.
+    CommitAfterEnd,
+    /// Records wait and no member reads them. Its consumers may be restarting, or may assign partitions themselves.
+    NoMemberNow,
+    /// No member reads the topic, but the group may have left it on purpose.
+    MayHaveLeftTopic,
+    /// The remaining offsets may be markers or aborted records of transactions, which some consumers never commit.
+    MayBeTransactions,
     /// Tanist cannot rule out Kafka, or its own network.
     KafkaUnclear,
     /// The lag neither grows nor shrinks.
@@ -207,11 +254,38 @@ pub enum MissingEvidence {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RetentionRisk {
     pub topic: String,
-    /// The unread records of its worst partition that are deleted already.
+    /// The unread records that are deleted already.
     pub lost_records: u64,
 }
 
+impl GroupView {
+    pub fn standing(&self) -> Standing {
+        match self.diagnosis.as_ref().map(|found| found.cause) {
+            _ if self.progress.is_behind => Standing::InTrouble,
+            Some(LagCause::Unknown(_)) => Standing::NotKnown,
+            Some(_) => Standing::InTrouble,
+            None if self.progress.is_known() => Standing::KeepsUp,
+            None => Standing::NotKnown,
+        }
+    }
+
+    /// Returns whether there is more to say than that the group keeps up.
+    pub fn needs_explanation(&self) -> bool {
+        self.standing() != Standing::KeepsUp || self.retention.is_some() || !self.jumps.is_empty()
+    }
+}
+
 impl Progress {
+    /// Returns the progress of something about which nothing is known.
+    pub fn unknown() -> Self {
+        Self { is_lower_bound: true, ..Self::default() }
+    }
+
+    /// Returns whether the lag is known well enough to say whether it is too large.
+    pub fn is_known(self) -> bool {
+        self.is_behind || !self.is_lower_bound
+    }
+
     /// Adds up records and rates. The times are those of the worst part.
     pub fn sum(parts: impl IntoIterator<Item = Self>) -> Self {
         let add = |all: Self, part: Self| {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tanist_model::operator::group::{
-    Diagnosis, GroupPartition, GroupState, GroupView, GroupsView, LagCause, MissingEvidence, Pace, Progress, Rates,
+    CommitJump, Diagnosis, GroupPartition, GroupState, GroupView, GroupsView, JumpKind, LagCause, Member,
+    MissingEvidence, Pace, Progress, Rates, Standing,
 };
 
 use super::Style;
@@ -25,7 +26,7 @@ pub const GROUPS_RETENTION: &str = "groups-retention";
 pub type GroupAlerts = BTreeMap<&'static str, AlertText>;
 
 /// A list or an alert explains at most this many groups.
-pub const EXPLAINED_MAX: usize = 3;
+const EXPLAINED_MAX: usize = 3;
 
 /// From this lag on, "keeps up" would promise too much.
 const NOTABLE_LAG: Duration = Duration::from_secs(20);
@@ -62,14 +63,9 @@ pub(super) fn groups(view: &GroupsView, style: Style) -> Text {
                     .collect(),
             );
     }
-    let in_trouble = view.groups.iter().filter(|group| group.diagnosis.is_some()).take(EXPLAINED_MAX);
-    let explained = in_trouble.map(|group| {
-        text!(
-            "  {} {} Details: {}",
-            verdict(group, now),
-            Text::join(explanation(group, now), " "),
-            actions::group(&group.name)
-        )
+    let explained = explained(view).map(|group| {
+        let sentences = [verdict(group, now).into()].into_iter().chain(explanation(group, now));
+        text!("  {} Details: {}", Text::join(sentences, " "), actions::group(&group.name))
     });
     let rows = view
         .groups
@@ -85,7 +81,16 @@ pub(super) fn groups(view: &GroupsView, style: Style) -> Text {
         + &lines(left_out(view.count, view.groups.len(), "group").into_iter().map(Text::from).collect())
 }
 
-/// Says in one sentence how many groups do not keep up.
+/// Returns the groups that a list explains: the worst ones, and those that have lost, skipped or repeated records. No row
+/// shows that.
+pub fn explained(view: &GroupsView) -> impl Iterator<Item = &GroupView> {
+    let has_history = |group: &GroupView| group.retention.is_some() || !group.jumps.is_empty();
+    let notable = view.groups.iter().filter(|group| group.needs_explanation());
+    let others = notable.clone().skip(EXPLAINED_MAX).filter(move |group| has_history(group));
+    notable.take(EXPLAINED_MAX).chain(others.take(EXPLAINED_MAX))
+}
+
+/// Says in one sentence how many groups do not keep up, and about how many this is not known.
 pub fn headline(view: &GroupsView) -> String {
     let topics = &view.query.topics;
     let of = match topics.first() {
@@ -93,14 +98,20 @@ pub fn headline(view: &GroupsView) -> String {
         Some(_) => " of these topics".to_owned(),
         None => String::new(),
     };
-    match (view.in_trouble, view.count) {
-        (_, 0) => format!("Tanist sees no consumer groups{of}."),
-        (0, 1) => format!("The only consumer group{of} keeps up."),
-        (0, 2) => format!("Both consumer groups{of} keep up."),
-        (0, all) => format!("All {all} consumer groups{of} keep up."),
-        (_, 1) => format!("The only consumer group{of} does not keep up."),
-        (1, all) => format!("1 of {all} consumer groups{of} does not keep up."),
-        (some, all) => format!("{some} of {all} consumer groups{of} do not keep up."),
+    let unknown = match view.not_known {
+        0 => String::new(),
+        some => format!(", and the lag of {some} is not known"),
+    };
+    match (view.in_trouble, view.not_known, view.count) {
+        (_, _, 0) => format!("Tanist sees no consumer groups{of}."),
+        (0, 0, 1) => format!("The only consumer group{of} keeps up."),
+        (0, 0, 2) => format!("Both consumer groups{of} keep up."),
+        (0, 0, all) => format!("All {all} consumer groups{of} keep up."),
+        (0, _, 1) => format!("The lag of the only consumer group{of} is not known."),
+        (0, some, all) => format!("The lag of {some} of {all} consumer groups{of} is not known."),
+        (_, _, 1) => format!("The only consumer group{of} does not keep up."),
+        (1, _, all) => format!("1 of {all} consumer groups{of} does not keep up{unknown}."),
+        (some, _, all) => format!("{some} of {all} consumer groups{of} do not keep up{unknown}."),
     }
 }
 
@@ -132,10 +143,14 @@ pub fn verdict(group: &GroupView, now_wall_ms: u64) -> String {
     if progress.is_behind {
         let since = progress.behind_since_wall_ms.map(|since| format!(" since {}", time_text(since, now_wall_ms)));
         format!("{name} is {} behind{}.", lag_time(progress), since.unwrap_or_default())
-    } else if group.diagnosis.is_some() {
-        format!("Tanist cannot tell how far {name} is behind.")
     } else if group.partition_count == 0 {
         format!("{name} has not committed any offset, so its lag is not known.")
+    } else if progress.is_known() && group.standing() == Standing::NotKnown {
+        format!("{name} has not read {}.", count_text(progress.lag.records, "record"))
+    } else if group.standing() != Standing::KeepsUp {
+        format!("Tanist cannot tell how far {name} is behind.")
+    } else if group.state == GroupState::Empty && progress.lag.records == 0 {
+        format!("{name} has no members, and no records wait for it.")
     } else if NOTABLE_LAG <= progress.lag.time {
         format!("{name} has a lag of {}, too little to count as behind.", lag_time(progress))
     } else {
@@ -143,11 +158,11 @@ pub fn verdict(group: &GroupView, now_wall_ms: u64) -> String {
     }
 }
 
-/// Returns the cause with its evidence, what to do, and whether records get lost.
+/// Returns the cause with its evidence, what to do, and which records were lost, skipped or repeated.
 pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<Text> {
     let mut sentences: Vec<Text> = Vec::new();
     if let Some(diagnosis) = &group.diagnosis {
-        let (cause, advice) = cause_text(diagnosis, now_wall_ms);
+        let (cause, advice) = cause_text(group, diagnosis, now_wall_ms);
         let time = diagnosis.kafka_answers_in.map(precise_duration_text);
         sentences.push(match (diagnosis.cause, time) {
             (LagCause::SlowBroker(broker), Some(time)) => text!("{broker} answers in {time}; {cause}."),
@@ -160,18 +175,77 @@ pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<Text> {
     }
     sentences.extend(group.retention.as_ref().map(|risk| match risk.lost_records {
         0 => text!("Kafka will soon delete records of {} that the group has not read.", risk.topic),
-        lost => text!("Kafka has deleted at least {lost} records of {} that the group had not read.", risk.topic),
+        lost => text!("Kafka has deleted {lost} records of {} that the group had not read.", risk.topic),
     }));
+    sentences.extend(group.jumps.iter().map(|jump| jump_text(jump, now_wall_ms)));
     sentences
 }
 
+fn jump_text(CommitJump { kind, topic, records, at_wall_ms }: &CommitJump, now_wall_ms: u64) -> Text {
+    let (at, records) = (time_text(*at_wall_ms, now_wall_ms), count_text(*records, "record"));
+    match kind {
+        JumpKind::OverDeleted => text!("At {at}, it went on after {records} of {topic} that Kafka had deleted unread."),
+        JumpKind::Forward => {
+            text!("At {at}, it skipped {records} of {topic}: its offsets moved while it had no members.")
+        }
+        JumpKind::Back => text!("At {at}, its offsets went back, to read {records} of {topic} again."),
+    }
+}
+
+/// Says how to tell Kafka that a group has left a topic.
+fn if_left_on_purpose(group: &GroupView, topic: &str) -> Text {
+    let command = actions::command(format!(
+        "kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group {} --topic {topic}",
+        shell_word(&group.name)
+    ));
+    text!("If the group has left the topic on purpose, delete its offsets with `{}`.", command)
+}
+
+/// Like [`cause_text`], if Tanist names no cause.
+fn missing_evidence_text(group: &GroupView, diagnosis: &Diagnosis, missing: MissingEvidence) -> (String, Option<Text>) {
+    let (partition, topic) = (&diagnosis.partition, &diagnosis.partition.topic);
+    let not_known = |why: &str| {
+        let what = if group.progress.is_behind { "cause" } else { "lag" };
+        (format!("the {what} is not known, because {why}"), None)
+    };
+    match missing {
+        MissingEvidence::TooEarly => not_known("Tanist has to watch the group for some more minutes"),
+        MissingEvidence::KafkaUnclear => not_known("Tanist cannot rule out Kafka or the network"),
+        MissingEvidence::SamePace => not_known("the group now reads as fast as the producers write"),
+        MissingEvidence::MayBeTransactions => not_known(&format!(
+            "the offsets that remain in {partition} can be records, or markers and aborted records of transactions"
+        )),
+        MissingEvidence::NoCommit => (
+            format!("{partition} has records, but {} has never committed for it", member_text(diagnosis)),
+            Some("Check whether the consumer fails on its first record, or stores its offsets outside Kafka.".into()),
+        ),
+        MissingEvidence::CommitAfterEnd => (
+            format!("its commit for {partition} lies after the end of the log"),
+            Some("Reset its offsets. Otherwise, its consumers can skip records or read them again.".into()),
+        ),
+        MissingEvidence::NoMemberNow => (
+            format!("no member reads {topic} now"),
+            Some("Its consumers may be restarting, or may assign partitions themselves.".into()),
+        ),
+        MissingEvidence::MayHaveLeftTopic => (
+            format!(
+                "no member reads {topic}, where the group has not read {}",
+                count_text(diagnosis.records_in_topic, "record")
+            ),
+            Some(if_left_on_purpose(group, topic)),
+        ),
+    }
+}
+
+fn member_text(diagnosis: &Diagnosis) -> String {
+    let named = |member: &Member| format!("member {} at {}", chosen_name(&member.name), escape(&member.host));
+    diagnosis.member.as_ref().map_or_else(|| "the group".to_owned(), named)
+}
+
 /// Returns a part of a sentence with the cause, and a sentence that says what to do.
-fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<Text>) {
-    let Diagnosis { cause, partition, member, rates, .. } = diagnosis;
-    let time = |wall_ms| time_text(wall_ms, now_wall_ms);
-    let member =
-        member.as_ref().map(|member| format!("member {} at {}", chosen_name(&member.name), escape(&member.host)));
-    let member = member.as_deref().unwrap_or("the group");
+fn cause_text(group: &GroupView, diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<Text>) {
+    let Diagnosis { cause, partition, rates, .. } = diagnosis;
+    let (time, member) = (|wall_ms| time_text(wall_ms, now_wall_ms), member_text(diagnosis));
     let Rates { read_per_min, written_per_min } = rates.unwrap_or(Rates { read_per_min: 0, written_per_min: 0 });
     let lowest_per_min = match diagnosis.cause {
         LagCause::MoreTraffic { before_per_min } => read_per_min.min(before_per_min),
@@ -205,6 +279,18 @@ fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<Text>)
             "Check whether its consumers run. Those that assign partitions themselves, as in Flink, are never members."
                 .into(),
         ),
+        LagCause::NoReader { since_wall_ms } => (
+            format!("no member has read {} since {}", partition.topic, time(since_wall_ms)),
+            text!(
+                "Start the consumer of this topic, which has {} to read. {}",
+                count_text(diagnosis.records_in_topic, "record"),
+                if_left_on_purpose(group, &partition.topic)
+            ),
+        ),
+        LagCause::CrashLoop => (
+            "the group's consumers keep restarting".to_owned(),
+            "Read the log of one that has ended: it may fail on a record, or run out of memory.".into(),
+        ),
         LagCause::Rebalances => (
             "the group keeps rebalancing".to_owned(),
             "Check whether its consumers restart, or need longer than max.poll.interval.ms.".into(),
@@ -237,21 +323,9 @@ fn cause_text(diagnosis: &Diagnosis, now_wall_ms: u64) -> (String, Option<Text>)
             format!("the group {speeds}"),
             "Check what the consumers wait for and their quota, or add consumers.".into(),
         ),
-        LagCause::OffsetsReset { at_wall_ms } => {
-            return (format!("the group's offsets went back at {}, so it reads records again", time(at_wall_ms)), None);
-        }
+        LagCause::OffsetsReset => return ("the group's offsets were reset".to_owned(), None),
         LagCause::CatchingUp => return (format!("the group is catching up: it {speeds}"), None),
-        LagCause::Unknown(missing) => {
-            let why = match missing {
-                MissingEvidence::TooEarly => "Tanist has to watch the group for some more minutes",
-                MissingEvidence::FewRecords => {
-                    "the few unread offsets may be aborted transactions, which consumers skip"
-                }
-                MissingEvidence::KafkaUnclear => "Tanist cannot rule out Kafka or the network",
-                MissingEvidence::SamePace => "the group now reads as fast as the producers write",
-            };
-            return (format!("the cause is not known, because {why}"), None);
-        }
+        LagCause::Unknown(missing) => return missing_evidence_text(group, diagnosis, missing),
     };
     (text, Some(advice))
 }
@@ -285,7 +359,12 @@ pub fn progress_cells(progress: Progress, now_wall_ms: u64) -> [String; 4] {
         Pace::Same => "as fast as producers",
         Pace::Faster => "faster than producers",
     });
-    [lag_time(progress), progress.lag.records.to_string(), since, pace.to_owned()]
+    let (time, records) = match progress.lag.records {
+        records if progress.is_known() => (lag_time(progress), records.to_string()),
+        0 => ("unknown".to_owned(), "unknown".to_owned()),
+        records => ("unknown".to_owned(), format!("at least {records}")),
+    };
+    [time, records, since, pace.to_owned()]
 }
 
 pub fn members_text(group: &GroupView) -> String {
@@ -293,11 +372,15 @@ pub fn members_text(group: &GroupView) -> String {
     if group.state == GroupState::Rebalancing { format!("{count}, rebalancing") } else { count }
 }
 
-/// Says who reads a partition.
+/// Says who reads a partition, and if there is no commit for it.
 pub fn reader(row: &GroupPartition) -> String {
-    row.member
-        .as_deref()
-        .map_or_else(|| if row.is_subscribed { "-" } else { "no longer subscribed" }.to_owned(), escape)
+    match (row.member.as_deref(), row.committed) {
+        (Some(member), Some(_)) => escape(member),
+        (Some(member), None) => format!("{}, never committed", escape(member)),
+        (None, None) => "never committed".to_owned(),
+        (None, Some(_)) if row.is_subscribed => "-".to_owned(),
+        (None, Some(_)) => "no longer subscribed".to_owned(),
+    }
 }
 
 /// Returns a name that any client of Kafka can choose, so that no reader or chat program takes a part of it for Tanist's
@@ -323,9 +406,16 @@ pub fn groups_stopped(groups: &[&GroupView], now_wall_ms: u64) -> Option<AlertTe
     };
     let detail = |group: &&GroupView| {
         let cause = match &group.diagnosis {
-            Some(found) if matches!(found.cause, LagCause::NoMembers { .. } | LagCause::StuckMember { .. }) => {
-                cause_text(found, now_wall_ms).0
-            }
+            Some(
+                found @ Diagnosis {
+                    cause:
+                        LagCause::NoMembers { .. }
+                        | LagCause::NoReader { .. }
+                        | LagCause::CrashLoop
+                        | LagCause::StuckMember { .. },
+                    ..
+                },
+            ) => cause_text(group, found, now_wall_ms).0,
             _ => "a partition has unread records, but no commits".to_owned(),
         };
         text!("{}: {cause}. Details: {}", chosen_name(&group.name), actions::group(&group.name))

@@ -23,6 +23,8 @@ pub struct ListedGroup {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupProtocol {
+    /// Its consumers assign partitions themselves, so it has never had members.
+    None,
     Classic,
     /// KIP-848.
     Consumer,
@@ -36,7 +38,8 @@ pub type PerGroup<T> = Vec<(String, Result<T, ResponseError>)>;
 /// The members of a group, each with its partitions.
 pub type Members = Vec<(Member, Vec<TopicPartition>)>;
 
-pub type Commits = Vec<(TopicPartition, i64)>;
+/// Each committed offset, with its leader epoch if it has one.
+pub type Commits = Vec<(TopicPartition, i64, Option<i32>)>;
 
 impl Connection {
     /// Returns the groups of consumers that this broker coordinates. Without the right `Describe` on the cluster, Kafka
@@ -83,7 +86,8 @@ pub(super) fn decode_groups(reader: &mut Reader, version: i16) -> Result<Decoded
         let protocol = match (group_type.as_str(), protocol_type.as_str()) {
             ("consumer", _) => GroupProtocol::Consumer,
             ("streams", _) => GroupProtocol::Streams,
-            ("classic" | "", "consumer" | "") => GroupProtocol::Classic,
+            ("classic" | "", "consumer") => GroupProtocol::Classic,
+            ("classic" | "", "") => GroupProtocol::None,
             // Share groups and the workers of Kafka Connect commit no offsets.
             _ => return Ok(None),
         };
@@ -120,9 +124,9 @@ pub(super) fn decode_commits(reader: &mut Reader, _version: i16) -> Result<Decod
             let topic = topic(r.string()?, r)?;
             let commits = r.array(20, |r| {
                 let (partition, offset) = (r.i32()?, r.i64_or_none()?);
-                let (_epoch, _metadata, _error) = (r.i32()?, r.nullable_bytes()?, r.i16()?);
+                let (epoch, _metadata, _error) = (r.i32()?, r.nullable_bytes()?, r.i16()?);
                 r.tags()?;
-                Ok(offset.map(|offset| (TopicPartition::new(&topic, partition), offset)))
+                Ok(offset.map(|offset| (TopicPartition::new(&topic, partition), offset, (0 <= epoch).then_some(epoch))))
             })?;
             r.tags()?;
             Ok(commits)

@@ -4,14 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::position::Position;
-use super::{Group, GroupContext, MISSES_MIN, UNREAD_RECORDS_MIN, wall_ms};
+use super::members::{Membership, Readers};
+use super::position::{Position, TOLERANCE_MIN};
+use super::unread::Unread;
+use super::{Group, GroupContext, MISSES_MIN, wall_ms};
 use crate::decide::partition_health::FreshFailures;
 use crate::monitor::DurationCounts;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::operator::group::{Diagnosis, GroupState, LagCause, MissingEvidence, Pace, Rates};
 use tanist_model::operator::question::NamedPartition;
 use tanist_model::time::Timestamp;
+use tanist_model::topology::OFFSETS_TOPIC;
 
 /// A broker that needs this long for a ping slows its consumers down.
 const SLOW_ANSWER: Duration = Duration::from_millis(250);
@@ -21,9 +24,6 @@ const SLOWNESS_KEPT_FOR: Duration = Duration::from_mins(3);
 
 /// Hardly any program commits less often than this.
 const COMMIT_INTERVAL_MAX: Duration = Duration::from_mins(10);
-
-/// A group keeps rebalancing if this many recent readings have shown it. One restart of a member can appear in three.
-const REBALANCES_MIN: usize = 4;
 
 /// A hot partition receives this many times the mean of the other partitions of its topic.
 const HOT_FACTOR: u64 = 3;
@@ -79,7 +79,7 @@ impl Pings {
 impl<'a> KafkaHealth<'a> {
     pub(super) fn new(context: &'a GroupContext, pings: &'a Pings, silent_brokers: &'a BTreeSet<BrokerId>) -> Self {
         let topology = &context.topology;
-        let offsets_topic = topology.topics.iter().find(|(_, topic)| topic.name == "__consumer_offsets");
+        let offsets_topic = topology.topics.iter().find(|(_, topic)| topic.name == OFFSETS_TOPIC);
         let offsets_topic = offsets_topic.map(|(id, _)| (*id, topology.partitions_of(*id).count()));
         Self { context, silent_brokers, pings, offsets_topic }
     }
@@ -122,8 +122,48 @@ pub(super) fn offsets_partition(group: &str, partitions: i32) -> Option<i32> {
 }
 
 impl Group {
-    /// Returns `None` if the group keeps up.
+    /// Returns why the group does not keep up, or why this is not known. `None` if it keeps up, or has no partitions.
     pub(super) fn diagnose(
+        &self,
+        coordinator: CoordinatorState,
+        kafka: &KafkaHealth<'_>,
+        now: Timestamp,
+    ) -> Option<Diagnosis> {
+        self.cause_of_lag(coordinator, kafka, now).or_else(|| {
+            let (id, owner, missing) = self.missing_evidence()?;
+            self.diagnosis(LagCause::Unknown(missing), id, owner, kafka)
+        })
+    }
+
+    fn diagnosis(
+        &self,
+        cause: LagCause,
+        id: &PartitionId,
+        owner: Option<usize>,
+        kafka: &KafkaHealth<'_>,
+    ) -> Option<Diagnosis> {
+        let of_topic = self.positions.range(PartitionId::all_of(id.topic));
+        Some(Diagnosis {
+            cause,
+            partition: kafka.partition_name(id)?,
+            records_in_topic: of_topic.map(|(_, position)| position.progress.lag.records).fold(0, u64::saturating_add),
+            member: owner.and_then(|owner| self.membership.members.as_ref()?.get(owner).cloned()),
+            rates: self.positions.get(id).and_then(|position| position.progress.rates),
+            kafka_answers_in: None,
+        })
+    }
+
+    /// Returns a partition that keeps Tanist from saying that the group keeps up, with its member and the reason.
+    fn missing_evidence(&self) -> Option<(&PartitionId, Option<usize>, MissingEvidence)> {
+        let uncommitted = self.uncommitted.iter().filter(|(_, partition)| !partition.is_known());
+        let uncommitted = uncommitted.map(|(id, partition)| (id, partition.owner, MissingEvidence::NoCommit));
+        let doubted = self.subscribed().filter_map(|(id, position)| Some((id, position.owner, position.doubt?)));
+        let unread =
+            self.subscribed().filter(|(id, position)| position.unread != Unread::Nothing && self.lacks_reader(id));
+        doubted.chain(unread.map(|(id, _)| (id, None, MissingEvidence::NoMemberNow))).chain(uncommitted).next()
+    }
+
+    fn cause_of_lag(
         &self,
         coordinator: CoordinatorState,
         kafka: &KafkaHealth<'_>,
@@ -135,7 +175,7 @@ impl Group {
         let slowest = slowest.map(|(leader, coordinator)| leader.max(coordinator));
         let was_slow = |broker: BrokerId| kafka.pings.slow_at.contains_key(&broker);
         let was_fast = !was_slow(self.coordinator) && !kafka.leader(id).is_some_and(was_slow);
-        let still_commits = worst.moved_at.is_some_and(|at| now.since(at) < self.tolerance.time());
+        let still_commits = self.is_being_read(worst, now);
         let cause = match (coordinator, slowest) {
             (CoordinatorState::Unavailable(broker), _) if MISSES_MIN <= self.misses => LagCause::NoCoordinator(broker),
             // If the group still commits, only Tanist may fail to reach the leader.
@@ -143,7 +183,8 @@ impl Group {
             _ if MISSES_MIN <= worst.misses => LagCause::NoLeader(kafka.leader(id)),
             _ if !self.is_behind() => return None,
             (CoordinatorState::RefusesCommits, _) => LagCause::CommitsRefused,
-            _ if self.has_no_consumers(worst) => LagCause::NoMembers { since_wall_ms: self.emptied_at.map(wall_ms) },
+            _ if self.is_in_crash_loop(worst, now) => LagCause::CrashLoop,
+            _ if self.lacks_reader(id) => self.cause_without_reader(id, worst, now),
             (CoordinatorState::Works, Some(_)) if was_fast && self.misses == 0 && worst.misses == 0 => {
                 self.cause_in_clients(id, worst, now)
             }
@@ -155,23 +196,16 @@ impl Group {
             _ => KAFKA_UNCLEAR,
         };
         Some(Diagnosis {
-            cause,
-            partition: kafka.partition_name(id)?,
-            member: worst.owner.and_then(|owner| self.members.as_ref()?.get(owner).cloned()),
-            rates: worst.progress.rates,
             kafka_answers_in: slowest.map(|(time, _)| time),
+            ..self.diagnosis(cause, id, worst.owner, kafka)?
         })
     }
 
     fn worst_partition(&self, now: Timestamp) -> Option<(&PartitionId, &Position)> {
-        let (id, oldest) = self.subscribed().max_by_key(|(_, position)| {
+        let (id, oldest) = self.subscribed().max_by_key(|(id, position)| {
             let progress = position.progress;
-            (
-                progress.is_behind,
-                MISSES_MIN <= position.misses,
-                UNREAD_RECORDS_MIN <= progress.lag.records,
-                progress.lag,
-            )
+            let has_records = position.unread == Unread::Records || self.is_being_read(position, now);
+            (progress.is_behind, MISSES_MIN <= position.misses, self.lacks_reader(id), has_records, progress.lag)
         })?;
         if !oldest.progress.is_behind || 0 < oldest.misses || self.is_stuck(oldest, now) {
             return Some((id, oldest));
@@ -185,19 +219,53 @@ impl Group {
     /// Returns whether people should hear that the group no longer reads a partition.
     pub(super) fn has_stopped(&self, now: Timestamp) -> bool {
         self.subscribed().any(|(_, position)| {
-            let lag = position.progress.lag;
-            self.is_stuck(position, now) && COMMIT_INTERVAL_MAX <= lag.time && UNREAD_RECORDS_MIN <= lag.records
+            let Position { progress, unread, owner, .. } = position;
+            // A member that runs is only accused if it certainly has records to read.
+            let has_work = *unread == Unread::Records || owner.is_none();
+            progress.is_behind && has_work && self.is_stuck(position, now) && COMMIT_INTERVAL_MAX <= progress.lag.time
         })
     }
 
-    /// Consumers that assign partitions themselves are no members, so their commits count too.
-    fn has_no_consumers(&self, worst: &Position) -> bool {
-        let last_commit = self.positions.values().filter_map(|position| position.moved_at).max();
-        self.state == GroupState::Empty
-            && match self.emptied_at {
-                Some(emptied_at) => last_commit <= Some(emptied_at),
-                None => last_commit.is_none() && COMMIT_INTERVAL_MAX <= worst.progress.lag.time,
+    fn is_being_read(&self, position: &Position, now: Timestamp) -> bool {
+        position.moved_at.is_some_and(|at| now.since(at) < self.tolerance.time())
+    }
+
+    /// Returns whether Tanist sees no consumer for a partition.
+    fn lacks_reader(&self, id: &PartitionId) -> bool {
+        match self.membership.state {
+            GroupState::Empty => !self.commits_without_members,
+            GroupState::Rebalancing | GroupState::Stable => {
+                matches!(self.membership.readers(id.topic), Some(Readers::LostAt(_)))
             }
+        }
+    }
+
+    /// A consumer that has only just gone may be restarting.
+    fn cause_without_reader(&self, id: &PartitionId, worst: &Position, now: Timestamp) -> LagCause {
+        let has_lasted = |since: Timestamp| TOLERANCE_MIN <= now.since(since);
+        let Membership { state, emptied_at, .. } = self.membership;
+        match (state, emptied_at, self.membership.readers(id.topic)) {
+            (GroupState::Empty, Some(at), _) if has_lasted(at) => {
+                LagCause::NoMembers { since_wall_ms: Some(wall_ms(at)) }
+            }
+            (GroupState::Empty, None, _) if self.subscribes || COMMIT_INTERVAL_MAX <= worst.progress.lag.time => {
+                LagCause::NoMembers { since_wall_ms: None }
+            }
+            (GroupState::Rebalancing | GroupState::Stable, _, Some(Readers::LostAt(at))) if has_lasted(*at) => {
+                LagCause::NoReader { since_wall_ms: wall_ms(*at) }
+            }
+            _ => LagCause::Unknown(MissingEvidence::NoMemberNow),
+        }
+    }
+
+    /// The loop is over when the last consumer has run for a while, and commits.
+    fn is_in_crash_loop(&self, worst: &Position, now: Timestamp) -> bool {
+        let last_start = self.membership.last_start_of_crash_loop(now.minus(worst.progress.lag.time), now);
+        last_start.is_some_and(|start| {
+            self.membership.state == GroupState::Empty
+                || worst.moved_at < Some(start)
+                || now.since(start) < TOLERANCE_MIN
+        })
     }
 
     /// Returns whether the group keeps up with the partitions of fast brokers, and is behind only with those of this one.
@@ -219,19 +287,19 @@ impl Group {
         let tolerance = self.tolerance.time();
         let commits_regularly = now.since(worst.waiting_since) <= tolerance / 2;
         let pace = if commits_regularly { worst.progress.rates.map(|rates| (rates.pace(), rates)) } else { None };
-        let rebalanced_recently = self.rebalances.last().is_some_and(|at| now.since(*at) < tolerance);
+        let rebalanced_recently = self.membership.has_rebalanced_within(tolerance, now);
         let reset_at = self.positions.values().filter_map(|position| position.reset_at).max();
         let reads_something =
             self.subscribed().any(|(_, position)| now.since(position.unchanged_since()) <= tolerance / 2);
         match (reset_at.filter(|at| self.kept_up_at < *at), pace) {
-            _ if worst.progress.lag.records < UNREAD_RECORDS_MIN => LagCause::Unknown(MissingEvidence::FewRecords),
-            (Some(at), _) if reads_something && !self.is_stuck(worst, now) => {
-                LagCause::OffsetsReset { at_wall_ms: wall_ms(at) }
-            }
+            (Some(_), _) if reads_something && !self.is_stuck(worst, now) => LagCause::OffsetsReset,
             (_, Some((Pace::Faster, _))) => LagCause::CatchingUp,
             _ if !commits_regularly && worst.waits_for_transaction() => LagCause::OpenTransaction,
-            _ if rebalanced_recently && REBALANCES_MIN <= self.rebalances.len() => LagCause::Rebalances,
+            _ if rebalanced_recently && self.membership.keeps_rebalancing() => LagCause::Rebalances,
             _ if rebalanced_recently => TOO_EARLY,
+            _ if self.is_stuck(worst, now) && worst.unread == Unread::Offsets => {
+                LagCause::Unknown(MissingEvidence::MayBeTransactions)
+            }
             _ if self.is_stuck(worst, now) => self.cause_of_standstill(worst, now),
             (_, Some((Pace::Slower, rates))) => self.cause_of_slowness(id, worst, rates),
             (_, Some((Pace::Same, _))) => LagCause::Unknown(MissingEvidence::SamePace),

@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
-use super::{LogRange, MISSES_MIN, UNREAD_RECORDS_MIN, wall_ms};
+use super::unread::{Transactions, Unread, UnreadEvidence};
+use super::{Commit, LogRange, MISSES_MIN, wall_ms};
 use crate::monitor::leader_logs::LeaderLog;
 use tanist_model::ids::Offset;
-use tanist_model::operator::group::{Pace, Progress, Rates};
+use tanist_model::operator::group::{JumpKind, MissingEvidence, Pace, Progress, Rates};
+use tanist_model::operator::replication::Lag;
 use tanist_model::time::Timestamp;
 
 /// A smaller lag never counts as behind.
-const TOLERANCE_MIN: Duration = Duration::from_mins(1);
+pub(super) const TOLERANCE_MIN: Duration = Duration::from_mins(1);
+
+/// The markers of this many transactions can stand between a commit and an open transaction.
+const MARKERS_MAX: u64 = 10;
 
 /// Rates are measured over at least this time.
 const RATE_WINDOW: Duration = Duration::from_mins(1);
@@ -23,7 +28,7 @@ pub(super) struct Tolerance {
 
 #[derive(Debug, Default)]
 pub(super) struct Position {
-    pub(super) committed: Offset,
+    pub(super) commit: Commit,
     /// The last range that could be read.
     pub(super) range: Option<LogRange>,
     /// How many readings in a row have lacked the range.
@@ -32,6 +37,10 @@ pub(super) struct Position {
     pub(super) owner: Option<usize>,
     pub(super) is_subscribed: bool,
     pub(super) progress: Progress,
+    pub(super) evidence: UnreadEvidence,
+    pub(super) unread: Unread,
+    /// Why the lag is not known, if it is not.
+    pub(super) doubt: Option<MissingEvidence>,
     /// The last reading that showed a new commit.
     pub(super) moved_at: Option<Timestamp>,
     /// Since when Kafka has offered records without a commit.
@@ -41,8 +50,8 @@ pub(super) struct Position {
     /// What the producers wrote when the group last kept up.
     pub(super) kept_up_with_per_min: Option<u64>,
     first_seen_at: Timestamp,
-    /// When the oldest unread record was written. It is kept, because the history of a log gets coarser with time.
-    written_at: Option<Timestamp>,
+    /// The oldest unread offset and when it was written. It is kept, because the history of a log gets coarser with time.
+    written_at: Option<(Offset, Timestamp)>,
     /// How long records have waited for each of the last two commits.
     waits: [Option<Duration>; 2],
     /// The beginnings of the present window for rates and of the next one.
@@ -69,8 +78,8 @@ impl Tolerance {
 }
 
 impl Position {
-    pub(super) fn new(committed: Offset, now: Timestamp) -> Self {
-        Self { committed, is_subscribed: true, waiting_since: now, first_seen_at: now, ..Self::default() }
+    pub(super) fn new(commit: Commit, now: Timestamp) -> Self {
+        Self { commit, is_subscribed: true, waiting_since: now, first_seen_at: now, ..Self::default() }
     }
 
     /// Returns a time since which the commit has not changed.
@@ -82,8 +91,27 @@ impl Position {
     pub(super) fn waits_for_transaction(&self) -> bool {
         self.range.is_some_and(|range| {
             range.last_stable < range.end
-                && range.last_stable.0.checked_sub(self.committed.0).is_some_and(|left| left < UNREAD_RECORDS_MIN)
+                && range.last_stable.0.checked_sub(self.commit.offset.0).is_some_and(|left| left < MARKERS_MAX)
         })
+    }
+
+    /// Returns whether records wait, and the oldest one that the group has not read still exists and is younger than this.
+    pub(super) fn has_records_younger_than(&self, age: Duration) -> bool {
+        let is_kept = self.range.is_some_and(|range| range.start <= self.commit.offset);
+        self.unread != Unread::Nothing && is_kept && self.progress.lag.time < age
+    }
+
+    /// Returns the records that a new commit passes over or returns to. `is_set` says that no consumer has sent it.
+    pub(super) fn jumps_to(&self, new: Offset, is_set: bool) -> impl Iterator<Item = (JumpKind, u64)> + use<> {
+        let old = self.commit.offset;
+        let jumps = self.range.map(|range| {
+            [
+                (JumpKind::OverDeleted, range.deleted_after(old).saturating_sub(range.deleted_after(new))),
+                (JumpKind::Forward, if is_set { new.0.saturating_sub(old.max(range.start).0) } else { 0 }),
+                (JumpKind::Back, old.min(range.end).0.saturating_sub(new.max(range.start).0)),
+            ]
+        });
+        jumps.into_iter().flatten().filter(|(_, records)| 0 < *records)
     }
 
     /// Forgets the wait and the rates until now, because the group could not read or commit.
@@ -94,35 +122,44 @@ impl Position {
     /// Notes a commit. `log` is `None` if the leader did not answer.
     pub(super) fn note(
         &mut self,
-        committed: Offset,
+        commit: Commit,
         log: Option<(LogRange, &LeaderLog)>,
+        transactions: Transactions,
         tolerance: Tolerance,
         now: Timestamp,
     ) {
-        let has_moved = committed != self.committed;
+        let (committed, has_moved) = (commit.offset, commit.offset != self.commit.offset);
         if has_moved {
             self.note_move(committed, tolerance, now);
         }
+        self.commit = commit;
         let Some((range, log)) = log else {
             self.misses = self.misses.saturating_add(1);
             self.progress.is_lower_bound = true;
             return;
         };
         let was_blocked = self.progress.is_behind && self.waits_for_transaction();
+        self.evidence.note(committed, has_moved, self.range, range);
         (self.range, self.misses) = (Some(range), 0);
         if was_blocked && !self.waits_for_transaction() {
             self.excuse_delay(now);
         }
-        let oldest = range.oldest_unread(committed);
-        let has_read_all = range.end <= oldest;
+        self.unread = self.evidence.unread(committed, range, transactions);
+        let has_read_all = self.unread == Unread::Nothing;
         if has_read_all {
-            (self.waiting_since, self.written_at) = (now, None);
-        } else if self.written_at.is_none() {
-            self.written_at = log.time_of(oldest);
+            (self.waiting_since, self.progress.lag, self.progress.is_lower_bound) = (now, Lag::default(), false);
+        } else {
+            let oldest = self.evidence.oldest_unread(committed, range, transactions);
+            let known = self.written_at.filter(|(offset, _)| *offset == oldest);
+            // If it was only a marker that waited, the wait begins now.
+            if !has_moved && self.written_at.is_some() && known.is_none() && range.start < oldest {
+                self.waiting_since = now;
+            }
+            self.written_at = known.or_else(|| Some((oldest, log.time_of(oldest)?)));
+            let time = self.written_at.map_or_else(|| log.lag(oldest, now).time, |(_, at)| now.since(at));
+            self.progress.lag = Lag { time, records: range.offsets_after(committed) };
+            self.progress.is_lower_bound = self.written_at.is_none();
         }
-        self.progress.lag.records = range.end.0.saturating_sub(committed.0);
-        self.progress.lag.time = self.written_at.map_or_else(|| log.lag(oldest, now).time, |at| now.since(at));
-        self.progress.is_lower_bound = !has_read_all && self.written_at.is_none();
         // Between two commits, the group would seem slower than it is.
         if has_moved || has_read_all || self.samples.is_none() || tolerance.time() <= now.since(self.waiting_since) {
             self.measure_rates(Sample { at: now, committed, end: range.end });
@@ -130,7 +167,7 @@ impl Position {
     }
 
     fn note_move(&mut self, committed: Offset, tolerance: Tolerance, now: Timestamp) {
-        let was_reset = committed < self.committed;
+        let was_reset = committed < self.commit.offset;
         if was_reset {
             self.reset_at = Some(now);
         }
@@ -143,7 +180,7 @@ impl Position {
             let [last, _] = self.waits;
             self.waits = [Some(now.since(self.waiting_since)), last];
         }
-        (self.committed, self.moved_at, self.waiting_since, self.written_at) = (committed, Some(now), now, None);
+        (self.moved_at, self.waiting_since, self.written_at) = (Some(now), now, None);
     }
 
     fn measure_rates(&mut self, sample: Sample) {
@@ -163,13 +200,32 @@ impl Position {
         }
     }
 
-    /// Decides whether the partition is behind. While Kafka does not serve the group, its commits and rates do not count.
-    pub(super) fn judge(&mut self, tolerance: Tolerance, cannot_commit: bool, now: Timestamp) {
+    /// Decides whether the partition is behind. With a doubt, it is neither behind nor known to keep up.
+    pub(super) fn judge(
+        &mut self,
+        doubt: Option<MissingEvidence>,
+        tolerance: Tolerance,
+        cannot_commit: bool,
+        now: Timestamp,
+    ) {
         if cannot_commit || MISSES_MIN <= self.misses {
             self.excuse_delay(now);
         }
+        let is_late = tolerance.time() <= self.progress.lag.time;
+        self.doubt = match self.range {
+            _ if !self.is_subscribed => None,
+            _ if doubt.is_some() => doubt,
+            Some(range) if self.misses == 0 && range.end < self.commit.offset => Some(MissingEvidence::CommitAfterEnd),
+            _ if is_late && self.unread == Unread::Offsets && self.progress.lag.records == 1 => {
+                Some(MissingEvidence::MayBeTransactions)
+            }
+            _ if is_late || !self.progress.is_lower_bound => None,
+            _ if self.misses == 0 => Some(MissingEvidence::TooEarly),
+            _ => Some(MissingEvidence::KafkaUnclear),
+        };
         let progress = &mut self.progress;
-        let is_behind = self.is_subscribed && tolerance.time() <= progress.lag.time;
+        progress.is_lower_bound |= self.doubt.is_some();
+        let is_behind = self.is_subscribed && is_late && self.doubt.is_none();
         if !is_behind {
             progress.behind_since_wall_ms = None;
             let kept_up = progress.rates.filter(|rates| rates.pace() == Pace::Same);

@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::Group;
 use super::cause::{CoordinatorState, KafkaHealth};
 use super::position::Position;
+use super::{ABANDONED_AFTER, Group, wall_ms};
 use crate::decide::disk_growth::Retention;
-use tanist_model::ids::{Offset, PartitionId};
+use tanist_model::ids::{Offset, PartitionId, TopicId};
 use tanist_model::operator::group::{
-    GroupPartition, GroupQuery, GroupState, GroupView, GroupsView, MemberView, Pace, Progress, RetentionRisk,
+    CommitJump, GroupPartition, GroupQuery, GroupState, GroupView, GroupsView, JumpKind, MemberView, Pace, Progress,
+    RetentionRisk, Standing,
 };
 use tanist_model::operator::{NotFound, OperatorResponse};
 use tanist_model::similar::similar;
@@ -22,9 +23,6 @@ const ROWS_MAX: usize = 200;
 
 /// A list of groups names at most this many topics of each.
 const TOPICS_MAX: usize = 10;
-
-/// A group without members that is this far behind is probably no longer used.
-const ABANDONED_AFTER: Duration = Duration::from_hours(24);
 
 #[derive(Debug, Default)]
 pub struct GroupReport {
@@ -80,12 +78,14 @@ impl GroupReport {
 /// Puts the groups into the view, the worst first, and counts them.
 pub(super) fn with_groups(view: GroupsView, mut groups: Vec<GroupView>) -> GroupsView {
     groups.sort_by(|one, other| {
-        let key =
-            |group: &GroupView| (group.diagnosis.is_none(), is_abandoned(group), Reverse(group.progress.lag.time));
+        let key = |group: &GroupView| {
+            (group.standing(), !group.needs_explanation(), is_abandoned(group), Reverse(group.progress.lag.time))
+        };
         key(one).cmp(&key(other)).then_with(|| one.name.cmp(&other.name))
     });
-    let in_trouble = groups.iter().filter(|group| group.diagnosis.is_some()).count();
-    GroupsView { count: groups.len(), in_trouble, groups, ..view }
+    let count = |standing| groups.iter().filter(|group| group.standing() == standing).count();
+    let (in_trouble, not_known) = (count(Standing::InTrouble), count(Standing::NotKnown));
+    GroupsView { count: groups.len(), in_trouble, not_known, groups, ..view }
 }
 
 fn is_abandoned(group: &GroupView) -> bool {
@@ -99,18 +99,25 @@ fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
         return None;
     }
     let partitions = group.partitions.iter().filter(|row| is_wanted(&row.partition.topic));
-    let progress = Progress::sum(partitions.clone().filter(|row| row.is_subscribed).map(|row| row.progress));
+    let progress = progress_of(partitions.clone());
     let rows = if query.name.is_some() { ROWS_MAX } else { 0 };
     Some(GroupView {
         name: group.name.clone(),
         progress,
         diagnosis: group.diagnosis.clone().filter(|found| progress.is_behind || is_wanted(&found.partition.topic)),
         retention: group.retention.clone().filter(|risk| is_wanted(&risk.topic)),
+        jumps: group.jumps.iter().filter(|jump| is_wanted(&jump.topic)).take(TOPICS_MAX).cloned().collect(),
         topics: group.topics.iter().filter(|topic| is_wanted(topic)).take(rows.max(TOPICS_MAX)).cloned().collect(),
         members: group.members.iter().take(rows).cloned().collect(),
         partitions: partitions.take(rows).cloned().collect(),
         ..*group
     })
+}
+
+/// Sums up the partitions that count. Without any, nothing is known.
+fn progress_of<'a>(partitions: impl Iterator<Item = &'a GroupPartition>) -> Progress {
+    let mut counted = partitions.filter(|row| row.is_subscribed).map(|row| row.progress).peekable();
+    if counted.peek().is_some() { Progress::sum(counted) } else { Progress::unknown() }
 }
 
 impl Group {
@@ -121,63 +128,101 @@ impl Group {
         kafka: &KafkaHealth<'_>,
         now: Timestamp,
     ) -> GroupView {
-        let members = self.members.iter().flatten();
+        let members = self.membership.members.iter().flatten();
         let mut members: Vec<MemberView> = members
             .map(|member| MemberView { member: member.clone(), partition_count: 0, progress: Progress::default() })
             .collect();
         let (mut partitions, mut topics) = (Vec::new(), BTreeSet::new());
-        for (id, position) in &self.positions {
+        let committed = self.positions.iter().map(|(id, position)| {
+            let Position { commit, owner, range, is_subscribed, progress, .. } = *position;
+            (id, Some(commit.offset), owner, range, is_subscribed, progress)
+        });
+        let uncommitted = self.uncommitted.iter().map(|(id, partition)| {
+            let progress = if partition.is_known() { Progress::default() } else { Progress::unknown() };
+            (id, None, partition.owner, partition.range, true, progress)
+        });
+        for (id, committed, owner, range, is_subscribed, progress) in committed.chain(uncommitted) {
             let Some(partition) = kafka.partition_name(id) else { continue };
-            let Position { committed, is_subscribed, progress, .. } = *position;
             if is_subscribed && !topics.contains(&partition.topic) {
                 topics.insert(partition.topic.clone());
             }
-            let member = position.owner.and_then(|owner| members.get_mut(owner)).map(|owner| {
+            let member = owner.and_then(|owner| members.get_mut(owner)).map(|owner| {
                 owner.partition_count += 1;
                 owner.progress = Progress::sum([owner.progress, progress]);
                 owner.member.name.clone()
             });
-            let end = position.range.map(|range| range.end);
+            let end = range.map(|range| range.end);
             partitions.push(GroupPartition { partition, committed, end, member, is_subscribed, progress });
         }
         // Rows that keep up stay in their places from one reading to the next.
-        let worst_first = |progress: Progress| Reverse(progress.is_behind.then_some(progress.lag));
+        let worst_first =
+            |progress: Progress| (Reverse(progress.is_behind.then_some(progress.lag)), progress.is_known());
         members.sort_by_key(|row| (worst_first(row.progress), row.member.name.clone()));
         partitions.sort_by_key(|row| (worst_first(row.progress), !row.is_subscribed));
-        let risks = self.subscribed().filter_map(|(id, position)| retention_risk(id, position, kafka));
         GroupView {
             name: name.to_owned(),
-            state: self.state,
-            progress: Progress::sum(self.subscribed().map(|(_, position)| position.progress)),
+            state: self.membership.state,
+            progress: progress_of(partitions.iter()),
             diagnosis: self.diagnose(coordinator, kafka, now),
             has_stopped: self.has_stopped(now),
-            retention: risks.max_by_key(|risk| risk.lost_records),
+            retention: self.retention_risk(kafka),
+            jumps: self.jumps(kafka),
             topics,
-            member_count: self.members.as_ref().map(Vec::len),
+            member_count: self.membership.members.as_ref().map(Vec::len),
             partition_count: partitions.len(),
             members,
             partitions,
         }
     }
+
+    fn jumps(&self, kafka: &KafkaHealth<'_>) -> Vec<CommitJump> {
+        let told = self
+            .jumps
+            .iter()
+            .filter(|((topic, kind), _)| *kind != JumpKind::OverDeleted || loses_records(*topic, kafka));
+        let jumps = told.filter_map(|((topic, kind), (records, at))| {
+            let topic = kafka.context.topology.topics.get(topic)?.name.clone();
+            Some(CommitJump { kind: *kind, topic, records: *records, at_wall_ms: wall_ms(*at) })
+        });
+        let mut jumps: Vec<CommitJump> = jumps.collect();
+        jumps.sort_by_key(|jump| Reverse(jump.at_wall_ms));
+        jumps
+    }
+
+    /// Returns the topic that has lost the most unread records, or else one that loses some soon.
+    fn retention_risk(&self, kafka: &KafkaHealth<'_>) -> Option<RetentionRisk> {
+        let mut lost: BTreeMap<TopicId, u64> = BTreeMap::new();
+        for (id, position) in self.subscribed() {
+            if let Some(records) = lost_records(id, position, kafka) {
+                let sum = lost.entry(id.topic).or_default();
+                *sum = sum.saturating_add(records);
+            }
+        }
+        lost.retain(|topic, _| loses_records(*topic, kafka));
+        let (topic, lost_records) = lost.into_iter().max_by_key(|(_, records)| *records)?;
+        Some(RetentionRisk { topic: kafka.context.topology.topics.get(&topic)?.name.clone(), lost_records })
+    }
 }
 
-/// Returns a risk if the unread records fill three quarters of what Kafka keeps, and the group does not catch up.
-fn retention_risk(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) -> Option<RetentionRisk> {
+/// Compaction keeps the newest record of each key, and Kafka Streams itself deletes what it has read.
+fn loses_records(topic: TopicId, kafka: &KafkaHealth<'_>) -> bool {
+    let retention = kafka.context.topic_settings.get(&topic).map(Retention::of);
+    let is_repartition =
+        kafka.context.topology.topics.get(&topic).is_some_and(|topic| topic.name.ends_with("-repartition"));
+    !is_repartition && retention.is_none_or(|known| known.time != Some(Duration::ZERO))
+}
+
+/// Returns the unread records that Kafka has deleted. Returns 0 if there are none yet, but the unread ones fill three quarters
+/// of what Kafka keeps, and the group does not catch up.
+fn lost_records(id: &PartitionId, position: &Position, kafka: &KafkaHealth<'_>) -> Option<u64> {
     let (range, Progress { lag, is_behind, rates, .. }) = (position.range?, position.progress);
-    let topic = &kafka.context.topology.topics.get(&id.topic)?.name;
     let retention = kafka.context.topic_settings.get(&id.topic).map(Retention::of);
-    // Compaction keeps the newest record of each key, and Kafka Streams itself deletes what it has read.
-    if retention.is_some_and(|known| known.time == Some(Duration::ZERO)) || topic.ends_with("-repartition") {
-        return None;
-    }
-    let lost_records = range.start.0.saturating_sub(position.committed.0);
+    let lost = range.deleted_after(position.commit.offset);
     let is_too_old = retention.and_then(|known| known.time).is_some_and(|time| time - time / 4 <= lag.time);
     // Without the right DescribeConfigs, only the start of the log shows that Kafka deletes records.
     let deletes_by_size = Offset(0) < range.start && retention.is_none_or(|known| known.partition_bytes.is_some());
     let kept = range.end.0.saturating_sub(range.start.0);
     let is_too_many = deletes_by_size && kept - kept / 4 <= lag.records;
     let falls_behind = is_behind && rates.is_some_and(|rates| rates.pace() != Pace::Faster);
-    // One lost offset may be the marker of a transaction.
-    (1 < lost_records || falls_behind && (is_too_old || is_too_many))
-        .then(|| RetentionRisk { topic: topic.clone(), lost_records })
+    (0 < lost || falls_behind && (is_too_old || is_too_many)).then_some(lost)
 }

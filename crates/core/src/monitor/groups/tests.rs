@@ -7,7 +7,7 @@ use expect_test::expect;
 use super::cause::offsets_partition;
 use super::*;
 use crate::decide::fixture::{partition, topic, topology_reading};
-use tanist_model::operator::group::{GroupQuery, GroupView, LagCause};
+use tanist_model::operator::group::{GroupQuery, GroupView, LagCause, Standing};
 use tanist_model::topology::Topic;
 use tanist_text::Text;
 use tanist_text::render::{Style, answer, groups as text};
@@ -29,6 +29,11 @@ struct World {
     log_start: u64,
     open_transaction: Option<u64>,
     state: GroupState,
+    subscribes: bool,
+    /// The number of each member, and its partitions. Those from 2 on belong to the topic t2 if the cluster has it.
+    members: Vec<(u64, Vec<i32>)>,
+    uncommitted: BTreeSet<i32>,
+    commits_have_epochs: bool,
     is_deleted: bool,
     ping_ms: [u64; 2],
     dead: Option<BrokerId>,
@@ -51,6 +56,10 @@ impl World {
             log_start: 0,
             open_transaction: None,
             state: GroupState::Stable,
+            subscribes: true,
+            members: vec![(1, vec![0, 1]), (2, vec![2, 3])],
+            uncommitted: BTreeSet::new(),
+            commits_have_epochs: true,
             is_deleted: false,
             ping_ms: [3; 2],
             dead: None,
@@ -91,14 +100,21 @@ impl World {
         {
             self.context.response_times.entry(broker).or_default().add(Duration::from_millis(ms));
         }
-        let member = |number: i32| {
+        let member = |(number, own): &(u64, Vec<i32>)| {
             let name = format!("app-{number}");
             let member = Member { id: name.clone(), name, host: format!("10.0.0.{number}") };
-            (member, vec![partition(2 * number - 2), partition(2 * number - 1)])
+            (member, own.iter().map(|p| self.partition(*p)).collect())
         };
-        let members = Some(if self.state == GroupState::Empty { Vec::new() } else { vec![member(1), member(2)] });
-        let commits = (0..).map(partition).zip(self.commits.map(Offset)).collect();
-        let group = DescribedGroup { coordinator: BrokerId(1), state: self.state, members, commits };
+        let members = if self.state == GroupState::Empty { &[][..] } else { &self.members };
+        let commits = (0..).zip(self.commits).filter(|(p, _)| !self.uncommitted.contains(p));
+        let commit = |offset| Commit { offset: Offset(offset), has_epoch: self.commits_have_epochs };
+        let group = DescribedGroup {
+            coordinator: BrokerId(1),
+            state: self.state,
+            members: Some(members.iter().map(member).collect()),
+            subscribes: self.subscribes,
+            commits: commits.map(|(p, offset)| (self.partition(p), commit(offset))).collect(),
+        };
         let mut reading = GroupsReading { wall_ms: START_WALL_MS + 1000 * self.second, ..GroupsReading::default() };
         reading.silent_brokers.extend(self.dead);
         if !self.is_deleted && self.dead != Some(BrokerId(1)) {
@@ -108,15 +124,42 @@ impl World {
             let last_stable = Offset(if p == 0 { self.open_transaction.unwrap_or(end) } else { end });
             reading
                 .logs
-                .insert(partition(p), LogRange { start: Offset(self.log_start), last_stable, end: Offset(end) });
+                .insert(self.partition(p), LogRange { start: Offset(self.log_start), last_stable, end: Offset(end) });
         }
-        let mut questions = self.monitor.note_logs(&reading);
+        let mut questions = self.monitor.note_logs(&reading, &self.context);
         while !questions.is_empty() {
             self.questions += questions.len();
             let answers = questions.iter().map(|(id, wall_ms)| (*id, self.first_record(id, *wall_ms))).collect();
             questions = self.monitor.note_past(&answers);
         }
         self.monitor.report(reading, &self.context, ReadingCost::default())
+    }
+
+    fn partition(&self, number: i32) -> PartitionId {
+        let moved = PartitionId { topic: topic(2), number };
+        if self.context.topology.partitions.contains_key(&moved) { moved } else { partition(number) }
+    }
+
+    fn add_topic(&mut self, number: u8, name: &str) {
+        let topics = &mut Arc::make_mut(&mut self.context.topology).topics;
+        topics.insert(topic(number), Topic { name: name.to_owned(), internal: false, min_isr: None });
+    }
+
+    /// Moves the last two partitions into the topic t2.
+    fn split_topic(&mut self) {
+        self.add_topic(2, "t2");
+        let partitions = &mut Arc::make_mut(&mut self.context.topology).partitions;
+        for number in 2..4 {
+            let moved = partitions.remove(&partition(number)).unwrap();
+            partitions.insert(PartitionId { topic: topic(2), number }, moved);
+        }
+    }
+
+    /// Writes this many records to each partition at once.
+    fn write(&mut self, records: u64) {
+        let usual = std::mem::replace(&mut self.writes, [records; 4]);
+        self.pass(1);
+        self.writes = usual;
     }
 
     fn first_record(&self, id: &PartitionId, from_wall_ms: u64) -> Option<(Offset, u64)> {
@@ -194,22 +237,22 @@ fn planted_causes_are_named_and_no_others() {
         writeln!(told, "{name}: {}", sentences(reports.last().unwrap())).unwrap();
     }
     expect![[r#"
-        consumers stop: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; the group has had no members since 14:05:10 UTC. Start its consumers.
-        member hangs: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC. Read the consumer's log.
-        record fails: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 commits for other partitions, but not for t1-3 since 14:05:10 UTC. Check whether the consumer has paused the partition, or fails on a record.
+        consumers stop: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; the group has had no members since 14:05:10 UTC. Start its consumers.
+        member hangs: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC. Read the consumer's log.
+        record fails: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 commits for other partitions, but not for t1-3 since 14:05:10 UTC. Check whether the consumer has paused the partition, or fails on a record.
         member is slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 3.0 ms; the other members keep up, but member app-2 at 10.0.0.2 reads 20 records/s from t1-3, and the producers write 100 records/s. Check this consumer's host, its log and its quota.
         database is slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 3.0 ms; the group reads 20 records/s from t1-3, and the producers write 100 records/s. Check what the consumers wait for and their quota, or add consumers.
         traffic rises: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 3.0 ms; the producers write 600 records/s to t1-3 instead of 100 records/s, and member app-2 at 10.0.0.2 reads 152 records/s. If this lasts, add consumers.
         one key is hot: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; t1-1 receives far more than the other partitions: 900 records/s, of which member app-1 at 10.0.0.1 reads 152 records/s. Check the keys that the producers use.
-        rebalances: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; the group keeps rebalancing. Check whether its consumers restart, or need longer than max.poll.interval.ms.
-        offsets are reset: billing is 3 min behind since 14:05:10 UTC. Kafka answers in 3.0 ms; the group's offsets went back at 14:05:10 UTC, so it reads records again.
+        rebalances: billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; the group keeps rebalancing. Check whether its consumers restart, or need longer than max.poll.interval.ms.
+        offsets are reset: billing is 3 min behind since 14:05:10 UTC. Kafka answers in 3.0 ms; the group's offsets were reset. At 14:05:10 UTC, its offsets went back, to read 112800 records of t1 again.
         transaction hangs: billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; the group waits for a producer's open transaction in t1-0. Kafka's tool kafka-transactions.sh finds the producer.
         leader dies: Tanist cannot tell how far billing is behind. b2 leads t1-3 and does not answer. See `tanist status`.
         coordinator dies: Tanist cannot tell how far billing is behind. Its coordinator b1 does not answer. See `tanist status`.
         commits fail: billing is 4 min behind since 14:06:00 UTC. Kafka refuses its commits, because __consumer_offsets lacks in-sync replicas. See `tanist status`.
         broker is slow: billing is 3 min behind since 14:06:20 UTC. b2 answers in 800 ms; only the partitions of this broker are behind. Check the broker's CPU, disks and network.
         all brokers seem slow: billing is 3 min behind since 14:06:20 UTC. Kafka answers in 800 ms; the cause is not known, because Tanist cannot rule out Kafka or the network.
-        only Tanist is cut off: Tanist cannot tell how far billing is behind. The cause is not known, because Tanist cannot rule out Kafka or the network.
+        only Tanist is cut off: Tanist cannot tell how far billing is behind. The lag is not known, because Tanist cannot rule out Kafka or the network.
     "#]].assert_eq(&told);
 }
 
@@ -218,9 +261,18 @@ fn healthy_groups_are_never_accused() {
     let cases: [Case; 5] = [
         ("steady", |_| {}),
         ("commits once a minute", |world| world.commit_every_s = 60),
-        ("assigns partitions itself", |world| (world.state, world.commit_every_s) = (GroupState::Empty, 300)),
+        ("assigns partitions itself", |world| {
+            (world.state, world.subscribes, world.commit_every_s) = (GroupState::Empty, false, 300);
+        }),
         ("no records", |world| world.writes = [0; 4]),
-        ("marker of a transaction", |world| (world.ends[0], world.writes, world.reads) = ([1; 4], [0; 4], [0; 4])),
+        ("stops at the markers of transactions", |world| {
+            (world.writes, world.reads) = ([0; 4], [0; 4]);
+            for _ in 0..3 {
+                world.write(2);
+                world.positions = world.ends.last().unwrap().map(|end| end - 1);
+                world.watch(5);
+            }
+        }),
     ];
     for (name, prepare) in cases {
         let mut world = World::new();
@@ -228,7 +280,8 @@ fn healthy_groups_are_never_accused() {
         let reports = world.watch(30);
         assert!(named_causes(&reports).is_empty(), "{name}: {:?}", named_causes(&reports));
         assert!(reports.iter().all(|report| report.alerts(&BTreeSet::new()).is_empty()), "{name}");
-        assert_eq!(sentences(reports.last().unwrap()), "billing keeps up.", "{name}");
+        let last = reports.last().unwrap();
+        assert!(!billing(last).needs_explanation(), "{name}: {}", sentences(last));
     }
 }
 
@@ -334,32 +387,205 @@ fn answers_show_members_and_partitions_until_the_group_is_deleted() {
     let after = world.watch(1).pop().unwrap();
     expect![[r#"
         The only consumer group does not keep up.
-          billing is 3 min behind since 14:06:10 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not
+          billing is 4 min behind since 14:06:00 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not
             committed since 14:05:10 UTC. Read the consumer's log. Details: tanist groups billing
         Kafka hides 2 groups from Tanist. `tanist doctor --acls` shows how to grant the right Describe on them.
 
         GROUP    MEMBERS  TOPICS  LAG    RECORDS  BEHIND SINCE  PACE
-        billing  2        t1      3 min  48200    14:06:10 UTC  slower than producers
+        billing  2        t1      4 min  48200    14:06:00 UTC  slower than producers
 
-        billing is 3 min behind since 14:06:10 UTC.
+        billing is 4 min behind since 14:06:00 UTC.
         Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:05:10 UTC.
         Read the consumer's log.
 
         MEMBER  HOST      PARTITIONS  LAG    RECORDS  BEHIND SINCE  PACE
-        app-2   10.0.0.2  2           3 min  48000    14:06:10 UTC  stands still
-        app-1   10.0.0.1  2           0 s    200      -             as fast as producers
+        app-2   10.0.0.2  2           4 min  48000    14:06:00 UTC  stands still
+        app-1   10.0.0.1  2           1 s    200      -             as fast as producers
 
         PARTITION  MEMBER  LAG    RECORDS  BEHIND SINCE  PACE
-        t1-2       app-2   3 min  24000    14:06:10 UTC  stands still
-        t1-3       app-2   3 min  24000    14:06:10 UTC  stands still
-        t1-0       app-1   0 s    100      -             as fast as producers
-        t1-1       app-1   0 s    100      -             as fast as producers
+        t1-2       app-2   4 min  24000    14:06:00 UTC  stands still
+        t1-3       app-2   4 min  24000    14:06:00 UTC  stands still
+        t1-0       app-1   1 s    100      -             as fast as producers
+        t1-1       app-1   1 s    100      -             as fast as producers
 
         Tanist sees no consumer group billing. It may have been deleted, or Tanist may lack the right Describe on it.
         Tanist sees no consumer groups.
         Kafka hides groups from users that lack the right Describe on them.
     "#]]
     .assert_eq(&(before + "\n" + &show(&after, Some("billing")) + &show(&after, None)));
+}
+
+/// Each case prepares a world that has not begun. Returns the last answer after some more minutes, with the alerts.
+fn outcomes(cases: &[Case], minutes: u64) -> String {
+    let mut told = String::new();
+    for (name, play) in cases {
+        let mut world = World::new();
+        play(&mut world);
+        let report = world.watch(minutes).pop().unwrap();
+        let [lag, records, ..] = text::progress_cells(billing(&report).progress, 0);
+        let (standing, alerts) = (billing(&report).standing(), report.alerts(&[].into()));
+        writeln!(told, "{name}: {standing:?}, {lag}, {records}, {:?}\n  {}", alerts.keys(), sentences(&report))
+            .unwrap();
+    }
+    told
+}
+
+/// Lets the group read a few records of a quiet topic.
+fn quiet_start(world: &mut World) {
+    world.writes = [0; 4];
+    world.write(3);
+    world.watch(2);
+}
+
+#[test]
+fn every_relation_of_commit_and_log_gets_its_answer() {
+    let cases: [Case; 6] = [
+        ("no commit at all", |world| world.uncommitted = (0..4).collect()),
+        ("no commit for one partition", |world| world.uncommitted = [1].into()),
+        ("no commit for an empty partition", |world| (world.uncommitted, world.writes[1]) = ([1].into(), 0)),
+        ("no commit and no members", |world| {
+            world.uncommitted = [1].into();
+            quiet_start(world);
+            world.stop_consumers();
+        }),
+        ("commit before the start", |world| {
+            (world.writes, world.reads, world.positions) = ([0; 4], [0; 4], [1000; 4]);
+            world.write(5000);
+            world.log_start = 5000;
+        }),
+        ("commit after the end", |world| {
+            quiet_start(world);
+            (world.commit_every_s, world.commits[2]) = (u64::MAX, 900);
+        }),
+    ];
+    expect![[""]].assert_eq(&outcomes(&cases, 12));
+}
+
+#[test]
+fn few_records_count_unless_they_may_be_transactions() {
+    fn one_offset_waits(world: &mut World) {
+        (world.writes, world.reads) = ([0; 4], [0; 4]);
+        world.write(1);
+    }
+    let cases: [Case; 6] = [
+        ("consumers end", |world| {
+            quiet_start(world);
+            world.stop_consumers();
+            world.write(2);
+        }),
+        ("member hangs after it has read to the end", |world| {
+            quiet_start(world);
+            one_offset_waits(world);
+        }),
+        ("one offset, and the cluster has no transactions", |world| {
+            world.add_topic(9, OFFSETS_TOPIC);
+            world.stop_consumers();
+            one_offset_waits(world);
+        }),
+        ("one offset that may be a marker", one_offset_waits),
+        ("offsets that may be an aborted transaction", |world| {
+            one_offset_waits(world);
+            world.write(5000);
+        }),
+        ("records keep coming", |world| {
+            for _ in 0..4 {
+                one_offset_waits(world);
+                world.watch(1);
+            }
+        }),
+    ];
+    expect![[""]].assert_eq(&outcomes(&cases, 12));
+}
+
+#[test]
+fn group_without_members_never_keeps_up_while_a_record_waits() {
+    let mut world = World::new();
+    quiet_start(&mut world);
+    world.stop_consumers();
+    assert_eq!(sentences(&world.watch(1)[0]), "billing has no members, and no records wait for it.");
+    world.write(1);
+    assert!(world.watch(3).iter().all(|report| billing(report).standing() != Standing::KeepsUp));
+}
+
+#[test]
+fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
+    fn change_members(world: &mut World, before: &[(u64, Vec<i32>)], remaining: u64) {
+        world.split_topic();
+        world.members = before.to_vec();
+        world.watch(2);
+        (world.members, world.reads) = (vec![(remaining, vec![0, 1])], [150, 150, 0, 0]);
+    }
+    fn reader_ends(world: &mut World) {
+        change_members(world, &[(1, vec![0, 1]), (2, vec![2, 3])], 1);
+    }
+    let cases: [Case; 5] = [
+        ("its only reader ends", reader_ends),
+        ("a day later", |world| {
+            reader_ends(world);
+            world.writes = [0; 4];
+            world.watch(24 * 60);
+        }),
+        ("the member unsubscribes", |world| change_members(world, &[(1, vec![0, 1, 2, 3])], 1)),
+        ("a new member reads fewer topics", |world| change_members(world, &[(1, vec![0, 1, 2, 3])], 2)),
+        ("before Tanist's start", |world| {
+            reader_ends(world);
+            world.monitor = GroupMonitor::default();
+        }),
+    ];
+    expect![[""]].assert_eq(&outcomes(&cases, 12));
+}
+
+#[test]
+fn jumps_are_told_after_the_lag_is_gone() {
+    fn set_offsets(world: &mut World, has_epochs: bool) {
+        world.watch(1);
+        world.stop_consumers();
+        world.watch(1);
+        (world.positions, world.commits, world.commits_have_epochs) = ([10_000; 4], [10_000; 4], has_epochs);
+        world.read();
+        (world.state, world.reads, world.commits_have_epochs) = (GroupState::Stable, [150; 4], true);
+    }
+    let cases: [Case; 4] = [
+        ("set forward", |world| set_offsets(world, false)),
+        ("a consumer ran between two readings", |world| set_offsets(world, true)),
+        ("set back", |world| {
+            world.watch(1);
+            (world.positions, world.commits) = ([5000; 4], [5000; 4]);
+            world.read();
+        }),
+        ("deleted unread", |world| {
+            world.reads = [0; 4];
+            world.watch(1);
+            world.log_start = 4000;
+            world.read();
+            (world.positions, world.reads) = ([4000; 4], [150; 4]);
+        }),
+    ];
+    expect![[""]].assert_eq(&outcomes(&cases, 12));
+}
+
+#[test]
+fn crash_loop_is_named_in_every_reading_until_it_ends() {
+    // Kubernetes doubles the pause up to five minutes.
+    for pauses_s in [[20; 8], [10, 20, 40, 80, 160, 300, 300, 300]] {
+        let mut world = World::new();
+        world.watch(1);
+        let mut reports = Vec::new();
+        for (number, pause_s) in (3..).zip(pauses_s) {
+            (world.members, world.reads) = (vec![(number, vec![0, 1, 2, 3])], [0; 4]);
+            for (state, seconds) in [(GroupState::Stable, 20), (GroupState::Empty, pause_s)] {
+                world.state = state;
+                for _ in 0..seconds / 10 {
+                    world.pass(10);
+                    reports.push(world.read());
+                }
+            }
+        }
+        assert_eq!(named_causes(&reports), [LagCause::CrashLoop]);
+        assert!(reports[12..].iter().all(|report| sentences(report).contains("keep restarting")));
+        (world.state, world.members[0].0, world.reads) = (GroupState::Stable, 99, [150; 4]);
+        assert_eq!(named_causes(&world.watch(3)), [LagCause::CrashLoop, LagCause::CatchingUp]);
+    }
 }
 
 #[test]
