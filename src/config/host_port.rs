@@ -71,13 +71,33 @@ impl From<HostPort> for String {
     }
 }
 
-/// Like Kafka, one string with commas between the addresses.
+/// Like Kafka, one string with commas between the addresses. Kafka's clients ignore a protocol in front of an address, and
+/// empty entries.
 impl ListItem for HostPort {
     fn list_to_file(list: &[Self]) -> Json {
         list.iter().map(HostPort::to_string).collect::<Vec<_>>().join(",").into()
     }
 
     fn list_from_file(written: Json) -> Result<Vec<Self>, String> {
-        String::from_file(written)?.split(',').map(str::parse).collect()
+        let (text, mut list) = (String::from_file(written)?, Vec::new());
+        for entry in text.split(',').filter(|entry| !entry.trim().is_empty()) {
+            let address = entry.split_once("://").map_or(entry, |(_protocol, address)| address).parse()?;
+            if !list.contains(&address) {
+                list.push(address);
+            }
+        }
+        if list.is_empty() { Err(format!("{text:?} is not a host with a port")) } else { Ok(list) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_is_read_as_kafkas_clients_read_it() {
+        let read = |text: &str| HostPort::list_from_file(text.into()).map(|list| HostPort::list_to_file(&list));
+        assert_eq!(read("PLAINTEXT://a:9092, PLAINTEXT_HOST://a:9092,SSL://[::1]:1,"), Ok("a:9092,[::1]:1".into()));
+        assert!(read(" , ").is_err() && read("PLAINTEXT://a").is_err());
     }
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use tanist_model::login::SaslMechanism;
-use tanist_model::setting::{Presence, SettingValue as _};
+use tanist_model::setting::{ListItem as _, Presence, SettingValue as _};
 
 use super::HostPort;
 use super::print::toml_text;
@@ -186,10 +186,7 @@ impl Import<'_> {
             self.to_do.push("Set kafka.bootstrap.servers, because the file does not name the brokers.".into());
             return "# kafka.bootstrap.servers = \"kafka-1:9092\"\n".to_owned();
         };
-        let addresses = addresses.split(',').map(str::trim).filter(|address| !address.is_empty());
-        // Kafka ignores a protocol in front of an address.
-        let addresses = addresses.map(|address| address.rsplit("://").next().unwrap_or(address).parse());
-        let addresses: Result<Vec<HostPort>, String> = addresses.collect();
+        let addresses = HostPort::list_from_file(addresses.into());
         let addresses = addresses.map_err(|error| format!("bootstrap.servers: {error}: write it as HOST:PORT"));
         format!("kafka.bootstrap.servers = {}\n", toml_text(&self.accept(addresses).unwrap_or_default().to_file()))
     }
