@@ -14,7 +14,7 @@ use super::HostPort;
 use super::print::toml_text;
 use super::rules::security_rules;
 use super::sections::{BROKERS_SECURITY, ListenerSecurity, SecurityProtocol};
-use key_files::{Block, OpenPkcs12};
+use key_files::{Block, Password, Wanted};
 use login_module::LoginOptions;
 
 /// Properties that can contain references such as `${env:NAME}` and that Tanist needs.
@@ -261,7 +261,7 @@ impl Import<'_> {
     /// Returns the file with the certificates that Tanist trusts.
     fn authorities(&mut self) -> Result<Option<PathBuf>, String> {
         let keys = ["ssl.truststore.certificates", "ssl.ca.pem", "ssl.truststore.location", "ssl.ca.location"];
-        let Some((origin, blocks)) = self.blocks(&keys, key_files::trusted_certificates)? else { return Ok(None) };
+        let Some((origin, blocks)) = self.blocks(&keys, Wanted::TrustedCertificates)? else { return Ok(None) };
         let (certificates, owners) = key_files::certificates(&origin, &blocks)?;
         Ok(Some(self.add_file("-ca.crt", certificates, format!("trusted certificates of {owners}"))))
     }
@@ -275,8 +275,8 @@ impl Import<'_> {
             "ssl.keystore.location",
         ];
         let key_keys = ["ssl.key.location", "ssl.keystore.key", "ssl.key.pem", "ssl.keystore.location"];
-        let certificate = self.blocks(&certificate_keys, key_files::key_with_certificates)?;
-        let key = self.blocks(&key_keys, key_files::key_with_certificates)?;
+        let certificate = self.blocks(&certificate_keys, Wanted::KeyWithCertificates)?;
+        let key = self.blocks(&key_keys, Wanted::KeyWithCertificates)?;
         let ((certificate_origin, certificate), (key_origin, key)) = match (certificate, key) {
             (None, None) => return Ok(None),
             (Some(certificate), Some(key)) => (certificate, key),
@@ -296,16 +296,21 @@ impl Import<'_> {
     }
 
     /// Returns the certificates and keys in the first of these properties that is set, and where they were.
-    fn blocks(&mut self, keys: &[&str], open: OpenPkcs12) -> Result<Option<(String, Vec<Block>)>, String> {
+    fn blocks(&mut self, keys: &[&str], wanted: Wanted) -> Result<Option<(String, Vec<Block>)>, String> {
         let Some((key, value)) = self.first(keys) else { return Ok(None) };
         let Some(store) = key.strip_suffix(".location") else {
             return Ok(Some((key.to_owned(), key_files::parse_pem(&value))));
         };
         let content = (self.sources.file)(Path::new(&value))
             .map_err(|error| format!("cannot read {value} ({error}): correct {key} or the file's permissions"))?;
-        let password_key = format!("{store}.password");
-        let password = self.value(&password_key).unwrap_or_default();
-        let blocks = key_files::read_store(key, &value, &content, &password_key, &password, open)?;
+        let store_property = format!("{store}.password");
+        let password = Password { value: self.value(&store_property).unwrap_or_default(), property: store_property };
+        let property = "ssl.key.password";
+        let key_password = Password {
+            property: property.to_owned(),
+            value: self.value(property).unwrap_or_else(|| password.value.clone()),
+        };
+        let blocks = key_files::read_store(key, &value, &content, &password, &key_password, wanted)?;
         Ok(Some((value, blocks)))
     }
 

@@ -1,11 +1,15 @@
 //! Certificates and private keys in PEM, PKCS12 and JKS files.
 
+use std::fmt::Display;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use jks::KeyStoreError;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
 
-/// The first bytes of Java's own formats, JKS and JCEKS.
-const JAVA_FORMATS: [[u8; 4]; 2] = [[0xFE, 0xED, 0xFE, 0xED], [0xCE, 0xCE, 0xCE, 0xCE]];
+/// The first bytes of Java's own formats.
+const JKS: [u8; 4] = [0xFE, 0xED, 0xFE, 0xED];
+const JCEKS: [u8; 4] = [0xCE; 4];
 
 /// The first byte of a PKCS12 file.
 const ASN1_SEQUENCE: u8 = 0x30;
@@ -21,34 +25,84 @@ pub(super) struct Block {
     der: Vec<u8>,
 }
 
-/// Returns the useful entries of a PKCS12 file with this password.
-pub(super) type OpenPkcs12 = fn(&[u8], &str) -> Result<Vec<Block>, p12_keystore::error::Error>;
+/// What Tanist takes from a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    TrustedCertificates,
+    KeyWithCertificates,
+}
 
-/// Reads a file in any of the formats. `key` is the property with its path, `password_key` the one with its password.
+/// A password, and the property that has it.
+pub(super) struct Password {
+    pub(super) property: String,
+    pub(super) value: String,
+}
+
+/// Reads a file in any of the formats. `key` is the property with its path. Only in JKS files can a private key have a
+/// password of its own.
 pub(super) fn read_store(
     key: &str,
     path: &str,
     content: &[u8],
-    password_key: &str,
-    password: &str,
-    open: OpenPkcs12,
+    password: &Password,
+    key_password: &Password,
+    wanted: Wanted,
 ) -> Result<Vec<Block>, String> {
-    if content.windows(11).any(|text| text == b"-----BEGIN ") {
-        Ok(parse_pem(&String::from_utf8_lossy(content)))
-    } else if JAVA_FORMATS.iter().any(|first| content.starts_with(first)) {
+    let refused = |error: &dyn Display, password: &Password| {
+        format!("cannot open {path} ({error}): correct {}", password.property)
+    };
+    if content.starts_with(&JKS) {
+        let store = open_jks(content, &password.value).map_err(|error| refused(&error, password))?;
+        jks_blocks(&store, &key_password.value, wanted).map_err(|error| refused(&error, key_password))
+    } else if content.starts_with(&JCEKS) {
         Err(format!(
-            "{path} has Java's own format JKS, which Tanist cannot read: convert it with `keytool -importkeystore \
+            "{path} has Java's format JCEKS, which Tanist cannot read: convert it with `keytool -importkeystore \
              -srckeystore {path} -destkeystore {path}.p12 -deststoretype PKCS12`, and set {key} to {path}.p12"
         ))
+    } else if content.windows(11).any(|text| text == b"-----BEGIN ") {
+        Ok(parse_pem(&String::from_utf8_lossy(content)))
     } else if content.first() == Some(&ASN1_SEQUENCE) {
-        open(content, password).map_err(|error| format!("cannot open {path} ({error}): correct {password_key}"))
+        let open = if wanted == Wanted::TrustedCertificates { trusted_certificates } else { key_with_certificates };
+        open(content, &password.value).map_err(|error| refused(&error, password))
     } else {
-        Err(format!("{path} is neither a PEM nor a PKCS12 file: correct {key}"))
+        Err(format!("{path} is not a PEM, PKCS12 or JKS file: correct {key}"))
+    }
+}
+
+fn open_jks(content: &[u8], password: &str) -> Result<jks::KeyStore, String> {
+    let mut store = jks::KeyStore::with_options(jks::KeyStoreOptions { ordered_aliases: true, ..Default::default() });
+    match store.load(content, password.as_bytes()) {
+        // The password only protects a checksum at the end. Without one, Java does not check it either.
+        Err(KeyStoreError::InvalidDigest) if password.is_empty() => Ok(store),
+        loaded => loaded.map(|()| store).map_err(jks_problem),
+    }
+}
+
+/// Like Java, trusts the certificate of a private key too.
+fn jks_blocks(store: &jks::KeyStore, key_password: &str, wanted: Wanted) -> Result<Vec<Block>, String> {
+    let block = |certificate: &jks::Certificate| Block::new(CERTIFICATE, &certificate.content);
+    let aliases = store.aliases();
+    if wanted == Wanted::TrustedCertificates {
+        let trusted = aliases.iter().filter_map(|alias| match store.get_trusted_certificate_entry(alias) {
+            Ok(entry) => Some(block(&entry.certificate)),
+            Err(_) => store.get_private_key_entry_certificate_chain(alias).ok()?.first().map(block),
+        });
+        return Ok(trusted.collect());
+    }
+    let Some(alias) = aliases.iter().find(|alias| store.is_private_key_entry(alias)) else { return Ok(Vec::new()) };
+    let entry = store.get_private_key_entry(alias, key_password.as_bytes()).map_err(jks_problem)?;
+    Ok(entry.certificate_chain.iter().map(block).chain([Block::new(PRIVATE_KEY, &entry.private_key)]).collect())
+}
+
+fn jks_problem(error: KeyStoreError) -> String {
+    match error {
+        KeyStoreError::InvalidDigest => "wrong password".to_owned(),
+        other => format!("it may be damaged: {other}"),
     }
 }
 
 /// Returns the certificates that Java trusts if this PKCS12 file is its truststore.
-pub(super) fn trusted_certificates(content: &[u8], password: &str) -> Result<Vec<Block>, p12_keystore::error::Error> {
+fn trusted_certificates(content: &[u8], password: &str) -> Result<Vec<Block>, p12_keystore::error::Error> {
     let certificates = Pkcs12Archive::from_pkcs12(content, password)?.certs;
     let is_trusted = |bag: &p12_keystore::CertificateBag| bag.trusted || bag.local_key_id.is_some();
     // OpenSSL does not mark certificates as trusted.
@@ -58,7 +112,7 @@ pub(super) fn trusted_certificates(content: &[u8], password: &str) -> Result<Vec
 }
 
 /// Returns the private key in a PKCS12 file and its certificates, the key's own one first.
-pub(super) fn key_with_certificates(content: &[u8], password: &str) -> Result<Vec<Block>, p12_keystore::error::Error> {
+fn key_with_certificates(content: &[u8], password: &str) -> Result<Vec<Block>, p12_keystore::error::Error> {
     let store = KeyStore::from_pkcs12(content, password, Pkcs12ImportPolicy::Strict)?;
     let Some((_alias, chain)) = store.private_key_chain() else { return Ok(Vec::new()) };
     let certificates = chain.certs().iter().map(|certificate| Block::new(CERTIFICATE, certificate.as_der()));

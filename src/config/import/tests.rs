@@ -28,7 +28,8 @@ fn run(text: &str) -> Result<Imported, ImportError> {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/client_properties");
     let file = |path: &Path| match path.to_str() {
         Some("secrets.properties") => Ok(b"password=from-file\n".to_vec()),
-        Some("old.jks") => Ok(vec![0xFE, 0xED, 0xFE, 0xED, 0, 0, 0, 2]),
+        Some("cut.jks") => Ok(vec![0xFE, 0xED, 0xFE, 0xED, 0, 0, 0, 2]),
+        Some("old.jceks") => Ok(vec![0xCE, 0xCE, 0xCE, 0xCE, 0, 0, 0, 2]),
         _ => std::fs::read(fixtures.join(path)).map_err(|error| error.to_string()),
     };
     let variable = |name: &str| (name == "KAFKA_USER").then(|| "tanist".to_owned());
@@ -76,6 +77,19 @@ fn client_certificate_is_read_from_pem_and_pkcs12() {
         assert_eq!(content(&imported, "kafka.crt"), certificate(), "{name}");
         assert!(content(&imported, "kafka.key").starts_with("-----BEGIN PRIVATE KEY-----\n"), "{name}");
         assert!(imported.settings.contains("tls.key = \"/etc/tanist/kafka.key\"\n"), "{}", imported.settings);
+    }
+}
+
+#[test]
+fn jks_files_of_keytool_are_read() {
+    let key = "ssl.keystore.location=java8-keystore.jks\nssl.keystore.password=changeit\nssl.key.password=for-the-key";
+    for trusted in
+        ["java8-truststore.jks\nssl.truststore.password=changeit", "java8-truststore.jks", "java8-keystore.jks"]
+    {
+        let imported = run(&format!("security.protocol=SSL\n{key}\nssl.truststore.location={trusted}\n")).unwrap();
+        assert_eq!(content(&imported, "kafka-ca.crt"), certificate(), "{trusted}");
+        assert_eq!(content(&imported, "kafka.crt"), certificate());
+        assert!(content(&imported, "kafka.key").starts_with("-----BEGIN PRIVATE KEY-----\n"));
     }
 }
 
@@ -135,7 +149,13 @@ fn unsupported_logins_are_explained() {
 fn unusable_certificates_are_explained() {
     let check = |text: &str, words: &str| refused(&format!("security.protocol=SSL\n{text}\n"), words);
     check("ssl.protocol=TLSv1.1", "ssl.protocol = TLSv1.1");
-    check("ssl.truststore.location=old.jks", "keytool -importkeystore -srckeystore old.jks");
+    check("ssl.truststore.location=old.jceks", "keytool -importkeystore -srckeystore old.jceks");
+    check("ssl.truststore.location=cut.jks", "it may be damaged");
+    check(
+        "ssl.truststore.location=java8-truststore.jks\nssl.truststore.password=no",
+        "correct ssl.truststore.password",
+    );
+    check("ssl.keystore.location=java8-keystore.jks\nssl.keystore.password=changeit", "correct ssl.key.password");
     check("ssl.truststore.location=truststore.jks\nssl.truststore.password=no", "correct ssl.truststore.password");
     check("ssl.truststore.location=missing.pem", "cannot read missing.pem");
     let key = "-----BEGIN ENCRYPTED PRIVATE KEY----- MA== -----END ENCRYPTED PRIVATE KEY-----";
