@@ -11,8 +11,10 @@ mod dry_run;
 mod help;
 mod import;
 mod init;
+mod kafka_ui;
 mod manual;
 mod mcp;
+mod named_cluster;
 mod progress_bar;
 mod query;
 mod repeat;
@@ -101,18 +103,21 @@ pub fn main() -> ExitStatus {
 async fn run_doctor(kafka: KafkaSource, acls: bool, output: OutputFormat) -> anyhow::Result<ExitStatus> {
     // Ctrl+C must not leave the folder with the secrets behind.
     let stopped = node::stop_signal()?;
-    let (settings, source, _secrets) = match kafka {
-        KafkaSource::Settings(file) => {
-            (config::load_kafka(&file, std::env::vars_os())?, ModeSource::SettingsFile, None)
-        }
-        KafkaSource::Servers { servers, properties } => {
-            let properties = properties.as_deref().map(import::Properties::read).transpose()?;
-            let (settings, secrets) = import::settings_of(&servers, properties.as_ref())?;
-            (settings, ModeSource::Default, Some(secrets))
+    let check = async |settings: &Settings, source| {
+        if acls { doctor::print_acls(settings).await } else { doctor::run(settings, source, output).await }
+    };
+    let checked = async {
+        match kafka {
+            KafkaSource::Settings(file) => {
+                check(&config::load_kafka(&file, std::env::vars_os())?, ModeSource::SettingsFile).await
+            }
+            KafkaSource::Servers { servers, properties } => {
+                let named = named_cluster::NamedCluster::from_arguments(servers, properties.as_deref())?;
+                let (settings, _secrets) = named.settings()?;
+                Ok(check(&settings, ModeSource::Default).await.map_err(|error| named.reworded(&error))?)
+            }
         }
     };
-    let checked =
-        async { if acls { doctor::print_acls(&settings).await } else { doctor::run(&settings, source, output).await } };
     tokio::select! {
         result = checked => result,
         () = stopped => Err(CommandError { status: ExitStatus::No, message: "stopped before the end".to_owned() }.into()),

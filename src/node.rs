@@ -60,6 +60,7 @@ use identity_provider::OpenIdConnect;
 use kafka_access::{KafkaAccess, watch_logins};
 use language_model::{check_model, language_model};
 use node_clock::NodeClock;
+use services::advertised_address::check_advertised_address;
 use services::alerts::{self, start_notifier};
 use services::consumer_groups::watch_groups;
 use services::event_recorder::record_events;
@@ -167,6 +168,7 @@ pub(super) async fn run_node(
     let events = EventFiles::new(data_dir.join("events"), settings.events.size_max.0);
     let (model_problem, reviewer_problem) = watch::channel(None);
     let (found_permissions, permission_problem) = watch::channel(PermissionProblem::default());
+    let (found_address, wrong_address) = watch::channel(None);
     let (login_changes, login_problems) = mpsc::channel(1);
     let needed_rights = if settings.is_single_node() { Rights::ReadOnly } else { Rights::ReadWrite };
     let background = [
@@ -174,7 +176,8 @@ pub(super) async fn run_node(
         tokio::spawn(record_events(monitor.clone(), events.clone(), NodeClock::Machine)),
         tokio::spawn(check_model(model.clone(), model_problem)),
         tokio::spawn(check_permissions(kafka.clone(), modes.clone(), needed_rights, found_permissions)),
-        tokio::spawn(watch_logins(kafka.clone(), permission_problem.clone(), login_changes)),
+        tokio::spawn(check_advertised_address(kafka.clone(), monitor.clone(), found_address)),
+        tokio::spawn(watch_logins(kafka.clone(), permission_problem.clone(), wrong_address.clone(), login_changes)),
         tokio::spawn(follow_mode(Arc::clone(&client), modes.clone())),
     ];
     let (notifications, active_alerts) = watch::channel(None);
@@ -217,6 +220,7 @@ pub(super) async fn run_node(
             ledger: Some(started.handle.clone()),
             reviewer_problem,
             permission_problem,
+            wrong_address,
             receiver_problems: notifier.problems.clone(),
             ..HistoryReader::new(me, peers.clone(), cluster, audit.clone(), heads)
         },

@@ -38,7 +38,13 @@ pub(super) fn run(
 
 /// Reads the file of a Kafka client, and writes its secrets into a folder.
 fn import_file(file: &Path, secrets: &Path, existing: ExistingFiles) -> anyhow::Result<Imported> {
-    import_properties(&Properties::read(file)?, secrets, existing)
+    let properties = Properties::read(file)?;
+    import_properties(
+        &properties,
+        secrets,
+        existing,
+        &format!("cannot import {}; nothing was written", properties.source),
+    )
 }
 
 /// The properties of a Kafka client.
@@ -56,35 +62,21 @@ impl Properties {
     }
 }
 
-fn import_properties(properties: &Properties, secrets: &Path, existing: ExistingFiles) -> anyhow::Result<Imported> {
-    let Properties { source: name, content } = properties;
+/// `refusal` stands before the problems, if there are any.
+pub(super) fn import_properties(
+    properties: &Properties,
+    secrets: &Path,
+    existing: ExistingFiles,
+    refusal: &str,
+) -> anyhow::Result<Imported> {
     let folder = std::path::absolute(secrets).with_context(|| format!("cannot use {}", secrets.display()))?;
     let sources = Sources { file: &read, variable: &|name| std::env::var_os(name)?.into_string().ok() };
-    let imported = import(content, &folder, &sources)
-        .map_err(|error| usage(format!("cannot import {name}; nothing was written:\n  {error}")))?;
+    let imported =
+        import(&properties.content, &folder, &sources).map_err(|error| usage(format!("{refusal}:\n  {error}")))?;
     if !imported.files.is_empty() {
         write_files(&folder, &imported.files, existing)?;
     }
     Ok(imported)
-}
-
-/// Returns settings for a cluster that the command line names, as in Kafka's own tools. Keep the folder as long as the
-/// settings are used.
-pub(super) fn settings_of(
-    servers: &str,
-    properties: Option<&Properties>,
-) -> anyhow::Result<(Settings, TemporaryFolder)> {
-    let folder = TemporaryFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4().simple())));
-    DirBuilder::new().mode(0o700).create(&folder.0).with_context(|| {
-        format!("cannot create {}: set TMPDIR to a folder in which this user may write", folder.0.display())
-    })?;
-    let imported =
-        properties.map(|properties| import_properties(properties, &folder.0, ExistingFiles::Keep)).transpose()?;
-    let login = imported.map(|imported| imported.settings).unwrap_or_default();
-    let login = login.lines().filter(|line| !line.contains("kafka.bootstrap."));
-    let text: String = login.map(|line| format!("{line}\n")).collect();
-    let text = format!("kafka.bootstrap.servers = {}\n{text}", serde_json::Value::from(servers));
-    Ok((config::parse_kafka("--bootstrap-server", &text, std::env::vars_os())?, folder))
 }
 
 fn usage(message: String) -> CommandError {

@@ -14,8 +14,9 @@ use tracing::level_filters::LevelFilter;
 use uuid::Uuid;
 
 use super::client::ApiEndpoint;
-use super::import::{Properties, settings_of};
 use super::init;
+use super::kafka_ui::{self, KafkaUi};
+use super::named_cluster::NamedCluster;
 use super::query::run_query;
 use crate::commands::address::ApiAddress;
 use crate::commands::arguments::{Query, WatchClusterArguments};
@@ -26,6 +27,7 @@ use crate::commands::respondent::Respondent as _;
 use crate::config::Settings;
 use crate::config::sections::SecurityProtocol;
 use crate::demo::open_browser;
+use crate::node::checkup::ConnectError;
 use crate::node::data_dir::TemporaryFolder;
 use crate::node::kafka_access::KafkaAccess;
 use crate::node::{Watching, checkup, exit_status, logging, run_node, stop_signal};
@@ -39,27 +41,11 @@ use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render;
 use tanist_text::render::formatting::shell_word;
 
-/// The beginning of the variables with which kafka-ui gets its first cluster.
-const KAFKA_UI_CLUSTER: &str = "KAFKA_CLUSTERS_0_";
-
-/// A compose file that was written for kafka-ui publishes this port, unless it sets `SERVER_PORT`.
-const KAFKA_UI_PORT: u16 = 8080;
-
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A node for one question reads the sizes of the logs this often, so that it soon knows how fast they grow.
 const FIRST_READINGS_INTERVAL: Duration = Duration::from_secs(2);
 const FIRST_READINGS_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The cluster that somebody wants to see.
-struct NamedCluster {
-    servers: String,
-    properties: Option<Properties>,
-    name: Option<String>,
-    port: Option<u16>,
-    /// A compose file starts Kafka and Tanist together, so Tanist has to wait.
-    starts_with_kafka: bool,
-}
 
 /// Runs until Ctrl+C.
 pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) -> anyhow::Result<ExitStatus> {
@@ -67,18 +53,19 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
     // Ctrl+C or a closed terminal must not leave the folder with the secrets behind.
     let (stopped, mut terminal_closed) = (stop_signal()?, signal(SignalKind::hangup())?);
     let named = named_cluster(&arguments)?;
-    let (mut settings, folder) = single_node_settings(&named.servers, named.properties.as_ref())?;
+    let (mut settings, folder) = single_node_settings(&named)?;
     let first_host = settings.kafka.bootstrap_servers.first().map(|server| server.host.clone());
-    settings.alerts.cluster = named.name.or(first_host).unwrap_or_default();
+    settings.alerts.cluster = named.kafka_ui.as_ref().and_then(KafkaUi::name).or(first_host).unwrap_or_default();
 
-    let listen = SocketAddr::new(arguments.bind, arguments.port.or(named.port).unwrap_or(settings.http.listen.port()));
+    let port = arguments.port.or(named.kafka_ui.as_ref().map(KafkaUi::port));
+    let listen = SocketAddr::new(arguments.bind, port.unwrap_or(settings.http.listen.port()));
     let http = HttpServer::bind(listen)
         .await
         .with_context(|| format!("cannot listen at {listen}: choose another port with --port"))?;
     settings.http.listen = http.address()?;
     let kafka = KafkaAccess::from_settings(&settings);
     let cluster = tokio::select! {
-        cluster = find_cluster(&kafka, named.starts_with_kafka) => cluster?,
+        cluster = find_cluster(&kafka, &named) => cluster?,
         () = stopped => return Ok(ExitStatus::Yes),
         _ = terminal_closed.recv() => return Ok(ExitStatus::Yes),
     };
@@ -99,8 +86,8 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
 }
 
 /// Returns the settings of a node that only reads. Keep the folder as long as it runs.
-fn single_node_settings(servers: &str, properties: Option<&Properties>) -> anyhow::Result<(Settings, TemporaryFolder)> {
-    let (mut settings, folder) = settings_of(servers, properties)?;
+fn single_node_settings(named: &NamedCluster) -> anyhow::Result<(Settings, TemporaryFolder)> {
+    let (mut settings, folder) = named.settings()?;
     settings.peers.clear();
     settings.policy.mode = Mode::Observe;
     (settings.node.data_dir, settings.api.socket) = (folder.0.join("data"), folder.0.join("socket"));
@@ -118,9 +105,11 @@ pub(super) async fn ask_own_node(
 ) -> anyhow::Result<ExitStatus> {
     // Ctrl+C must not leave the folder with the secrets behind.
     let stopped = stop_signal()?;
-    let (settings, _folder) = single_node_settings(servers, properties.map(Properties::read).transpose()?.as_ref())?;
+    let named = NamedCluster::from_arguments(servers.to_owned(), properties)?;
+    let (settings, _folder) = single_node_settings(&named)?;
     let answered = async {
-        let cluster = find_cluster(&KafkaAccess::from_settings(&settings), false).await?;
+        let connected = checkup::connect(&KafkaAccess::from_settings(&settings)).await;
+        let cluster = ClusterId(connected.map_err(|error| named.reworded(&error))?.1.cluster_id);
         init::prepare_new(&settings, &cluster, *Uuid::new_v4().as_bytes())?;
         let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into()).await.context("cannot listen on a local port")?;
         // No person gets this token, so other users of the machine cannot read the cluster through the port.
@@ -156,68 +145,40 @@ async fn await_first_readings(node: &mut ApiEndpoint) {
     }
 }
 
-/// Returns the ID of the cluster. With `waits`, tries again until a broker answers.
-async fn find_cluster(kafka: &KafkaAccess, waits: bool) -> anyhow::Result<ClusterId> {
+/// Returns the ID of the cluster. A compose file starts Kafka and Tanist together, so Tanist then waits for a broker.
+async fn find_cluster(kafka: &KafkaAccess, named: &NamedCluster) -> Result<ClusterId, CommandError> {
+    let mut told = String::new();
     loop {
-        match checkup::connect(kafka).await {
+        let error = match checkup::try_connect(kafka).await {
             Ok((_, cluster)) => return Ok(ClusterId(cluster.cluster_id)),
-            Err(error) if waits && ExitStatus::of_error(&error) == ExitStatus::Unreachable => {
-                tracing::warn!("waiting for Kafka: {error}");
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-            Err(error) => return Err(error),
+            // The node says it on the page and in its log, and goes on when somebody has corrected it.
+            Err(ConnectError::WrongAddress { cluster, .. }) => return Ok(cluster),
+            Err(error) => named.reworded(&CommandError::from(error).into()),
+        };
+        if named.kafka_ui.is_none() || error.status != ExitStatus::Unreachable {
+            return Err(error);
         }
+        if told != error.message {
+            tracing::warn!("waiting for Kafka: {error}");
+            told = error.message;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 fn named_cluster(arguments: &WatchClusterArguments) -> Result<NamedCluster, CommandError> {
     if let Some(servers) = arguments.bootstrap_server.clone() {
-        let properties = arguments.command_config.as_deref().map(Properties::read).transpose()?;
-        return Ok(NamedCluster { servers, properties, name: None, port: None, starts_with_kafka: false });
+        return NamedCluster::from_arguments(servers, arguments.command_config.as_deref());
     }
     let variables =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let variables: BTreeMap<String, String> = variables.collect();
-    if variables.contains_key("KAFKA_CLUSTERS_1_BOOTSTRAPSERVERS") {
-        tracing::warn!("Tanist shows only the cluster in {KAFKA_UI_CLUSTER}*: start it once for each cluster");
-    }
-    cluster_of_kafka_ui(&variables).ok_or_else(|| CommandError {
+    KafkaUi::new(variables.collect()).map(NamedCluster::from_kafka_ui).ok_or_else(|| CommandError {
         status: ExitStatus::Usage,
         message: format!(
-            "name the Kafka cluster: add --bootstrap-server HOST:PORT, or set {KAFKA_UI_CLUSTER}BOOTSTRAPSERVERS"
+            "name the Kafka cluster: add --bootstrap-server HOST:PORT, or set {}",
+            kafka_ui::BOOTSTRAP_SERVERS
         ),
     })
-}
-
-/// Reads the environment variables of kafka-ui. Returns `None` if they name no cluster.
-fn cluster_of_kafka_ui(variables: &BTreeMap<String, String>) -> Option<NamedCluster> {
-    let value = |name: &str| variables.get(&format!("{KAFKA_UI_CLUSTER}{name}")).cloned();
-    let property = |(name, value): (&String, &String)| {
-        let property = match name.strip_prefix(KAFKA_UI_CLUSTER)? {
-            "BOOTSTRAPSERVERS" => "bootstrap.servers".to_owned(),
-            "SSL_TRUSTSTORELOCATION" => "ssl.truststore.location".to_owned(),
-            "SSL_TRUSTSTOREPASSWORD" => "ssl.truststore.password".to_owned(),
-            other => other.strip_prefix("PROPERTIES_")?.to_lowercase().replace('_', "."),
-        };
-        Some(format!("{property}={}\n", property_value(value)))
-    };
-    let content: String = variables.iter().filter_map(property).collect();
-    Some(NamedCluster {
-        servers: value("BOOTSTRAPSERVERS")?,
-        properties: Some(Properties { source: format!("the variables {KAFKA_UI_CLUSTER}*"), content: content.into() }),
-        name: value("NAME"),
-        port: Some(variables.get("SERVER_PORT").and_then(|port| port.parse().ok()).unwrap_or(KAFKA_UI_PORT)),
-        starts_with_kafka: true,
-    })
-}
-
-/// Escapes a value for a Java properties file.
-fn property_value(value: &str) -> String {
-    let escape = |unit: u16| match u8::try_from(unit) {
-        Ok(letter) if letter.is_ascii_graphic() && letter != b'\\' => char::from(letter).to_string(),
-        _ => format!("\\u{unit:04x}"),
-    };
-    value.encode_utf16().map(escape).collect()
 }
 
 /// Prints the address of the page, and opens it.
@@ -256,28 +217,6 @@ mod tests {
     use super::*;
     use crate::adapters::kafka::wire::fake_broker::FakeBroker;
 
-    #[test]
-    fn variables_of_kafka_ui_become_settings() {
-        let module = "org.apache.kafka.common.security.scram.ScramLoginModule required\n username=\"ui\" password=\"p\u{e4} s\";";
-        let variables = [
-            ("BOOTSTRAPSERVERS", "kafka-1:9092,kafka-2:9092"),
-            ("NAME", "shop"),
-            ("SCHEMAREGISTRY", "http://registry:8081"),
-            ("PROPERTIES_SECURITY_PROTOCOL", "SASL_PLAINTEXT"),
-            ("PROPERTIES_SASL_MECHANISM", "SCRAM-SHA-512"),
-            ("PROPERTIES_SASL_JAAS_CONFIG", module),
-        ];
-        let variables = variables.map(|(name, value)| (format!("{KAFKA_UI_CLUSTER}{name}"), value.to_owned()));
-        let named = cluster_of_kafka_ui(&variables.into()).unwrap();
-        assert_eq!((named.name.as_deref(), named.port), (Some("shop"), Some(8080)));
-        let (settings, _folder) = settings_of(&named.servers, named.properties.as_ref()).unwrap();
-        assert_eq!(settings.kafka.bootstrap_servers.len(), 2);
-        assert_eq!(settings.brokers_security.sasl_user.as_deref(), Some("ui"));
-        let password = std::fs::read_to_string(settings.brokers_security.sasl_password_file.unwrap()).unwrap();
-        assert_eq!(password.trim_end(), "p\u{e4} s");
-        assert!(cluster_of_kafka_ui(&BTreeMap::new()).is_none());
-    }
-
     #[tokio::test]
     async fn cluster_in_zookeeper_mode_is_refused() {
         let broker = FakeBroker::start(async |mut peer: crate::adapters::kafka::wire::fake_broker::Peer| {
@@ -287,7 +226,8 @@ mod tests {
             peer.hang().await;
         })
         .await;
-        let (settings, _folder) = settings_of(&broker.endpoint.to_string(), None).unwrap();
+        let (settings, _folder) =
+            NamedCluster::from_arguments(broker.endpoint.to_string(), None).unwrap().settings().unwrap();
         let refusal = checkup::connect(&KafkaAccess::from_settings(&settings)).await.map(drop).unwrap_err();
         assert!(refusal.to_string().contains("runs in ZooKeeper mode"), "{refusal}");
     }

@@ -3,16 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::stream::{FuturesUnordered, StreamExt as _};
+
 use super::kafka_access::KafkaAccess;
 use crate::adapters::kafka::wire::{
-    Allowed, Api, ClusterView, Configured, Connection, Operation, Order, PartitionOutcome, ReplicaSide, ResponseError,
-    Rights, TopicFilter, TopicPartition, Topology, WireError,
+    Allowed, Api, ClusterView, Configured, Connection, Endpoint, Operation, Order, PartitionOutcome, ReplicaSide,
+    ResponseError, Rights, TopicFilter, TopicPartition, Topology, WireError,
 };
 use crate::commands::exit::{CommandError, ExitStatus};
 use tanist_core::decide::policy::Mode;
 use tanist_core::kafka::ReplicationFactorChange;
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::checkup::{Ability, Access, Checkup, CheckupSettings, DEFAULT_SESSION_TIMEOUT};
+use tanist_model::ids::ClusterId;
+use tanist_text::render::escape;
 
 pub(crate) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -105,8 +109,41 @@ fn partitions_per_broker(topology: &Topology) -> u64 {
     counts.into_values().max().unwrap_or_default()
 }
 
-/// Connects to the first broker that answers, at the address that Kafka itself tells clients.
+/// Why Tanist cannot work with a cluster. Each message says what to do.
+pub(crate) enum ConnectError {
+    Unreachable(String),
+    /// A broker answers, but Tanist can reach no broker at the address that Kafka tells clients.
+    WrongAddress {
+        cluster: ClusterId,
+        message: String,
+    },
+    ZooKeeper(Endpoint),
+}
+
+impl From<ConnectError> for CommandError {
+    fn from(error: ConnectError) -> Self {
+        match error {
+            ConnectError::Unreachable(message) | ConnectError::WrongAddress { message, .. } => {
+                Self { status: ExitStatus::Unreachable, message }
+            }
+            ConnectError::ZooKeeper(endpoint) => Self {
+                status: ExitStatus::No,
+                message: format!(
+                    "{endpoint} runs in ZooKeeper mode, and Tanist needs Kafka 3.9 or later in KRaft mode: migrate the \
+                     cluster first (https://kafka.apache.org/39/documentation.html#kraft_zk_migration)"
+                ),
+            },
+        }
+    }
+}
+
+/// Like [`try_connect`], for a command.
 pub(crate) async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, ClusterView)> {
+    Ok(try_connect(kafka).await.map_err(CommandError::from)?)
+}
+
+/// Connects to a broker at the address that Kafka itself tells clients. Clients use only these, so a wrong one must show here.
+pub(crate) async fn try_connect(kafka: &KafkaAccess) -> Result<(Connection, ClusterView), ConnectError> {
     let mut most_telling = None;
     for endpoint in &kafka.brokers {
         let answer = async {
@@ -115,35 +152,59 @@ pub(crate) async fn connect(kafka: &KafkaAccess) -> anyhow::Result<(Connection, 
                 return Ok(None);
             }
             let cluster = first.cluster(DOCTOR_TIMEOUT).await?.body;
-            // Clients use the advertised addresses, so a wrong one must show here.
-            let advertised = cluster.nodes.iter().find(|node| !node.fenced).map(|node| node.endpoint.clone());
-            let connection = match advertised {
-                Some(address) if address != *endpoint => Connection::open(&address, &kafka.connect).await?,
-                Some(_) | None => first,
-            };
-            Ok::<_, WireError>(Some((connection, cluster)))
+            Ok::<_, WireError>(Some((first, cluster)))
         };
         match answer.await {
-            Ok(Some(connected)) => return Ok(connected),
-            Ok(None) => {
-                let message = format!(
-                    "{endpoint} runs in ZooKeeper mode, and Tanist needs Kafka 3.9 or later in KRaft mode: migrate the \
-                     cluster first (https://kafka.apache.org/39/documentation.html#kraft_zk_migration)"
-                );
-                return Err(CommandError { status: ExitStatus::No, message }.into());
-            }
+            Ok(Some((first, cluster))) => return connect_as_advertised(kafka, first, cluster).await,
+            Ok(None) => return Err(ConnectError::ZooKeeper(endpoint.clone())),
             Err(error) => most_telling = Some(more_telling(most_telling, error)),
         }
     }
-    let message = match most_telling {
+    Err(ConnectError::Unreachable(match most_telling {
         // These errors say themselves what to do.
         Some(error @ (WireError::LoginFailed { .. } | WireError::ConnectionCapped { .. })) => error.to_string(),
         error => {
             let why = error.map_or_else(|| "the settings name none".to_owned(), |error| error.to_string());
             format!("no broker of kafka.bootstrap.servers answers ({why}): check the addresses and the network")
         }
+    }))
+}
+
+async fn connect_as_advertised(
+    kafka: &KafkaAccess,
+    first: Connection,
+    cluster: ClusterView,
+) -> Result<(Connection, ClusterView), ConnectError> {
+    let advertised: Vec<Endpoint> =
+        cluster.nodes.iter().filter(|node| !node.fenced).map(|node| node.endpoint.clone()).collect();
+    let (Some((one, others)), false) = (advertised.split_first(), advertised.contains(first.peer())) else {
+        return Ok((first, cluster));
     };
-    Err(CommandError { status: ExitStatus::Unreachable, message }.into())
+    let error = match Connection::open(one, &kafka.connect).await {
+        Ok(connection) => return Ok((connection, cluster)),
+        Err(error) => error,
+    };
+    // That broker may only have died a moment ago.
+    let mut opened: FuturesUnordered<_> =
+        others.iter().map(|address| Connection::open(address, &kafka.connect)).collect();
+    while let Some(result) = opened.next().await {
+        if let Ok(connection) = result {
+            return Ok((connection, cluster));
+        }
+    }
+    let why = match error {
+        WireError::LoginFailed { .. } => return Err(ConnectError::Unreachable(error.to_string())),
+        WireError::Unreachable { why, .. } => why.to_string(),
+        _ => "no Kafka broker answers there".to_owned(),
+    };
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    let message = format!(
+        "{} answers, but tells clients to use {}{more}, which Tanist cannot reach ({why}): correct advertised.listeners in the \
+         settings of the brokers, or use the port of another listener",
+        first.peer(),
+        escape(&one.to_string())
+    );
+    Err(ConnectError::WrongAddress { cluster: ClusterId(cluster.cluster_id), message })
 }
 
 /// Returns the error that helps more. A broker that is down says nothing about the login, but another one may.

@@ -67,7 +67,7 @@ impl KafkaAccess {
         LoginProblems {
             failures: self.connect.security.problems(),
             expiring_certificates: certificates.map(|risk| risk_text(&risk).plain()).collect(),
-            lacks_rights: false,
+            ..LoginProblems::default()
         }
     }
 
@@ -96,6 +96,7 @@ impl KafkaAccess {
 pub(super) async fn watch_logins(
     kafka: KafkaAccess,
     permissions: watch::Receiver<PermissionProblem>,
+    wrong_address: watch::Receiver<Option<String>>,
     changes: mpsc::Sender<LoginProblems>,
 ) {
     let mut ticks = tokio::time::interval(LOGIN_CHECK_INTERVAL);
@@ -111,6 +112,7 @@ pub(super) async fn watch_logins(
             current = kafka.login_problems();
         }
         current.lacks_rights = permissions.borrow().lacks_rights;
+        current.wrong_address.clone_from(&wrong_address.borrow());
         current.failures.truncate(REPORTED_PROBLEMS_MAX);
         current.expiring_certificates.truncate(REPORTED_PROBLEMS_MAX);
         if last != current {

@@ -1,5 +1,6 @@
 //! What a node does in the background, beside the controller.
 
+pub(super) mod advertised_address;
 pub(crate) mod alerts;
 pub(crate) mod consumer_groups;
 pub(crate) mod event_recorder;

@@ -106,4 +106,7 @@ pub struct LoginProblems {
     pub expiring_certificates: Vec<String>,
     /// Kafka would refuse changes that this node may have to make.
     pub lacks_rights: bool,
+    /// A broker answers, but the node cannot reach the addresses in `advertised.listeners`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wrong_address: Option<String>,
 }

@@ -42,6 +42,7 @@ pub(crate) struct HistoryReader {
     pub(crate) reviewer_problem: watch::Receiver<Option<String>>,
     /// Permissions that this node lacks in Kafka.
     pub(crate) permission_problem: watch::Receiver<PermissionProblem>,
+    pub(crate) wrong_address: watch::Receiver<Option<String>>,
     /// The receivers of alerts that this node cannot reach, with the reasons.
     pub(crate) receiver_problems: watch::Receiver<BTreeMap<String, String>>,
 }
@@ -57,7 +58,19 @@ impl HistoryReader {
     ) -> Self {
         let (reviewer_problem, receiver_problems) = (watch::channel(None).1, watch::channel(BTreeMap::new()).1);
         let permission_problem = watch::channel(PermissionProblem::default()).1;
-        Self { me, peers, cluster, store, heads, ledger: None, reviewer_problem, permission_problem, receiver_problems }
+        let wrong_address = watch::channel(None).1;
+        Self {
+            me,
+            peers,
+            cluster,
+            store,
+            heads,
+            ledger: None,
+            reviewer_problem,
+            permission_problem,
+            wrong_address,
+            receiver_problems,
+        }
     }
 
     /// Answers requests about the audit log. Returns `None` for all other requests.
@@ -81,6 +94,7 @@ impl HistoryReader {
         let mut problems =
             if let Some(ledger) = &self.ledger { self.ledger_problems(ledger).await } else { Vec::new() };
         problems.extend(self.reviewer_problem.borrow().clone());
+        problems.extend(self.wrong_address.borrow().clone());
         problems.extend(self.permission_problem.borrow().text.clone());
         problems.extend(receiver_problems(&self.receiver_problems.borrow()));
         let committed = self.heads.borrow().get(&self.me).copied();

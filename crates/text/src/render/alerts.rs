@@ -578,6 +578,11 @@ pub fn cluster(
     AlertText { is_about_partitions, ..AlertText::new(title, details) }
 }
 
+/// `problem` names both addresses, and says what to do.
+pub fn wrong_advertised_address(problem: &str) -> AlertText {
+    AlertText::new("Kafka advertises an address that Tanist cannot reach".to_owned(), vec![problem.into()])
+}
+
 /// Names the followers and the leader, if there is only one of either.
 fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     let followers = join_and(&stuck.followers);

@@ -19,7 +19,7 @@ use tanist_model::snapshot::{ActiveConstraints, MissingData};
 use tanist_model::topology::{PartitionSet, Topology};
 use tanist_text::render::alerts::{
     AffectedPartitions, LOST_RECORDS, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
-    no_copy_to_spare, replica_loss,
+    no_copy_to_spare, replica_loss, wrong_advertised_address,
 };
 
 /// The key of the alert about partitions that do not work although no broker has an incident.
@@ -111,6 +111,10 @@ pub(super) fn cluster_problem(
     let is_blind = snapshot.missing.contains(&MissingData::Topology);
     let error = error.filter(|error| is_blind || *error == ProbeError::NoAnswer);
     let error = error.filter(|error| !matches!(error, ProbeError::LoginFailed(_)) || !has_login_failures(situation));
+    let wrong_address = situation.reports.values().find_map(|(_, report)| report.login_problems.wrong_address.as_ref());
+    if let (Some(_), Some(problem)) = (error, wrong_address) {
+        return Some(AlertProblem::new(CLUSTER, wrong_advertised_address(problem), AlertLevel::Page, Duration::ZERO));
+    }
     let partitions = affected_partitions(unexplained);
     let stuck = stuck_followers(unexplained, failures, situation);
     let mut levels = Vec::new();

@@ -1,0 +1,146 @@
+//! A cluster that somebody has named without a settings file: with arguments, as for Kafka's own tools, or with the variables
+//! of kafka-ui.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use anyhow::Context;
+use uuid::Uuid;
+
+use super::import::{Properties, import_properties};
+use super::kafka_ui::KafkaUi;
+use crate::commands::arguments::ExistingFiles;
+use crate::commands::exit::{CommandError, ExitStatus};
+use crate::config::{self, Settings};
+use crate::node::data_dir::TemporaryFolder;
+
+/// The settings that messages name, and the properties of a Kafka client from which they come.
+const PROPERTY_OF_SETTING: [(&str, &str); 10] = [
+    ("kafka.bootstrap.servers", "bootstrap.servers"),
+    ("kafka.brokers_security.protocol", "security.protocol"),
+    ("kafka.brokers_security.tls.ca", "ssl.truststore.location"),
+    ("kafka.brokers_security.tls.cert", "ssl.keystore.location"),
+    ("kafka.brokers_security.tls.key", "ssl.keystore.password"),
+    ("kafka.brokers_security.tls.verify_hostname = false", "ssl.endpoint.identification.algorithm to an empty value"),
+    ("kafka.brokers_security.sasl.mechanism", "sasl.mechanism"),
+    ("kafka.brokers_security.sasl.user", "sasl.jaas.config"),
+    ("kafka.brokers_security.sasl.password_file", "sasl.jaas.config"),
+    ("kafka.brokers_security.oauth.token_url", "sasl.oauthbearer.token.endpoint.url"),
+];
+
+pub(super) struct NamedCluster {
+    pub(super) servers: String,
+    properties: Option<Properties>,
+    pub(super) kafka_ui: Option<KafkaUi>,
+}
+
+impl NamedCluster {
+    pub(super) fn from_arguments(servers: String, properties: Option<&Path>) -> Result<Self, CommandError> {
+        Ok(Self { servers, properties: properties.map(Properties::read).transpose()?, kafka_ui: None })
+    }
+
+    pub(super) fn from_kafka_ui(kafka_ui: KafkaUi) -> Self {
+        let properties = Properties { source: "the variables of kafka-ui".to_owned(), content: kafka_ui.properties() };
+        Self { servers: kafka_ui.servers(), properties: Some(properties), kafka_ui: Some(kafka_ui) }
+    }
+
+    /// Returns the settings for this cluster, and warns of variables without effect. Keep the folder as long as the settings
+    /// are used.
+    pub(super) fn settings(&self) -> anyhow::Result<(Settings, TemporaryFolder)> {
+        let folder = TemporaryFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4().simple())));
+        DirBuilder::new().mode(0o700).create(&folder.0).with_context(|| {
+            format!("cannot create {}: set TMPDIR to a folder in which this user may write", folder.0.display())
+        })?;
+        let import = |properties: &Properties| {
+            import_properties(properties, &folder.0, ExistingFiles::Keep, &format!("cannot use {}", properties.source))
+        };
+        let imported = self.properties.as_ref().map(import).transpose().map_err(|error| self.reworded(&error))?;
+        let (login, ignored) = imported.map(|imported| (imported.settings, imported.ignored)).unwrap_or_default();
+        for line in self.kafka_ui.iter().flat_map(|kafka_ui| kafka_ui.unused(&ignored)) {
+            tracing::warn!("{line}");
+        }
+        let login = login.lines().filter(|line| !line.contains("kafka.bootstrap."));
+        let text: String = login.map(|line| format!("{line}\n")).collect();
+        let text = format!("kafka.bootstrap.servers = {}\n{text}", serde_json::Value::from(self.servers.as_str()));
+        let settings = config::parse_kafka("the command line", &text, std::env::vars_os());
+        Ok((settings.map_err(|error| self.reworded(&error.into()))?, folder))
+    }
+
+    /// Returns the error with the names that this person has written, instead of the settings of a file that does not exist.
+    pub(super) fn reworded(&self, error: &anyhow::Error) -> CommandError {
+        let mut message = format!("{error:#}");
+        for (setting, property) in PROPERTY_OF_SETTING {
+            let is_argument = property == "bootstrap.servers" && self.kafka_ui.is_none();
+            message = message.replace(setting, if is_argument { "--bootstrap-server" } else { property });
+        }
+        if let Some(kafka_ui) = &self.kafka_ui {
+            let is_end = |letter: char| letter.is_whitespace() || "=,:;()".contains(letter);
+            let variable = |piece: &str| {
+                let word = piece.trim_end_matches(is_end).trim_end_matches('.');
+                let is_property =
+                    ["bootstrap.", "security.", "ssl.", "sasl."].iter().any(|start| word.starts_with(start));
+                if is_property { piece.replacen(word, &kafka_ui.variable_of(word), 1) } else { piece.to_owned() }
+            };
+            message = message.split_inclusive(is_end).map(variable).collect();
+        }
+        CommandError { status: ExitStatus::of_error(error), message }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use expect_test::expect;
+
+    use super::*;
+
+    /// `@` stands for the beginning of the variables of the first cluster.
+    fn kafka_ui(variables: &[(&str, &str)]) -> KafkaUi {
+        let all = [("@BOOTSTRAPSERVERS", "PLAINTEXT://kafka-1:9092,kafka-2:9092,")].iter().chain(variables);
+        KafkaUi::new(all.map(|(name, value)| (name.replace('@', "KAFKA_CLUSTERS_0_"), (*value).to_owned())).collect())
+            .unwrap()
+    }
+
+    #[test]
+    fn variables_of_kafka_ui_become_settings() {
+        let module = "org.apache.kafka.common.security.scram.ScramLoginModule required\n username=\"ui\" password=\"p\u{e4} s\";";
+        let variables = kafka_ui(&[
+            ("@NAME", "shop"),
+            ("@PROPERTIES_SECURITY_PROTOCOL", "SASL_PLAINTEXT"),
+            ("@PROPERTIES_SASL_MECHANISM", "SCRAM-SHA-512"),
+            ("@PROPERTIES_SASL_JAAS_CONFIG", module),
+        ]);
+        assert_eq!((variables.name().as_deref(), variables.port()), (Some("shop"), 8080));
+        let (settings, _folder) = NamedCluster::from_kafka_ui(variables).settings().unwrap();
+        assert_eq!(settings.kafka.bootstrap_servers.len(), 2);
+        assert_eq!(settings.brokers_security.sasl_user.as_deref(), Some("ui"));
+        let password = std::fs::read_to_string(settings.brokers_security.sasl_password_file.unwrap()).unwrap();
+        assert_eq!(password.trim_end(), "p\u{e4} s");
+        assert!(KafkaUi::new([].into()).is_none());
+    }
+
+    #[test]
+    fn unused_variables_are_named_without_their_values() {
+        let names = "@NAME @SCHEMAREGISTRY @PROPERTIES_ACKS KAFKA_CLUSTERS_1_NAME SERVER_SERVLET_CONTEXT_PATH AUTH_TYPE \
+                     SPRING_SECURITY_USER_PASSWORD DYNAMIC_CONFIG_ENABLED JAVA_OPTS HOME";
+        let variables: Vec<_> = names.split(' ').map(|name| (name, "secret")).collect();
+        expect![[""]].assert_eq(&kafka_ui(&variables).unused(&["acks".to_owned()]).join("\n"));
+    }
+
+    #[test]
+    fn refusals_name_what_the_person_has_written() {
+        let refusal = |named: NamedCluster| named.settings().err().unwrap().to_string() + "\n";
+        let of_variables = |variables| refusal(NamedCluster::from_kafka_ui(kafka_ui(variables)));
+        let refusals = [
+            of_variables(&[("@PROPERTIES_SECURITY_PROTOCOL", "SSL"), ("@SSL_TRUSTSTORELOCATION", "/no/ssl.jks")]),
+            of_variables(&[
+                ("@PROPERTIES_SECURITY_PROTOCOL", "SSL"),
+                ("@PROPERTIES_SSL_KEYSTORE_LOCATION", "/no/ssl.jks"),
+            ]),
+            of_variables(&[("@PROPERTIES_SASL_MECHANISM", "PLAIN")]),
+            of_variables(&[("@BOOTSTRAPSERVERS", "kafka")]),
+            refusal(NamedCluster::from_arguments("kafka".to_owned(), None).unwrap()),
+        ];
+        expect![[""]].assert_eq(&refusals.concat());
+    }
+}
