@@ -16,6 +16,7 @@ use tanist_core::kafka::ReplicationFactorChange;
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::checkup::{Ability, Access, Checkup, CheckupSettings, DEFAULT_SESSION_TIMEOUT};
 use tanist_model::ids::ClusterId;
+use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_text::render::escape;
 
 pub(crate) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -73,7 +74,15 @@ pub(crate) async fn check(
         (Ability::CreateTopics, changes(Ability::CreateTopics)),
         (Ability::ThrottleCopies, changes(Ability::ThrottleCopies)),
     ];
-    let session_timeout = session_timeout(connection, &cluster).await.unwrap_or(DEFAULT_SESSION_TIMEOUT);
+    let session_ms = broker_setting(connection, &cluster, KafkaTimeout::BrokerSession.name()).await;
+    let session_timeout =
+        session_ms.and_then(|ms| ms.parse().ok()).map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis);
+    let topics = || topology.iter().flat_map(|answer| &answer.body.topics);
+    let no_offsets_topic = broker_setting(connection, &cluster, NoOffsetsTopic::SETTING).await.and_then(|replicas| {
+        NoOffsetsTopic::find(topics().map(|topic| topic.name.as_str()), &replicas, cluster.nodes.len())
+    });
+    let replicas_max = topics().flat_map(|topic| &topic.partitions).map(|partition| partition.replicas.len()).max();
+    let lacks_other_replicas = replicas_max.unwrap_or(cluster.nodes.len()) == 1;
     Checkup {
         cluster: cluster.cluster_id,
         broker: connection.peer().to_string(),
@@ -81,6 +90,8 @@ pub(crate) async fn check(
         brokers: cluster.nodes.len(),
         topics: visible,
         partitions_per_broker: topology.map(|answer| partitions_per_broker(&answer.body)).unwrap_or_default(),
+        lacks_other_replicas,
+        no_offsets_topic,
         access: access.into(),
         session_timeout,
         unneeded_rights: allowed.map(Allowed::unneeded).unwrap_or_default(),
@@ -89,13 +100,11 @@ pub(crate) async fn check(
     }
 }
 
-/// Reads Kafka's `broker.session.timeout.ms`. Returns `None` if this user may not read it.
-async fn session_timeout(connection: &Connection, cluster: &ClusterView) -> Option<Duration> {
+/// Reads a setting of the broker. Returns `None` if this user may not read it.
+async fn broker_setting(connection: &Connection, cluster: &ClusterView, name: &str) -> Option<String> {
     let broker = cluster.nodes.iter().find(|node| node.endpoint == *connection.peer())?.id;
-    let name = KafkaTimeout::BrokerSession.name();
     let answer = connection.settings(&[Configured::Broker(broker)], &[name], DOCTOR_TIMEOUT).await.ok()?;
-    let value = answer.body.found.into_iter().find_map(|setting| setting.value)?;
-    value.parse().ok().map(Duration::from_millis)
+    answer.body.found.into_iter().find_map(|setting| setting.value)
 }
 
 /// Returns the partitions of the broker that has the most replicas.

@@ -3,6 +3,9 @@
 
 use super::topic_setting::{BOOLEAN, Danger, INT_MAX, KafkaSetting, MIN_ISR, UNCLEAN_ELECTIONS, ValidValues, setting};
 
+/// The setting that is empty if Kafka checks no rights. Tanist only reads it.
+pub const AUTHORIZER: &str = "authorizer.class.name";
+
 /// A setting of brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BrokerSetting {

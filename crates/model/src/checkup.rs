@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fast_failover::{FastFailover, KafkaRelease, NoFastFailover};
 use super::finding::FindingKind;
+use super::operator::risk::NoOffsetsTopic;
 use super::operator::view::Mode;
 use super::time::{Millis, OptionalMillis};
 
@@ -25,6 +26,9 @@ pub struct Checkup {
     pub topics: usize,
     /// The partitions of the broker that has the most replicas. The more there are, the longer clients wait.
     pub partitions_per_broker: u64,
+    /// Whether no other broker could lead after a failure: there is none, or each partition has a single replica.
+    pub lacks_other_replicas: bool,
+    pub no_offsets_topic: Option<NoOffsetsTopic>,
     /// Kafka's `broker.session.timeout.ms`, or its default if this user may not read it.
     #[serde(with = "Millis", rename = "session_timeout_ms")]
     pub session_timeout: Duration,
@@ -341,7 +345,17 @@ impl Checkup {
             timeout: self.settings.timeout,
             isolate_after: self.settings.isolate_after,
         };
-        BrokerFailure::value_variants().iter().map(|failure| factors.outlook(*failure)).collect()
+        let outlook = |failure: &BrokerFailure| {
+            let (failure, wait) = (*failure, Outage::UntilRepaired);
+            if self.lacks_other_replicas {
+                return Outlook { failure, acks_all: wait, others: wait, connected: wait, without_tanist: wait };
+            }
+            factors.outlook(failure)
+        };
+        // Without followers, none can be cut off.
+        let can_happen =
+            |failure: &&BrokerFailure| !self.lacks_other_replicas || **failure != BrokerFailure::FollowersCutOff;
+        BrokerFailure::value_variants().iter().filter(can_happen).map(outlook).collect()
     }
 
     /// Returns what would shorten outages. Leaves out what this cluster does not offer.
@@ -349,7 +363,7 @@ impl Checkup {
         let missing = self.missing_rights().filter(|ability| !ability.is_only_for_changes());
         let mut found: BTreeSet<Improvement> = missing.map(Improvement::Grant).collect();
         let can_move = self.access.get(&Ability::MoveLeadership) != Some(&Access::NotOffered);
-        if can_move && self.settings.mode != Mode::Auto {
+        if can_move && !self.lacks_other_replicas && self.settings.mode != Mode::Auto {
             found.insert(Improvement::SetModeAuto);
         }
         found
@@ -461,6 +475,8 @@ mod tests {
             brokers: 3,
             topics: 5,
             partitions_per_broker: 500,
+            lacks_other_replicas: false,
+            no_offsets_topic: None,
             session_timeout: DEFAULT_SESSION_TIMEOUT,
             access,
             unneeded_rights: Vec::new(),

@@ -13,7 +13,7 @@ use super::wire::{
 };
 use crate::adapters::clock;
 use tanist_core::kafka::{CallError, Cause, Peer, Reply, Request, TopicSettings};
-use tanist_model::broker_setting::BROKER_SETTINGS;
+use tanist_model::broker_setting::{AUTHORIZER, BROKER_SETTINGS};
 use tanist_model::change::SettingOwner;
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::ids::{
@@ -22,6 +22,7 @@ use tanist_model::ids::{
 use tanist_model::observation::{
     BrokerSettings, LogDirState, LogDirsReading, LogEnd, OffsetsReading, ProbeError, QuorumReading,
 };
+use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_model::throttle::{THROTTLE_RATES, THROTTLED_REPLICAS};
 use tanist_model::topic_setting::{MIN_ISR, TOPIC_SETTINGS};
 use tanist_model::topology::{OngoingReassignment, Topology};
@@ -323,7 +324,8 @@ impl Exchange {
 
     async fn read_broker_settings(&self) -> Result<BrokerSettings, CallError> {
         let changeable = BROKER_SETTINGS.iter().map(|known| known.setting.name);
-        let names: Vec<&str> = changeable.chain(THROTTLE_RATES).chain([KafkaTimeout::BrokerSession.name()]).collect();
+        let only_read = [KafkaTimeout::BrokerSession.name(), NoOffsetsTopic::SETTING, AUTHORIZER];
+        let names: Vec<&str> = changeable.chain(THROTTLE_RATES).chain(only_read).collect();
         let answer = self
             .open
             .settings(&[Configured::Broker(self.broker().0), Configured::AllBrokers], &names, self.within)

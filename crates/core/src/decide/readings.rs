@@ -32,6 +32,7 @@ use tanist_model::observation::{
     BrokerSettings, Fact, LogDirsReading, LogEnd, Observation, OffsetsReading, ProbeError, ProbeKind, QuorumReading,
     TopicSettings, TopologyReading,
 };
+use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_model::operator::view::UnavailableProbe;
 use tanist_model::per_replica::{BrokerValues, PerReplica};
 use tanist_model::snapshot::BrokerLoad;
@@ -106,9 +107,19 @@ impl Readings {
 
     /// Returns Kafka's `broker.session.timeout.ms`, or its default if Tanist may not read it.
     pub fn session_timeout(&self) -> Duration {
-        let name = KafkaTimeout::BrokerSession.name();
-        let ms = self.broker_settings.values().find_map(|settings| settings.effective.get(name)?.parse().ok());
+        let ms = self.broker_setting(KafkaTimeout::BrokerSession.name()).and_then(|ms| ms.parse().ok());
         ms.map_or(DEFAULT_SESSION_TIMEOUT, Duration::from_millis)
+    }
+
+    /// Returns the value of a setting that is the same on all brokers. `None` if Tanist may not read it.
+    pub fn broker_setting(&self, name: &str) -> Option<&str> {
+        self.broker_settings.values().find_map(|settings| settings.effective.get(name)).map(String::as_str)
+    }
+
+    pub fn no_offsets_topic(&self) -> Option<NoOffsetsTopic> {
+        let topology = self.topology()?;
+        let topics = topology.topics.values().map(|topic| topic.name.as_str());
+        NoOffsetsTopic::find(topics, self.broker_setting(NoOffsetsTopic::SETTING)?, topology.brokers.len())
     }
 
     /// Stores an observation about the cluster. Ignores observations about connections.

@@ -24,9 +24,11 @@ use cause::{CoordinatorState, KafkaHealth, Pings};
 use members::{Membership, Readers};
 use position::{Position, Tolerance};
 pub use report::GroupReport;
+use tanist_model::broker_setting::AUTHORIZER;
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::observation::TopicSettings;
 use tanist_model::operator::group::{GroupState, GroupsView, JumpKind, Member, MissingEvidence, ReadingCost};
+use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
 use unread::{Transactions, UnreadEvidence};
@@ -103,6 +105,8 @@ pub struct GroupContext {
     pub topology: Arc<Topology>,
     topic_settings: TopicSettings,
     response_times: BTreeMap<BrokerId, DurationCounts>,
+    shows_all: bool,
+    no_offsets_topic: Option<NoOffsetsTopic>,
 }
 
 impl DescribedGroup {
@@ -138,6 +142,8 @@ impl Monitor {
             topology: Arc::clone(&self.readings.topology.as_ref()?.topology),
             topic_settings: Arc::clone(&self.readings.topic_settings),
             response_times: self.response_times.clone(),
+            shows_all: self.readings.broker_setting(AUTHORIZER) == Some(""),
+            no_offsets_topic: self.readings.no_offsets_topic(),
         })
     }
 }
@@ -263,7 +269,16 @@ impl GroupMonitor {
         self.already_searched.retain(|id| topology.partitions.contains_key(id));
         let log_starts = reading.logs.iter().map(|(id, range)| (*id, range.start)).collect();
         let (denied, silent_brokers, read_wall_ms) = (reading.denied, reading.silent_brokers, reading.wall_ms);
-        let all = GroupsView { denied, silent_brokers, read_wall_ms, cost, ..GroupsView::default() };
+        let GroupContext { shows_all, no_offsets_topic, .. } = *context;
+        let all = GroupsView {
+            denied,
+            shows_all,
+            no_offsets_topic,
+            silent_brokers,
+            read_wall_ms,
+            cost,
+            ..GroupsView::default()
+        };
         GroupReport { all: report::with_groups(all, views), log_starts }
     }
 }

@@ -47,6 +47,7 @@ impl Monitor {
         let by_rack = rack_forecasts(topology, &fresh);
         let mut risks = partition_risks(topology, &fresh, settings.replicas_min);
         risks.extend(uneven_racks(topology, &fresh, &by_rack));
+        risks.extend(self.readings.no_offsets_topic().map(Risk::NoOffsetsTopic));
         risks.extend(controller_majority(&self.readings));
         risks.extend(disks(&self.readings, topology));
         let (stalled, stalled_for) = self.reassignments.stalled(now, STALLED_AFTER);

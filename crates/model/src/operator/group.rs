@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::question::NamedPartition;
 use super::replication::Lag;
+use super::risk::NoOffsetsTopic;
 use crate::ids::{BrokerId, Offset};
 use crate::time::{Millis, OptionalMillis};
 
@@ -33,6 +34,9 @@ pub struct GroupsView {
     pub not_known: usize,
     /// The number of groups that Kafka lists, but that Tanist may not describe.
     pub denied: usize,
+    /// Whether Kafka is known to have no authorizer. Otherwise, it may hide groups from Tanist's user.
+    pub shows_all: bool,
+    pub no_offsets_topic: Option<NoOffsetsTopic>,
     /// Brokers that did not answer. They may know more groups.
     pub silent_brokers: BTreeSet<BrokerId>,
     pub read_wall_ms: u64,

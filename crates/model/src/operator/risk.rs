@@ -12,6 +12,7 @@ use super::impact::Impact;
 use super::view::UnavailableProbe;
 use crate::ids::{BrokerId, ControllerId, IdError, Rack};
 use crate::time::Millis;
+use crate::topology::OFFSETS_TOPIC;
 
 /// Number of partitions by topic name.
 pub type TopicCounts = BTreeMap<String, u32>;
@@ -41,6 +42,7 @@ pub struct RisksView {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Risk {
+    NoOffsetsTopic(NoOffsetsTopic),
     /// If one more controller fails, Kafka can neither elect leaders nor change topics.
     ControllerMajority {
         voters: u32,
@@ -119,6 +121,25 @@ pub enum Risk {
     },
 }
 
+/// Kafka cannot create `__consumer_offsets`, because the topic needs more replicas than there are brokers. So no consumer group
+/// can start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct NoOffsetsTopic {
+    pub replicas: usize,
+    pub brokers: usize,
+}
+
+impl NoOffsetsTopic {
+    /// The setting of the brokers with the number of replicas.
+    pub const SETTING: &str = "offsets.topic.replication.factor";
+
+    /// Returns the problem if a cluster with these topics, this value of the setting and this many brokers has it.
+    pub fn find<'a>(mut topics: impl Iterator<Item = &'a str>, setting: &str, brokers: usize) -> Option<Self> {
+        let replicas = setting.parse().ok()?;
+        (brokers < replicas && !topics.any(|name| name == OFFSETS_TOPIC)).then_some(Self { replicas, brokers })
+    }
+}
+
 /// How the leaders can be spread evenly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -155,7 +176,8 @@ impl Risk {
     /// them.
     pub fn is_urgent(&self) -> bool {
         match self {
-            Self::ControllerMajority { .. }
+            Self::NoOffsetsTopic(_)
+            | Self::ControllerMajority { .. }
             | Self::LogDirOffline { .. }
             | Self::CertificateExpires { .. }
             | Self::AtMinIsr { .. }

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::formatting::{count_text, escape, join_and, table, table_text, wrap};
+use super::risks::risk_text;
 use super::{Style, fast_failover};
-use crate::{Text, ToText, text};
+use crate::{Text, ToText, actions, text};
 use tanist_model::checkup::{Ability, Access, BrokerFailure, Checkup, Improvement, ModeSource, Outage};
+use tanist_model::operator::risk::Risk;
 use tanist_model::operator::view::Mode;
 
 pub fn checkup(checkup: &Checkup, style: Style) -> Text {
@@ -26,6 +28,9 @@ pub fn checkup(checkup: &Checkup, style: Style) -> Text {
         ),
         style,
     ));
+    if let Some(problem) = checkup.no_offsets_topic {
+        text.push(&text!("\n{}", wrap(&risk_text(&Risk::NoOffsetsTopic(problem)), style)));
+    }
     text.push("\nIf a broker fails, clients wait\n");
     text.push(&outlooks(checkup, style));
     text.push(&improvements(checkup, style));
@@ -50,6 +55,9 @@ pub fn checkup(checkup: &Checkup, style: Style) -> Text {
 pub fn checkup_verdict(checkup: &Checkup) -> &'static str {
     match (checkup.settings.mode, checkup.access.get(&Ability::MoveLeadership)) {
         _ if !checkup.may(Ability::ReadMetadata) => "Tanist cannot watch this cluster",
+        _ if checkup.lacks_other_replicas => {
+            "Tanist can watch this cluster, but a failover cannot help: no other broker can lead"
+        }
         (_, Some(Access::NotOffered)) => {
             "Tanist can watch this cluster, but the cluster does not let it move leadership"
         }
@@ -81,6 +89,15 @@ fn outlooks(checkup: &Checkup, style: Style) -> Text {
         };
         let times = [outlook.without_tanist, outlook.acks_all, outlook.others, outlook.connected].map(outage_text);
         rows.add_row([failure.to_owned()].into_iter().chain(times));
+    }
+    if checkup.lacks_other_replicas {
+        let remedy = match checkup.brokers {
+            0 | 1 => {
+                "The cluster has a single broker. For failovers, run three, and give each topic three replicas.".into()
+            }
+            _ => text!("Each partition has a single replica. To add replicas: {}", actions::advise()),
+        };
+        return table_text(&rows).to_text() + &wrap(&remedy, style);
     }
     let now = match checkup.settings.mode {
         Mode::Auto => "",
@@ -224,6 +241,8 @@ mod tests {
             brokers: 3,
             topics: 12,
             partitions_per_broker: 500,
+            lacks_other_replicas: false,
+            no_offsets_topic: None,
             session_timeout: DEFAULT_SESSION_TIMEOUT,
             access,
             unneeded_rights: vec!["IdempotentWrite".to_owned()],

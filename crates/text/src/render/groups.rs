@@ -7,6 +7,7 @@ use tanist_model::operator::group::{
     CommitJump, Diagnosis, GroupPartition, GroupState, GroupView, GroupsView, JumpKind, LagCause, Member,
     MissingEvidence, Pace, Progress, Rates, Standing,
 };
+use tanist_model::operator::risk::Risk;
 
 use super::Style;
 use super::alerts::AlertText;
@@ -14,6 +15,7 @@ use super::formatting::{
     count_text, duration_text, escape, full_sentence, join_and, join_commas, precise_duration_text, quoted, shell_word,
     similar_text, table, table_text, time_text, wrap,
 };
+use super::risks::risk_text;
 use crate::{Text, actions, text};
 
 /// The key of the alert about groups that no longer commit.
@@ -123,7 +125,9 @@ pub fn blind_spots(view: &GroupsView) -> Vec<String> {
         lines.push(format!(
             "Kafka hides {groups} from Tanist. `tanist doctor --acls` shows how to grant the right Describe on them."
         ));
-    } else if view.count == 0 {
+    } else if let Some(problem) = view.no_offsets_topic {
+        lines.push(risk_text(&Risk::NoOffsetsTopic(problem)).plain());
+    } else if view.count == 0 && !view.shows_all {
         lines.push("Kafka hides groups from users that lack the right Describe on them.".to_owned());
     }
     if !view.silent_brokers.is_empty() {

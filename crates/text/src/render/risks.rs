@@ -7,7 +7,9 @@ use tanist_model::change::ChangeRequest;
 use tanist_model::operator::TopicName;
 use tanist_model::operator::dry_run::WhatIf;
 use tanist_model::operator::replication::PartitionProblem;
-use tanist_model::operator::risk::{FailureForecast, FailureTarget, LeaderRemedy, Risk, RisksView, TopicCounts};
+use tanist_model::operator::risk::{
+    FailureForecast, FailureTarget, LeaderRemedy, NoOffsetsTopic, Risk, RisksView, TopicCounts,
+};
 
 use super::Style;
 use super::formatting::{
@@ -61,6 +63,12 @@ pub fn risk_text(risk: &Risk) -> Text {
 
 fn problem(risk: &Risk) -> String {
     match risk {
+        Risk::NoOffsetsTopic(NoOffsetsTopic { replicas, brokers }) => format!(
+            "No consumer group can start, because Kafka cannot create __consumer_offsets: {} is {replicas}, but the cluster \
+             has only {}.",
+            NoOffsetsTopic::SETTING,
+            count_text(*brokers, "broker")
+        ),
         Risk::ControllerMajority { voters, silent } => {
             let now = match silent.as_slice() {
                 [] => format!("Kafka has only {}", count_text(*voters, "controller")),
@@ -146,6 +154,9 @@ fn problem(risk: &Risk) -> String {
 /// Returns what to do about a risk.
 fn remedy(risk: &Risk) -> Text {
     match risk {
+        Risk::NoOffsetsTopic(NoOffsetsTopic { brokers, .. }) => {
+            text!("Add brokers, or set it to {brokers} in the settings of the brokers and restart them.")
+        }
         Risk::ControllerMajority { silent, .. } if silent.is_empty() => "Run three controllers.".into(),
         Risk::ControllerMajority { silent, .. } => text!("Start or restart {}.", join_and(silent)),
         Risk::LogDirOffline { broker, .. } => text!("Repair the disk, then restart {broker}."),
