@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::risks;
 use tanist_model::change::effect::ChangeEffect;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
 use tanist_model::demotion::DemotionEnd;
@@ -14,6 +15,8 @@ use tanist_model::login::LoginFailure;
 use tanist_model::lost_records::LostRecords;
 use tanist_model::notification::{AlertLevel, Notification};
 use tanist_model::observation::ProbeError;
+use tanist_model::operator::replication::PartitionProblem;
+use tanist_model::operator::risk::TopicCounts;
 use tanist_model::operator::view::Mode;
 use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
@@ -597,16 +600,26 @@ fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     }
 }
 
-pub fn no_copy_to_spare(partitions: &PartitionSet, topology: &Topology) -> AlertText {
-    let has = if partitions.len() == 1 { "has" } else { "have" };
-    AlertText::new(
-        format!("{} {has} no copy to spare", few_or_count(partitions, topology)),
-        vec![
-            "When one of their brokers fails or restarts, acks=all writes are refused.".into(),
-            "Check why replicas are not in sync. If all are, add a replica or lower min.insync.replicas.".into(),
-        ],
-    )
-    .about_partitions()
+/// `out_of_sync` are the brokers whose replicas of these partitions are not in sync. In `by_setting`, all replicas are.
+pub fn no_copy_to_spare(topics: &TopicCounts, out_of_sync: &BTreeSet<BrokerId>, by_setting: &TopicCounts) -> AlertText {
+    let mut details = vec!["When one of their brokers fails or restarts, acks=all writes are refused.".into()];
+    if !out_of_sync.is_empty() {
+        let problem = Some(PartitionProblem::AtMinIsr);
+        details.push(text!(
+            "Check why the replicas on {} are not in sync: {}",
+            join_and(out_of_sync),
+            actions::partitions(problem)
+        ));
+    }
+    if !by_setting.is_empty() {
+        details.push(text!(
+            "In {}, all replicas are in sync, but min.insync.replicas needs all of them. To add a replica: {}",
+            risks::partitions(by_setting),
+            actions::risks()
+        ));
+    }
+    AlertText::new(format!("{} {} no copy to spare", risks::partitions(topics), risks::have(topics)), details)
+        .about_partitions()
 }
 
 /// Describes partitions that have fewer replicas than the others of their topics. `last` are those with a single one.

@@ -9,6 +9,7 @@ use super::problem::{
 };
 use crate::control::changes::lost_replicas::replica_requests;
 use crate::decide::detect::detect_broker;
+use crate::decide::forecast::topic_counts;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
@@ -189,11 +190,13 @@ fn stuck_followers_of<'a>(
 pub(super) fn spare_copy_problem(unexplained: &[&UnhealthyPartition], topology: &Topology) -> Option<AlertProblem> {
     let at_min_isr = || unexplained.iter().filter(|partition| partition.availability == Availability::AtMinIsr);
     // If all replicas are in sync, the settings are the reason, and waiting does not help.
-    let by_setting = at_min_isr().any(|partition| partition.missing.is_empty());
-    let after = if by_setting { PERSISTENT_AFTER } else { AT_MIN_ISR_MAX };
-    let partitions: PartitionSet = at_min_isr().map(|partition| partition.id).collect();
-    (!partitions.is_empty())
-        .then(|| AlertProblem::ticket("no-copy-to-spare", no_copy_to_spare(&partitions, topology), after))
+    let by_setting: Vec<PartitionId> =
+        at_min_isr().filter(|partition| partition.missing.is_empty()).map(|partition| partition.id).collect();
+    let after = if by_setting.is_empty() { AT_MIN_ISR_MAX } else { PERSISTENT_AFTER };
+    let all: Vec<PartitionId> = at_min_isr().map(|partition| partition.id).collect();
+    let out_of_sync = at_min_isr().flat_map(|partition| &partition.missing).copied().collect();
+    let text = || no_copy_to_spare(&topic_counts(topology, &all), &out_of_sync, &topic_counts(topology, &by_setting));
+    (!all.is_empty()).then(|| AlertProblem::ticket("no-copy-to-spare", text(), after))
 }
 
 /// Describes partitions that have lost replicas. Tanist adds them again after a while, so there is only an alert if that
