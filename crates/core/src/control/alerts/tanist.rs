@@ -9,7 +9,7 @@ use crate::decide::policy::Mode;
 use tanist_model::ids::NodeId;
 use tanist_model::login::LoginProblems;
 use tanist_model::notification::AlertLevel;
-use tanist_model::observation::{ProbeError, ProbeKind};
+use tanist_model::observation::{ProbeError, ProbeKind, Reachability, Report};
 use tanist_model::record::ChangesDenied;
 use tanist_model::snapshot::MissingData;
 use tanist_text::render::alerts::{
@@ -19,6 +19,9 @@ use tanist_text::render::alerts::{
 
 /// How long Kafka needs to elect a new active controller.
 const CONTROLLER_ELECTION_TIME: Duration = Duration::from_secs(5);
+
+/// On an overloaded machine, several requests in a row can time out although the controller works.
+const SLOW_CONTROLLER_MAX: Duration = Duration::from_secs(30);
 
 const SILENT_NODE_MAX: Duration = Duration::from_mins(10);
 
@@ -36,8 +39,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         && !snapshot.missing.contains(&MissingData::Probe(ProbeKind::Metadata, ProbeError::NoAnswer))
         && snapshot.reports.values().all(|received| !received.report.reaches_controller);
     if is_controller_lost {
-        let text = no_active_controller();
-        problems.push(AlertProblem::new(KAFKA_CONTROLLERS, text, AlertLevel::Page, CONTROLLER_ELECTION_TIME));
+        problems.extend(lost_controller(situation));
     } else if snapshot.controller.is_some() {
         problems.extend(controller_problem(situation));
     }
@@ -63,6 +65,24 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         }
     }
     problems
+}
+
+/// Describes that no node reaches Kafka's active controller.
+///
+/// A broker passes the question on, so a slow broker or a slow node looks the same as a missing controller. People are paged
+/// soon only if requests have really failed, the controller has answered before, and all other answers arrive in time.
+fn lost_controller(Situation { snapshot, readings, .. }: Situation<'_>) -> Option<AlertProblem> {
+    readings.probe_errors.get(&ProbeKind::Quorum)?;
+    let is_timely = |report: &Report| {
+        report.local_health == 0 && report.brokers.values().all(|seen| seen.reachability != Reachability::Late)
+    };
+    let is_clear = readings.controller.is_some()
+        && !snapshot.missing.contains(&MissingData::Topology)
+        && snapshot.reports.values().all(|received| is_timely(&received.report));
+    let mut problem =
+        AlertProblem::new(KAFKA_CONTROLLERS, no_active_controller(), AlertLevel::Page, SLOW_CONTROLLER_MAX);
+    problem.levels.extend(is_clear.then_some((AlertLevel::Page, CONTROLLER_ELECTION_TIME)));
+    Some(problem)
 }
 
 /// Returns the problems with logins to Kafka, one of each kind, because several nodes often have the same.
