@@ -10,7 +10,7 @@ use crate::adapters::store::events::EventFiles;
 use crate::node::node_clock::NodeClock;
 use tanist_core::decide::policy::Mode;
 use tanist_core::monitor::SharedMonitor;
-use tanist_core::monitor::events::{ClusterState, changes, past_state, select};
+use tanist_core::monitor::events::{ClusterState, LateReadings, changes, past_state, select};
 use tanist_core::monitor::pauses::PauseHistory;
 use tanist_model::change::advice::Advice;
 use tanist_model::operator::event::{
@@ -34,6 +34,7 @@ const PAUSES_WITHIN_MS: u64 = 7 * 24 * 3600 * 1000;
 struct EventRecorder {
     files: EventFiles,
     last: Option<ClusterState>,
+    late: LateReadings,
     unsaved: bool,
     saved_at: Option<Instant>,
     /// Whether the last write failed. Only the first failure is logged.
@@ -42,7 +43,14 @@ struct EventRecorder {
 
 /// Compares the cluster every second until the task is aborted.
 pub(crate) async fn record_events(monitor: SharedMonitor, files: EventFiles, node_clock: NodeClock) {
-    let mut recorder = EventRecorder { files, last: None, unsaved: false, saved_at: None, failing: false };
+    let mut recorder = EventRecorder {
+        files,
+        last: None,
+        late: LateReadings::default(),
+        unsaved: false,
+        saved_at: None,
+        failing: false,
+    };
     let mut ticks = interval(COMPARE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -69,6 +77,7 @@ impl EventRecorder {
         }
         if let Some(last) = &self.last {
             state.keep_unread_from(last);
+            self.late.correct(&mut state, last, wall_ms);
             found.extend(changes(last, &state));
         }
         let events: Vec<ClusterEvent> = found.into_iter().map(|change| ClusterEvent { wall_ms, change }).collect();

@@ -2,18 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::Monitor;
 use super::changes::partitions_in_both;
 use crate::decide::readings::Readings;
+use crate::kafka::timing::METADATA_DELAY_MAX;
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId, TopicId};
 use tanist_model::observation::{ConnectionEvent, TopicSettings};
 use tanist_model::operator::TopicName;
 use tanist_model::operator::event::{ClusterChange, ClusterEvent, EventFilter, NamedPartitions, PastState};
 use tanist_model::operator::question::NamedPartition;
 use tanist_model::topology::{BrokerState, Partition, PartitionRange, Topology};
+
+/// A broker that is cut off from the controllers can show a deleted topic for a long time.
+const DELETED_KEPT_FOR: Duration = Duration::from_hours(1);
 
 /// The parts of the cluster whose changes are recorded.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -24,6 +29,68 @@ pub struct ClusterState {
     /// Counted since this node started, so a saved state does not contain them.
     #[serde(skip)]
     ended_processes: BTreeMap<BrokerId, u64>,
+    /// The brokers that have sent the metadata.
+    #[serde(skip)]
+    sources: BTreeSet<BrokerId>,
+}
+
+/// Keeps a broker with old metadata from undoing what others have shown.
+///
+/// Each reading asks other brokers, and they learn of a change at different times. So a new topic can be missing in the next
+/// reading, and a deleted one can appear again. But a single broker never goes back, Kafka never uses the ID of a topic again,
+/// and it cannot remove partitions.
+#[derive(Debug, Default)]
+pub struct LateReadings {
+    missing: BTreeMap<TopicId, MissingTopic>,
+    /// With the time of each deletion, in milliseconds since 1970 UTC.
+    deleted: BTreeMap<TopicId, u64>,
+}
+
+#[derive(Debug)]
+struct MissingTopic {
+    since_wall_ms: u64,
+    /// The sources of the last reading with the topic, except those that have lacked it since. At least one of them knew it.
+    not_asked_again: BTreeSet<BrokerId>,
+}
+
+impl LateReadings {
+    /// Keeps the topics and partitions of `last` until they are certainly deleted, and keeps deleted topics out.
+    pub fn correct(&mut self, state: &mut ClusterState, last: &ClusterState, wall_ms: u64) {
+        let age = |since_wall_ms: u64| Duration::from_millis(wall_ms.saturating_sub(since_wall_ms));
+        self.deleted.retain(|_, at| age(*at) < DELETED_KEPT_FOR);
+        self.missing.retain(|id, _| !state.topology.topics.contains_key(id));
+        for id in last.topology.topics.keys().filter(|id| !state.topology.topics.contains_key(id)) {
+            let new = || MissingTopic { since_wall_ms: wall_ms, not_asked_again: last.sources.clone() };
+            let missing = self.missing.entry(*id).or_insert_with(new);
+            missing.not_asked_again.retain(|broker| !state.sources.contains(broker));
+            // In a large cluster, it takes minutes until the same brokers are asked again.
+            if missing.not_asked_again.is_empty() || METADATA_DELAY_MAX <= age(missing.since_wall_ms) {
+                self.missing.remove(id);
+                self.deleted.insert(*id, wall_ms);
+            }
+        }
+        if self.deleted.keys().any(|id| state.topology.topics.contains_key(id)) {
+            let topology = Arc::make_mut(&mut state.topology);
+            topology.topics.retain(|id, _| !self.deleted.contains_key(id));
+            topology.partitions.retain(|id, _| !self.deleted.contains_key(&id.topic));
+        }
+        if !Arc::ptr_eq(&state.topology, &last.topology) {
+            self.add_lacking(&mut state.topology, &last.topology);
+        }
+    }
+
+    fn add_lacking(&self, topology: &mut Arc<Topology>, last: &Topology) {
+        for (id, topic) in last.topics.iter().filter(|(id, _)| !self.deleted.contains_key(id)) {
+            let partitions = || last.partitions.range(PartitionId::all_of(*id));
+            if partitions().next_back().is_some_and(|(newest, _)| !topology.partitions.contains_key(newest)) {
+                let topology = Arc::make_mut(topology);
+                topology.topics.entry(*id).or_insert_with(|| topic.clone());
+                for (id, partition) in partitions() {
+                    topology.partitions.entry(*id).or_insert_with(|| partition.clone());
+                }
+            }
+        }
+    }
 }
 
 /// Counts how often the process of each broker has ended. Unlike a broker that pauses, it then refuses connections while
@@ -59,8 +126,10 @@ impl ClusterState {
 impl Monitor {
     /// Returns `None` if the metadata is not known yet.
     pub fn cluster_state(&self) -> Option<ClusterState> {
+        let current = self.readings.topology.as_ref()?;
         Some(ClusterState {
-            topology: Arc::clone(&self.readings.topology.as_ref()?.topology),
+            topology: Arc::clone(&current.topology),
+            sources: current.sources.clone(),
             topic_settings: Arc::clone(&self.readings.topic_settings),
             controller: self.readings.controller.map(|(id, _)| id),
             ended_processes: self.ended_processes.counts.clone(),
@@ -299,6 +368,7 @@ mod tests {
             topic_settings: Arc::new([(topic(1), settings)].into()),
             controller: Some(ControllerId(9)),
             ended_processes: BTreeMap::new(),
+            sources: BTreeSet::new(),
         }
     }
 
@@ -342,6 +412,31 @@ mod tests {
             ],
         );
         check("", "p0..p3 led b1 of 1,2 isr 1,2\n", &[r#"{"topic_created":{"topic":"t1","partitions":4}}"#]);
+    }
+
+    /// Each reading has its source and the partitions of t1. Returns the events, each with the number of its reading.
+    fn events_of(readings: &[(i32, &str)], seconds_between: u64) -> Vec<String> {
+        let (mut late, mut last, mut told) = (LateReadings::default(), state(BROKERS), Vec::new());
+        for (number, (source, partitions)) in (0..).zip(readings) {
+            let text = if partitions.is_empty() { String::new() } else { format!("{partitions} led b1 of 1 isr 1") };
+            let (sources, topic_settings) = ([BrokerId(*source)].into(), Arc::clone(&last.topic_settings));
+            let mut next = ClusterState { sources, topic_settings, ..state(&format!("{BROKERS}{text}")) };
+            late.correct(&mut next, &last, number * seconds_between * 1000);
+            let kind = |change| serde_json::to_string(&change).unwrap().split('"').nth(1).unwrap().to_owned();
+            told.extend(changes(&last, &next).into_iter().map(|change| format!("{number} {}", kind(change))));
+            last = next;
+        }
+        told
+    }
+
+    #[test]
+    fn brokers_with_old_metadata_cause_no_events() {
+        let created = [(1, "p0"), (2, ""), (3, ""), (1, "p0..p1"), (2, "p0"), (3, "p0..p1")];
+        assert_eq!(events_of(&created, 1), ["0 topic_created", "3 partitions_added"]);
+        let deleted = [(1, "p0"), (2, ""), (1, ""), (3, "p0"), (2, "")];
+        assert_eq!(events_of(&deleted, 1), ["0 topic_created", "2 topic_deleted"]);
+        let never_asked_again = [(1, "p0"), (2, ""), (3, ""), (2, "")];
+        assert_eq!(events_of(&never_asked_again, 20), ["0 topic_created", "3 topic_deleted"]);
     }
 
     #[test]
