@@ -65,7 +65,7 @@ use services::alerts::{self, start_notifier};
 use services::consumer_groups::watch_groups;
 use services::event_recorder::record_events;
 use services::history::{History, open_audit_log};
-use services::monitor::{monitor_records, start_monitor};
+use services::monitor::{monitor_records, sample_trends, start_monitor};
 use services::pause_file;
 use services::permissions::{PermissionProblem, check_permissions};
 use tanist_core::consensus::{Members, PeerOptions};
@@ -174,6 +174,7 @@ pub(super) async fn run_node(
     let background = [
         monitoring,
         tokio::spawn(record_events(monitor.clone(), events.clone(), NodeClock::Machine)),
+        tokio::spawn(sample_trends(monitor.clone(), NodeClock::Machine, settings.policy.limits.log_end_age_max)),
         tokio::spawn(check_model(model.clone(), model_problem)),
         tokio::spawn(check_permissions(kafka.clone(), modes.clone(), needed_rights, found_permissions)),
         tokio::spawn(check_advertised_address(kafka.clone(), monitor.clone(), found_address)),

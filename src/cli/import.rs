@@ -1,19 +1,16 @@
 //! `tanist config import`: reads the file of a Kafka client, and writes the files with its secrets.
 
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Write};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
 use anyhow::Context;
-use uuid::Uuid;
 
 use crate::commands::arguments::ExistingFiles;
 use crate::commands::exit::{CommandError, ExitStatus};
 use crate::commands::output::OutputFormat;
 use crate::config::import::{Imported, NewFile, Sources, import};
-use crate::config::{self, Settings};
-use crate::node::data_dir::TemporaryFolder;
 use tanist_text::render;
 
 /// In bytes. Truststores with all public authorities have about 200 KiB.

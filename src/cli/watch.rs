@@ -1,6 +1,5 @@
 //! A single node in a temporary folder: for `tanist watch`, a first look at a cluster, and for one question about it.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{IsTerminal as _, Write};
 use std::net::{Ipv4Addr, SocketAddr};

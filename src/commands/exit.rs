@@ -56,6 +56,7 @@ impl ExitStatus {
             | OperatorResponse::Brokers(_)
             | OperatorResponse::Partitions(_)
             | OperatorResponse::Capacity(_)
+            | OperatorResponse::Trends(_)
             | OperatorResponse::Plans(_)
             | OperatorResponse::Plan(_)
             | OperatorResponse::Records(_)

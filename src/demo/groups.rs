@@ -27,7 +27,9 @@ pub(super) fn simulate_groups(monitor: SharedMonitor, clock: NodeClock) -> Group
             if let Some((context, topics)) = monitor.with(|known| known.group_context().zip(known.topic_metrics())) {
                 let reading = reading(&topics, clock.wall_ms());
                 groups.note_logs(&reading, &context);
-                reports.send_replace(Some(Arc::new(groups.report(reading, &context, ReadingCost::default()))));
+                let report = groups.report(reading, &context, ReadingCost::default());
+                monitor.with(|known| known.trends.note_groups(&report.all.groups, report.all.read_wall_ms));
+                reports.send_replace(Some(Arc::new(report)));
             }
             tokio::time::sleep(INTERVAL).await;
         }

@@ -30,6 +30,7 @@ use crate::node::language_model::language_model;
 use crate::node::node_clock::NodeClock;
 use crate::node::services::event_recorder::record_events;
 use crate::node::services::history::new_record;
+use crate::node::services::monitor::sample_trends;
 use crate::node::{AUDIT_QUERY_TIMEOUT, QUEUED_REQUESTS_MAX};
 use crate::ports::Reviewer as _;
 use crate::server::access::{Access, Sessions, Visitor};
@@ -216,6 +217,7 @@ impl SimulatedNode {
         let clock_of_node = NodeClock::Simulated(now);
         let events = EventFiles::new(folder.join(format!("{id}-events")), settings.events.size_max.0);
         let recording = tokio::spawn(record_events(monitor.clone(), events.clone(), clock_of_node.clone()));
+        tokio::spawn(sample_trends(monitor.clone(), clock_of_node.clone(), settings.policy.limits.log_end_age_max));
         let (questions_of_people, questions) = mpsc::channel(QUEUED_REQUESTS_MAX);
         let peers = NODES.into_iter().filter(|other| *other != id).collect();
         let mut kafka = KafkaAccess::from_settings(settings);

@@ -8,6 +8,7 @@ mod answer;
 mod audit;
 mod broker;
 mod changes;
+mod chart;
 mod chat;
 mod cluster;
 mod controls;

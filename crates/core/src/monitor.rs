@@ -20,6 +20,7 @@ mod reassignments;
 mod replication;
 mod restart_check;
 pub mod risks;
+pub mod trends;
 
 #[cfg(test)]
 mod consistency;
@@ -39,6 +40,7 @@ use leader_logs::LeaderLogs;
 use metadata_log::MetadataLog;
 pub use metrics::{ClusterMetrics, ReplicationMetrics, TopicMetrics};
 use reassignments::Reassignments;
+use trends::Trends;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::{Fact, Observation, PingOutcome};
 use tanist_model::plan::{Origin, PlanDigest};
@@ -59,6 +61,7 @@ pub struct Monitor {
     reassignments: Reassignments,
     stopped: StoppedPartitions,
     ended_processes: EndedProcesses,
+    pub trends: Trends,
 }
 
 impl Monitor {

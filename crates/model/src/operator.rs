@@ -15,6 +15,7 @@ pub mod question;
 pub mod replication;
 pub mod restart_check;
 pub mod risk;
+pub mod trend;
 mod verification;
 pub mod view;
 
@@ -49,6 +50,7 @@ use question::{NamedPartition, WhyQuestion};
 use replication::{BrokersView, PartitionQuery, PartitionsView};
 use restart_check::{RestartCheck, RestartCheckView};
 use risk::{FailureTarget, RisksView};
+use trend::{TrendQuery, TrendsView};
 pub use verification::{AuditVerification, ChainFault, HeadCopy, HeadSource};
 use view::{PlanDifference, PlanView, StatusView};
 
@@ -130,6 +132,8 @@ pub enum RequestBody {
     Replay(Replay),
     /// Returns sizes and free space, with a forecast for this traffic.
     Capacity(Traffic),
+    /// Returns how a broker, a topic or groups have developed in the last hour.
+    Trends(TrendQuery),
     Events(EventFilter),
     PastPartition(PastPartition),
     /// Restores the replica order that was recorded for an incident. This creates a new plan.
@@ -255,6 +259,7 @@ pub enum OperatorResponse {
     Snapshot(String),
     Replayed(Box<ReplayView>),
     Capacity(Box<CapacityView>),
+    Trends(TrendsView),
     Events(Box<EventsView>),
     PastPartition(Box<PastPartitionView>),
     Interpreted(Box<Interpretation>),
@@ -539,6 +544,7 @@ impl RequestBody {
             | Self::RestartCheck(_)
             | Self::RestartStatus
             | Self::Risks
+            | Self::Trends(_)
             | Self::Capacity(_) => (AnsweredBy::LeadersMonitor, UserRole::Reader),
             Self::AuditList { .. }
             | Self::AuditShow { .. }

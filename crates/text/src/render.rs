@@ -34,6 +34,7 @@ mod risks;
 pub mod sentences;
 mod status;
 mod timeline;
+pub mod trends;
 pub mod what_if;
 mod why;
 

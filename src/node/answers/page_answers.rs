@@ -83,6 +83,7 @@ fn reuse_for(body: &RequestBody) -> Option<Duration> {
         RequestBody::Risks
         | RequestBody::WhatIf(_)
         | RequestBody::Capacity(_)
+        | RequestBody::Trends(_)
         | RequestBody::Incidents { .. }
         | RequestBody::ConsumerGroups { .. }
         | RequestBody::Change(ChangeCommand::Advise) => Some(REUSE_SLOW_FOR),

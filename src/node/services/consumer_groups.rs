@@ -97,6 +97,7 @@ impl GroupWatch {
             };
             let report = self.read(&mut reader, &mut groups, &context).await;
             let pause = report.all.cost.busiest_broker.saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+            self.monitor.with(|monitor| monitor.trends.note_groups(&report.all.groups, report.all.read_wall_ms));
             let alerts = report.alerts(&self.ignored);
             self.reports.send_replace(Some(Arc::new(report)));
             // The controller is gone only while the node stops.

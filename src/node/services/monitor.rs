@@ -1,15 +1,21 @@
 //! Gives the monitor a copy of each observation that the controller receives, and of each committed record.
 
+use std::time::Duration;
+
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::adapters::clock;
 use crate::driver::HistoryUpdate;
+use crate::node::node_clock::NodeClock;
 use tanist_core::monitor::SharedMonitor;
 use tanist_model::observation::Observation;
 
 /// If the monitor falls behind by more than this, it misses observations.
 const OBSERVATIONS_MAX: usize = 1_024;
+
+/// Three samples for each point of a chart also show short peaks.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Starts the monitor. Its task ends when the sender of the observations is dropped.
 pub(crate) fn start_monitor() -> (mpsc::Sender<Observation>, SharedMonitor, JoinHandle<()>) {
@@ -45,4 +51,14 @@ pub(crate) fn monitor_records(
         }
     });
     receiver
+}
+
+/// Keeps the trends of brokers and topics up to date until the task is aborted.
+pub(crate) async fn sample_trends(monitor: SharedMonitor, clock: NodeClock, log_end_age_max: Duration) {
+    loop {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        let (monitor, now, wall_ms) = (monitor.clone(), clock.now(), clock.wall_ms());
+        // This looks at each replica. The task fails only if it panics or the runtime stops.
+        let _ = tokio::task::spawn_blocking(move || monitor.with(|known| known.sample_trends(now, wall_ms, log_end_age_max))).await;
+    }
 }

@@ -9,7 +9,7 @@ use super::frame::Tab;
 use super::partitions::{count_link, only, partition_link};
 use super::parts::{self, Sign, dot, view};
 use super::site::{Page, PageError, Site};
-use super::{topics, what_if};
+use super::{chart, topics, what_if};
 use crate::server::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeRequest};
 use tanist_model::demotion::DemotionEnd;
@@ -19,6 +19,7 @@ use tanist_model::operator::event::EventFilter;
 use tanist_model::operator::replication::{BrokerReplicasView, BrokersView, PartitionQuery};
 use tanist_model::operator::restart_check::{Interruption, RestartCheck, RestartCheckView};
 use tanist_model::operator::risk::FailureTarget;
+use tanist_model::operator::trend::TrendQuery;
 use tanist_model::operator::view::{BrokerView, StatusView};
 use tanist_model::operator::{OperatorResponse, Reason, RequestBody};
 use tanist_text::render;
@@ -34,11 +35,12 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Resu
     let Some(broker) = status.brokers.iter().find(|broker| broker.id == id) else { return Err(PageError::NotFound) };
     let check = RestartCheck { broker: id, interruption: Interruption::Forbidden };
     let filter = EventFilter { since: HISTORY, topic: None, partition: None, broker: Some(id) };
-    let (check, brokers, capacity, events) = tokio::join!(
+    let (check, brokers, capacity, events, last_hour) = tokio::join!(
         site.ask(RequestBody::RestartCheck(check)),
         site.ask(RequestBody::Brokers),
         site.ask(RequestBody::Capacity(Traffic::PRESENT)),
         site.ask(RequestBody::Events(filter)),
+        chart::last_hour(site, TrendQuery::Broker(id)),
     );
     let (sign, headline) = verdict(broker, status);
     let rack = broker.rack.as_ref().map(|rack| format!(" and in rack {rack}")).unwrap_or_default();
@@ -57,6 +59,7 @@ pub(super) async fn page(site: &Site, status: &StatusView, id: BrokerId) -> Resu
             if let OperatorResponse::RestartCheck(view) = &check { Some(view) } else { None },
             &site.visitor,
         ),
+        last_hour,
         html! { div.halves id="state" {
             (seen(broker, status))
             (load(id, if let OperatorResponse::Brokers(view) = &brokers { Some(view) } else { None }))

@@ -2,12 +2,14 @@
 
 use maud::{Markup, html};
 
+use super::chart;
 use super::controls::with_controls;
 use super::frame::Tab;
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use crate::server::access::Visitor;
 use tanist_model::operator::group::{GroupQuery, GroupView, GroupsView, Progress, Standing};
+use tanist_model::operator::trend::TrendQuery;
 use tanist_model::operator::{OperatorResponse, RequestBody, TopicName};
 use tanist_text::Text;
 use tanist_text::render::{self, Style, groups as text};
@@ -17,16 +19,18 @@ use tanist_text::render::{self, Style, groups as text};
 /// It has the same parts whatever the answer is, so that an open page says so if its group is deleted.
 pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
     let query = GroupQuery { name: name.map(str::to_owned), ..GroupQuery::default() };
+    let mut last_hour = html! { section.part id="last-hour" {} };
     let (sign, headline, more, [first, second]) = match ask(site, query).await {
         Ok(view) => match view.groups.first().filter(|_| name.is_some()) {
             Some(group) => {
                 let (now, sign) = (view.read_wall_ms, sign(group));
                 let more = explanation(group, now, &site.visitor);
+                last_hour = chart::last_hour(site, TrendQuery::Group(group.name.clone())).await;
                 (sign, text::verdict(group, now), more, [members(group, now), partitions(group, now)])
             }
             None => {
                 let more = parts::linked(&text::blind_spots(&view).join(" "));
-                let all = html! { (search()) (list(&view, &site.visitor)) };
+                let all = html! { (search()) (list(site, &view).await) };
                 (view.groups.first().map_or(Sign::Unknown, sign), text::headline(&view), more, [all, html! {}])
             }
         },
@@ -37,6 +41,7 @@ pub(super) async fn page(site: &Site, name: Option<&str>) -> Page {
     };
     let parts = vec![
         parts::verdict(sign, &headline, &more),
+        last_hour,
         html! { section.part id="groups" { (first) } },
         html! { section.part id="partitions" { (second) } },
     ];
@@ -49,7 +54,7 @@ pub(super) async fn of_topic(site: &Site, topic: &TopicName) -> Markup {
     html! { section.part id="groups" { @match answer {
         Ok(view) => {
             (parts::heading("Consumer groups", &format!("{} {}", text::headline(&view), text::blind_spots(&view).join(" "))))
-            (list(&view, &site.visitor))
+            (list(site, &view).await)
         },
         Err(why) => (parts::heading("Consumer groups", &with_controls(&parts::full_sentence(&why), &site.visitor))),
     } } }
@@ -90,12 +95,16 @@ fn search() -> Markup {
     } }
 }
 
-fn list(view: &GroupsView, visitor: &Visitor) -> Markup {
-    let now = view.read_wall_ms;
+async fn list(site: &Site, view: &GroupsView) -> Markup {
+    let (now, visitor) = (view.read_wall_ms, &site.visitor);
+    // The trends are those of whole groups, so they would contradict the lag in one topic.
+    let names = view.groups.iter().map(|group| group.name.clone()).collect();
+    let trends = if view.query.topics.is_empty() { chart::ask(site, TrendQuery::Groups(names)).await } else { None };
     let rows = view.groups.iter().map(|group| {
         let link = html! { a href=(address(&group.name)) { (render::escape(&group.name)) } };
         let topics = html! { @for topic in &group.topics { a href={ "/topics/" (topic) } { (topic) } " " } };
-        (link, vec![html! { (text::members_text(group)) }, topics], group.progress)
+        let line = trends.as_ref().map(|all| chart::small_line(all, &group.name)).unwrap_or_default();
+        (html! { span.with-line { (link) (line) } }, vec![html! { (text::members_text(group)) }, topics], group.progress)
     });
     html! {
         @for group in text::explained(view) {

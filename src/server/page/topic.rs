@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::broker::{HISTORY, history};
 use super::frame::Tab;
-use super::partitions;
+use super::{chart, partitions};
 use super::parts::{self, Sign};
 use super::site::{Page, PageError, Site};
 use crate::server::access::Visitor;
@@ -12,6 +12,7 @@ use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
 use tanist_model::operator::capacity::{TopicSize, Traffic};
 use tanist_model::operator::event::EventFilter;
 use tanist_model::operator::replication::{PartitionQuery, PartitionsView};
+use tanist_model::operator::trend::TrendQuery;
 use tanist_model::operator::view::StatusView;
 use tanist_model::operator::{OperatorResponse, RequestBody, TopicName};
 use tanist_text::render;
@@ -21,10 +22,11 @@ const RETENTION_DAYS: [u64; 5] = [1, 3, 7, 14, 30];
 pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> Result<Page, PageError> {
     let query = PartitionQuery { topic: Some(name.clone()), ..partitions::all() };
     let filter = EventFilter { since: HISTORY, topic: Some(name.clone()), partition: None, broker: None };
-    let (view, changes, capacity) = tokio::join!(
+    let (view, changes, capacity, last_hour) = tokio::join!(
         partitions::ask(site, &query),
         site.ask(RequestBody::Events(filter)),
         site.ask(RequestBody::Capacity(Traffic::PRESENT)),
+        chart::last_hour(site, TrendQuery::Topic(name.clone())),
     );
     // The largest topics are listed.
     let topics = if let OperatorResponse::Capacity(view) = capacity { view.topics } else { Vec::new() };
@@ -34,6 +36,7 @@ pub(super) async fn page(site: &Site, status: &StatusView, name: &TopicName) -> 
     let show = html! { @if sign == Sign::Bad { a.button href="#partitions" { "Show the partitions" } } };
     let parts = vec![
         parts::verdict_with(sign, &headline, &html! { (more) }, &show),
+        last_hour,
         super::groups::of_topic(site, name).await,
         change(name, &view, &site.visitor),
         partitions::list(&query, &view, status),

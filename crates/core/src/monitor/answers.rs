@@ -65,6 +65,7 @@ impl Monitor {
             RequestBody::Capacity(traffic) => {
                 self.capacity(*traffic).map_or(NO_METADATA, |view| OperatorResponse::Capacity(Box::new(view)))
             }
+            RequestBody::Trends(query) => OperatorResponse::Trends(self.trends_of(query, status.now_wall_ms)),
             _ => OperatorResponse::OutcomeUnknown,
         }
     }

@@ -30,6 +30,12 @@ pub struct DurationCounts {
 }
 
 impl DurationCounts {
+    /// Returns the mean of the durations that were added since an earlier copy. `None` if there are none.
+    pub(super) fn mean_since(&self, earlier: Option<&Self>) -> Option<Duration> {
+        let (count, sum) = earlier.map_or((0, Duration::ZERO), |earlier| (earlier.count, earlier.sum));
+        self.sum.saturating_sub(sum).checked_div(u32::try_from(self.count.saturating_sub(count)).ok()?)
+    }
+
     pub(super) fn add(&mut self, duration: Duration) {
         self.count += 1;
         self.sum = self.sum.saturating_add(duration);

@@ -24,6 +24,7 @@ use cause::{CoordinatorState, KafkaHealth, Pings};
 use members::{Membership, Readers};
 use position::{Position, Tolerance};
 pub use report::GroupReport;
+pub(super) use report::ROWS_MAX;
 use tanist_model::broker_setting::AUTHORIZER;
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::observation::TopicSettings;

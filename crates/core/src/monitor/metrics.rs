@@ -20,7 +20,7 @@ use tanist_model::topology::Topology;
 
 /// Older metadata is not shown. Otherwise a node that has lost its connection to Kafka could keep an alert alive that the
 /// other nodes no longer confirm.
-const METADATA_AGE_MAX: Duration = Duration::from_secs(30);
+pub(super) const METADATA_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// The active controller is asked several times a second. Electing a new one takes Kafka up to 3 s.
 const CONTROLLER_AGE_MAX: Duration = Duration::from_secs(5);

@@ -31,6 +31,7 @@ use super::review::no_review;
 use super::risks::risks;
 use super::sentences;
 use super::status::{maintenance_lines, status};
+use super::trends;
 use super::what_if::{single_failures, what_if};
 use crate::{Text, ToText, actions, text};
 
@@ -71,6 +72,7 @@ pub fn answer_text(answer: &OperatorResponse, style: Style) -> Text {
         OperatorResponse::Snapshot(content) => content.to_text(),
         OperatorResponse::Replayed(view) => replay(view, style),
         OperatorResponse::Capacity(view) => capacity(view, style),
+        OperatorResponse::Trends(view) => view.trends.iter().map(|trend| line(trends::summary(trend).into())).collect(),
         OperatorResponse::Events(view) => events(view, style),
         OperatorResponse::PastPartition(view) => line(past_partition(view).into()),
         OperatorResponse::Interpreted(view) => meaning(&view.meaning, style),

@@ -339,13 +339,16 @@ fn rate_in_unit_of(lowest_per_min: u64, per_min: u64) -> String {
     if lowest_per_min < 600 { format!("{per_min} records/min") } else { format!("{} records/s", per_min / 60) }
 }
 
-/// The time is an estimate, so a long one has no seconds.
-fn lag_time(progress: Progress) -> String {
-    let time = match progress.lag.time.as_secs() {
-        0 => "0 s".to_owned(),
-        seconds @ 1..60 => format!("{seconds} s"),
+/// A lag is an estimate, so a long one has no seconds.
+pub(super) fn coarse_time(lag: Duration) -> String {
+    match lag.as_secs() {
+        seconds @ 0..60 => format!("{seconds} s"),
         seconds => duration_text(Duration::from_mins(seconds / 60)),
-    };
+    }
+}
+
+fn lag_time(progress: Progress) -> String {
+    let time = coarse_time(progress.lag.time);
     if progress.is_lower_bound { format!("at least {time}") } else { time }
 }
 

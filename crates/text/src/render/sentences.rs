@@ -38,7 +38,7 @@ pub(super) fn problem(kind: FindingKind, broker: BrokerId) -> String {
 }
 
 /// The same about a broker that works again.
-pub(super) fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
+pub fn past_problem(kind: FindingKind, broker: BrokerId) -> String {
     match kind {
         FindingKind::BrokerRecovering => format!("{broker} started again"),
         FindingKind::BrokerShutDown => format!("{broker} was shut down"),

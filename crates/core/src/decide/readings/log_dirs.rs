@@ -161,6 +161,11 @@ impl BrokerLogDirs {
         rates.get(position).map(|(_, rate)| *rate)
     }
 
+    /// Returns whether the rates are known, and come from a reading at this time or later.
+    pub fn has_rates_since(&self, oldest: Timestamp) -> bool {
+        self.bytes_per_s.is_some() && oldest <= self.reading.sent_at
+    }
+
     /// Returns the growth of all partitions that `broker` leads, in bytes per second. `None` before the second reading.
     pub(super) fn led_growth_bytes_per_s(&self, broker: BrokerId, topology: &Topology) -> Option<u64> {
         let led =

@@ -64,11 +64,7 @@ pub(super) enum CoordinatorState {
 impl Pings {
     pub(super) fn note(&mut self, counts: &BTreeMap<BrokerId, DurationCounts>, now: Timestamp) {
         let previous = std::mem::replace(&mut self.counts, counts.clone());
-        let mean = |(broker, all): (&BrokerId, &DurationCounts)| {
-            let earlier = previous.get(broker).cloned().unwrap_or_default();
-            let count = u32::try_from(all.count.saturating_sub(earlier.count)).ok()?;
-            Some((*broker, all.sum.saturating_sub(earlier.sum).checked_div(count)?))
-        };
+        let mean = |(broker, all): (&BrokerId, &DurationCounts)| Some((*broker, all.mean_since(previous.get(broker))?));
         self.means = counts.iter().filter_map(mean).collect();
         let slow = self.means.iter().filter(|(_, time)| SLOW_ANSWER <= **time);
         self.slow_at.extend(slow.map(|(broker, _)| (*broker, now)));

@@ -19,7 +19,7 @@ use tanist_model::time::Timestamp;
 use tanist_text::render::groups::{GROUPS_RETENTION, GROUPS_STOPPED, GroupAlerts, groups_lose_records, groups_stopped};
 
 /// An answer lists at most this many groups, members or partitions. It then does not delay the messages between the nodes.
-const ROWS_MAX: usize = 200;
+pub(in crate::monitor) const ROWS_MAX: usize = 200;
 
 /// A list of groups names at most this many topics of each.
 const TOPICS_MAX: usize = 10;

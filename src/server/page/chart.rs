@@ -1,0 +1,207 @@
+//! Charts of the last hour, as plain SVG, with the incidents and changes on their time axis.
+
+use std::fmt::Write as _;
+
+use maud::{Markup, html};
+
+use super::parts;
+use super::site::Site;
+use tanist_model::change::{ChangeCommand, ChangeStatus};
+use tanist_model::operator::trend::{KEPT_FOR, Measure, POINTS, STEP_MS, Trend, TrendQuery, TrendsView};
+use tanist_model::operator::{OperatorResponse, RequestBody};
+use tanist_text::render::{self, sentences, trends as text};
+
+/// The numbers of points that a chart can show. After a start, a shorter time axis leaves less of it empty.
+const WIDTHS: [usize; 3] = [20, 60, POINTS];
+
+/// The height of a chart in its own coordinates. One point is 1 wide.
+const HEIGHT: u64 = 100;
+
+/// The line in a row joins this many points, so that a list of 200 groups stays small.
+const SMALL_LINE_POINTS_MAX: usize = 30;
+
+/// More marks could not be told apart. The newest ones are shown.
+const MARKS_MAX: usize = 8;
+
+/// An incident or a change.
+struct Mark {
+    wall_ms: u64,
+    /// The class that gives it its colour and its shape.
+    kind: &'static str,
+    text: String,
+}
+
+struct TimeAxis {
+    newest_wall_ms: u64,
+    width: usize,
+}
+
+/// Returns `None` if Tanist does not answer.
+pub(super) async fn ask(site: &Site, query: TrendQuery) -> Option<TrendsView> {
+    if let OperatorResponse::Trends(view) = site.ask(RequestBody::Trends(query)).await { Some(view) } else { None }
+}
+
+/// Returns the part of a page with all charts of a broker, a topic or a group.
+pub(super) async fn last_hour(site: &Site, query: TrendQuery) -> Markup {
+    let (view, mut marks) = tokio::join!(ask(site, query), marks(site));
+    let view = view.unwrap_or_default();
+    let axis = TimeAxis::of(&view);
+    marks.retain(|mark| axis.begin_wall_ms() <= mark.wall_ms);
+    marks.sort_by_key(|mark| mark.wall_ms);
+    marks.drain(..marks.len().saturating_sub(MARKS_MAX));
+    let note = match view.trends.iter().map(|trend| trend.points.len()).max().unwrap_or(0) {
+        0 => "Tanist has no values yet. Of more than 10,000 topics or groups, it keeps only those with traffic or lag.".to_owned(),
+        POINTS => "Times are in UTC.".to_owned(),
+        known => format!("Tanist's leader has values since {} UTC.", text::minute_text(axis.time_of(known - 1))),
+    };
+    html! { section.part id="last-hour" {
+        (parts::heading("The last hour", &note))
+        div.charts { @for trend in &view.trends { (chart(trend, &axis, &marks)) } }
+        @if !marks.is_empty() { ul.legend { @for mark in &marks { li {
+            svg.marker.(mark.kind) aria-hidden="true" { line x1="50%" x2="50%" y2="100%" {} }
+            span { (text::minute_text(mark.wall_ms)) " " (parts::linked(&mark.text)) }
+        } } } }
+    } }
+}
+
+/// Returns the incidents of the last hour, and the changes that have started.
+async fn marks(site: &Site) -> Vec<Mark> {
+    let limit = u32::try_from(MARKS_MAX).unwrap_or(u32::MAX);
+    let (incidents, changes) = tokio::join!(
+        site.ask(RequestBody::Incidents { since: KEPT_FOR, limit }),
+        site.ask(RequestBody::Change(ChangeCommand::List))
+    );
+    let mut marks = Vec::new();
+    if let OperatorResponse::Incidents(view) = incidents {
+        marks.extend(view.incidents.iter().map(|incident| {
+            let text = format!("{}: {}", incident.id, sentences::past_problem(incident.kind, incident.broker));
+            Mark { wall_ms: incident.began_wall_ms, kind: "bad", text }
+        }));
+    }
+    if let OperatorResponse::Changes(changes) = changes {
+        let started = changes.iter().filter(|change| {
+            use ChangeStatus::{Done, Failed, Paused, Running};
+            matches!(change.status, Running | Paused { .. } | Done | Failed { .. })
+        });
+        marks.extend(started.filter_map(|change| {
+            let text = format!("{}: {}", change.id?, render::request_text(&change.request));
+            Some(Mark { wall_ms: change.requested_wall_ms, kind: "wait", text })
+        }));
+    }
+    marks
+}
+
+fn chart(trend: &Trend, axis: &TimeAxis, marks: &[Mark]) -> Markup {
+    let (measure, width, top) = (trend.measure, axis.width, top_of(trend));
+    let (line, area) = paths(&trend.points, width, top);
+    html! { figure.chart {
+        figcaption { span { (text::title(measure)) } " " b { (text::value_text(measure, trend.now())) } }
+        span.scale { (text::value_text(measure, Some(top))) }
+        svg role="img" aria-label=(text::summary(trend)) {
+            svg viewBox={ "0 0 " (width) " " (HEIGHT) } preserveAspectRatio="none" {
+                path.area d=(area) {} path.line d=(line) {}
+                // The browser shows the title under the pointer.
+                @for (age, point) in trend.points.iter().enumerate().take(width) {
+                    rect x=(width - 1 - age) width="1" height=(HEIGHT) {
+                        title { (text::minute_text(axis.time_of(age))) ": " (text::value_text(measure, *point)) }
+                    }
+                }
+            }
+            @for mark in marks {
+                @let x = axis.percent(mark.wall_ms);
+                g.marker.(mark.kind) { line x1=(x) x2=(x) y2="100%" {} }
+            }
+        }
+        ol.times aria-hidden="true" {
+            li { (text::minute_text(axis.begin_wall_ms())) } li { (text::minute_text(axis.time_of(width / 2 - 1))) } li { "now" }
+        }
+    } }
+}
+
+/// Returns the small line of one of the trends, for a row of a list.
+pub(super) fn small_line(view: &TrendsView, name: &str) -> Markup {
+    let Some(trend) = view.trends.iter().find(|trend| trend.of == name) else { return html! {} };
+    let width = TimeAxis::of(view).width;
+    let joined = width.div_ceil(SMALL_LINE_POINTS_MAX);
+    let points: Vec<Option<u32>> = trend.points.chunks(joined).map(|some| some.iter().copied().max().flatten()).collect();
+    let (line, _) = paths(&points, width / joined, top_of(trend));
+    html! {
+        svg.small-line role="img" aria-label=(text::summary(trend)) viewBox={ "0 0 " (width / joined) " " (HEIGHT) } preserveAspectRatio="none" {
+            path.line d=(line) {}
+        }
+    }
+}
+
+/// Returns the value at the top of a chart. Values that are normal stay near the bottom, so that noise does not alarm.
+fn top_of(trend: &Trend) -> u32 {
+    let lowest = match trend.measure {
+        Measure::LagSeconds => 60,
+        Measure::UnreadRecords => 1000,
+        Measure::BytesPerSecond => 100,
+        Measure::AnswerMicroseconds => 50_000,
+        Measure::Leaders => 1,
+        Measure::ReplicaLagSeconds => 10,
+    };
+    trend.highest().unwrap_or(0).max(lowest)
+}
+
+/// Returns the line through the points, and the area below it. Both have a gap where a value is not known.
+fn paths(newest_first: &[Option<u32>], width: usize, top: u32) -> (String, String) {
+    let placed: Vec<(usize, Option<u32>)> = (0..width).rev().zip(newest_first.iter().copied()).collect();
+    let (mut line, mut area) = (String::new(), String::new());
+    for run in placed.split(|(_, point)| point.is_none()) {
+        let height = |point: &Option<u32>| HEIGHT - u64::from(point.unwrap_or(0).min(top)) * HEIGHT / u64::from(top);
+        let (Some((newest, first)), Some((oldest, _))) = (run.first(), run.last()) else { continue };
+        // Each point stands in the middle of its 30 s, and the line goes on to both ends.
+        let mut corners = format!("{} {}", newest + 1, height(first));
+        for (x, point) in run {
+            // Writing into a string cannot fail.
+            let _ = write!(corners, " {x}.5 {}", height(point));
+        }
+        let _ = write!(line, "M{corners}H{oldest}");
+        let _ = write!(area, "M{corners}H{oldest}V{HEIGHT}H{}z", newest + 1);
+    }
+    (line, area)
+}
+
+impl TimeAxis {
+    fn of(view: &TrendsView) -> Self {
+        let known = view.trends.iter().map(|trend| trend.points.len()).max().unwrap_or(0);
+        Self { newest_wall_ms: view.newest_wall_ms, width: WIDTHS.into_iter().find(|width| known <= *width).unwrap_or(POINTS) }
+    }
+
+    /// Returns when the point with this index begins.
+    fn time_of(&self, age: usize) -> u64 {
+        self.newest_wall_ms.saturating_sub(u64::try_from(age).unwrap_or(0).saturating_mul(STEP_MS))
+    }
+
+    fn begin_wall_ms(&self) -> u64 {
+        self.time_of(self.width - 1)
+    }
+
+    /// Returns the place of a time, as a percentage of the width.
+    fn percent(&self, wall_ms: u64) -> String {
+        let span = self.newest_wall_ms.saturating_add(STEP_MS) - self.begin_wall_ms();
+        let permille = wall_ms.saturating_sub(self.begin_wall_ms()).min(span) * 1000 / span;
+        format!("{}.{}%", permille / 10, permille % 10)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_has_a_gap_where_a_value_is_not_known() {
+        let (line, area) = paths(&[Some(10), Some(5), None, Some(0)], 20, 10);
+        assert_eq!(line, "M20 0 19.5 0 18.5 50H18M17 100 16.5 100H16");
+        assert_eq!(area, "M20 0 19.5 0 18.5 50H18V100H20zM17 100 16.5 100H16V100H17z");
+        assert_eq!(paths(&[None], 20, 10), (String::new(), String::new()));
+    }
+
+    #[test]
+    fn marks_stand_at_their_time() {
+        let axis = TimeAxis { newest_wall_ms: 3_570_000, width: POINTS };
+        assert_eq!([0, 900_000, 3_590_000, 9_000_000].map(|at| axis.percent(at)), ["0.0%", "25.0%", "99.7%", "100.0%"]);
+    }
+}
