@@ -40,12 +40,12 @@ use leader_logs::LeaderLogs;
 use metadata_log::MetadataLog;
 pub use metrics::{ClusterMetrics, ReplicationMetrics, TopicMetrics};
 use reassignments::Reassignments;
-use trends::Trends;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::{Fact, Observation, PingOutcome};
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{Body, DecisionVerdict, Record};
 use tanist_model::time::Timestamp;
+use trends::Trends;
 
 #[derive(Debug, Default)]
 pub struct Monitor {

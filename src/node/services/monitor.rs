@@ -59,6 +59,9 @@ pub(crate) async fn sample_trends(monitor: SharedMonitor, clock: NodeClock, log_
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let (monitor, now, wall_ms) = (monitor.clone(), clock.now(), clock.wall_ms());
         // This looks at each replica. The task fails only if it panics or the runtime stops.
-        let _ = tokio::task::spawn_blocking(move || monitor.with(|known| known.sample_trends(now, wall_ms, log_end_age_max))).await;
+        let _ = tokio::task::spawn_blocking(move || {
+            monitor.with(|known| known.sample_trends(now, wall_ms, log_end_age_max))
+        })
+        .await;
     }
 }

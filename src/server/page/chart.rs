@@ -50,7 +50,8 @@ pub(super) async fn last_hour(site: &Site, query: TrendQuery) -> Markup {
     marks.sort_by_key(|mark| mark.wall_ms);
     marks.drain(..marks.len().saturating_sub(MARKS_MAX));
     let note = match view.trends.iter().map(|trend| trend.points.len()).max().unwrap_or(0) {
-        0 => "Tanist has no values yet. Of more than 10,000 topics or groups, it keeps only those with traffic or lag.".to_owned(),
+        0 => "Tanist has no values yet. Of more than 10,000 topics or groups, it keeps only those with traffic or lag."
+            .to_owned(),
         POINTS => "Times are in UTC.".to_owned(),
         known => format!("Tanist's leader has values since {} UTC.", text::minute_text(axis.time_of(known - 1))),
     };
@@ -123,7 +124,8 @@ pub(super) fn small_line(view: &TrendsView, name: &str) -> Markup {
     let Some(trend) = view.trends.iter().find(|trend| trend.of == name) else { return html! {} };
     let width = TimeAxis::of(view).width;
     let joined = width.div_ceil(SMALL_LINE_POINTS_MAX);
-    let points: Vec<Option<u32>> = trend.points.chunks(joined).map(|some| some.iter().copied().max().flatten()).collect();
+    let points: Vec<Option<u32>> =
+        trend.points.chunks(joined).map(|some| some.iter().copied().max().flatten()).collect();
     let (line, _) = paths(&points, width / joined, top_of(trend));
     html! {
         svg.small-line role="img" aria-label=(text::summary(trend)) viewBox={ "0 0 " (width / joined) " " (HEIGHT) } preserveAspectRatio="none" {
@@ -167,7 +169,10 @@ fn paths(newest_first: &[Option<u32>], width: usize, top: u32) -> (String, Strin
 impl TimeAxis {
     fn of(view: &TrendsView) -> Self {
         let known = view.trends.iter().map(|trend| trend.points.len()).max().unwrap_or(0);
-        Self { newest_wall_ms: view.newest_wall_ms, width: WIDTHS.into_iter().find(|width| known <= *width).unwrap_or(POINTS) }
+        Self {
+            newest_wall_ms: view.newest_wall_ms,
+            width: WIDTHS.into_iter().find(|width| known <= *width).unwrap_or(POINTS),
+        }
     }
 
     /// Returns when the point with this index begins.

@@ -104,7 +104,11 @@ async fn list(site: &Site, view: &GroupsView) -> Markup {
         let link = html! { a href=(address(&group.name)) { (render::escape(&group.name)) } };
         let topics = html! { @for topic in &group.topics { a href={ "/topics/" (topic) } { (topic) } " " } };
         let line = trends.as_ref().map(|all| chart::small_line(all, &group.name)).unwrap_or_default();
-        (html! { span.with-line { (link) (line) } }, vec![html! { (text::members_text(group)) }, topics], group.progress)
+        (
+            html! { span.with-line { (link) (line) } },
+            vec![html! { (text::members_text(group)) }, topics],
+            group.progress,
+        )
     });
     html! {
         @for group in text::explained(view) {

@@ -4,9 +4,9 @@ use maud::{Markup, html};
 
 use super::broker::{HISTORY, history};
 use super::frame::Tab;
-use super::{chart, partitions};
 use super::parts::{self, Sign};
 use super::site::{Page, PageError, Site};
+use super::{chart, partitions};
 use crate::server::access::Visitor;
 use tanist_model::change::{ChangeCommand, ChangeRequest, PartitionCount};
 use tanist_model::operator::capacity::{TopicSize, Traffic};

@@ -56,7 +56,8 @@ impl Monitor {
         let before = std::mem::replace(&mut self.trends.response_times, self.response_times.clone());
         let is_current = view.metadata_age <= METADATA_AGE_MAX;
         let brokers = view.brokers.iter().map(|broker| {
-            let answer_time = self.response_times.get(&broker.id).and_then(|all| all.mean_since(before.get(&broker.id)));
+            let answer_time =
+                self.response_times.get(&broker.id).and_then(|all| all.mean_since(before.get(&broker.id)));
             let values = [
                 answer_time.and_then(|time| u64::try_from(time.as_micros()).ok()),
                 is_current.then_some(broker.partitions_led.into()),
@@ -94,7 +95,9 @@ impl Monitor {
                 topics.trends(id, name.text(), TOPIC_MEASURES, step)
             }
             TrendQuery::Group(name) => of_group(name),
-            TrendQuery::Groups(names) => names.iter().take(ROWS_MAX).flat_map(|name| of_group(name).into_iter().take(1)).collect(),
+            TrendQuery::Groups(names) => {
+                names.iter().take(ROWS_MAX).flat_map(|name| of_group(name).into_iter().take(1)).collect()
+            }
         };
         TrendsView { newest_wall_ms: step * STEP_MS, trends }
     }
@@ -134,7 +137,9 @@ impl<K: Ord, const N: usize> Tracked<K, N> {
                 continue;
             }
             let empty = || Box::new([const { Series { newest_step: 0, points: [UNKNOWN; POINTS] } }; N]);
-            for ((series, value), measure) in self.0.entry(key).or_insert_with(empty).iter_mut().zip(values).zip(measures) {
+            for ((series, value), measure) in
+                self.0.entry(key).or_insert_with(empty).iter_mut().zip(values).zip(measures)
+            {
                 series.note(value, measure, wall_ms / STEP_MS);
             }
         }
@@ -202,7 +207,11 @@ mod tests {
         assert_eq!(points(&values, 120), [None, Some(0), None, None, Some(9)]);
         assert_eq!(points(&values, 3600).into_iter().flatten().collect::<Vec<_>>(), [0]);
         assert_eq!(points(&values, 3690), []);
-        assert_eq!(points(&[(0, Some(1)), (60, Some(2)), (30, Some(3))], 60), [None, Some(3), Some(1)], "the clock went back");
+        assert_eq!(
+            points(&[(0, Some(1)), (60, Some(2)), (30, Some(3))], 60),
+            [None, Some(3), Some(1)],
+            "the clock went back"
+        );
         assert_eq!(points(&[(0, Some(u64::MAX))], 0), [Some(u32::MAX - 1)]);
     }
 

@@ -129,7 +129,9 @@ pub fn exam_text(model: &str, result: &ExamResult, timeout: Duration, style: Sty
         ("time", text!("{total} in total; the slowest review took {}", precise_duration_text(slowest))),
     ];
     let advice = [
-        (!result.can_review(), "It can hold back good failbacks and changes. Use a larger model, or none.".to_owned()),
+        (0 < result.reviews.not_approved(), "It can hold back good failbacks and changes.".to_owned()),
+        (0 < result.reviews.missed(), "Its approval of a plan means little.".to_owned()),
+        (!result.can_review(), "Use a larger model, or none.".to_owned()),
         (!result.can_check_rules(), "Do not set llm.rules with this model.".to_owned()),
         (!result.calls_tools, "Leave llm.chat off.".to_owned()),
         (timeout < slowest, format!("Plans wait only {} for a review: raise llm.timeout.", duration_text(timeout))),
