@@ -7,6 +7,7 @@
 //! The benchmark measures the CPU time of its thread, so that a busy machine does not change the result.
 
 mod table;
+mod trends;
 mod what_if;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -166,7 +167,8 @@ fn cpu_time() -> anyhow::Result<Duration> {
 const PARTITION_COUNTS: [i32; 4] = [10_000, 50_000, 100_000, 200_000];
 
 fn main() -> anyhow::Result<()> {
-    // `cargo bench --bench core -- whatif` measures only the dry runs.
+    trends::write()?;
+    // `cargo bench --bench core -- whatif` leaves out the decisions, which take longest.
     if !std::env::args().any(|argument| argument == "whatif") {
         table::write()?;
     }

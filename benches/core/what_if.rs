@@ -67,7 +67,7 @@ fn add_traffic(tracker: &mut BrokerTracker, topology: &Topology) {
 }
 
 /// Reads a line of `/proc/self/status`, in MB.
-fn memory_mb(name: &str) -> anyhow::Result<u64> {
+pub(super) fn memory_mb(name: &str) -> anyhow::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let kb = status.lines().find_map(|line| line.strip_prefix(name)?.trim().strip_suffix(" kB")?.parse::<u64>().ok());
     Ok(kb.with_context(|| format!("Linux does not report {name}"))? / 1000)

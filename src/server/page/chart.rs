@@ -1,7 +1,5 @@
 //! Charts of the last hour, as plain SVG, with the incidents and changes on their time axis.
 
-use std::fmt::Write as _;
-
 use maud::{Markup, html};
 
 use super::parts;
@@ -53,7 +51,7 @@ pub(super) async fn last_hour(site: &Site, query: TrendQuery) -> Markup {
         0 => "Tanist has no values yet. Of more than 10,000 topics or groups, it keeps only those with traffic or lag."
             .to_owned(),
         POINTS => "Times are in UTC.".to_owned(),
-        known => format!("Tanist's leader has values since {} UTC.", text::minute_text(axis.time_of(known - 1))),
+        known => format!("Tanist has values since {} UTC.", text::minute_text(axis.time_of(known - 1))),
     };
     html! { section.part id="last-hour" {
         (parts::heading("The last hour", &note))
@@ -153,15 +151,12 @@ fn paths(newest_first: &[Option<u32>], width: usize, top: u32) -> (String, Strin
     let (mut line, mut area) = (String::new(), String::new());
     for run in placed.split(|(_, point)| point.is_none()) {
         let height = |point: &Option<u32>| HEIGHT - u64::from(point.unwrap_or(0).min(top)) * HEIGHT / u64::from(top);
-        let (Some((newest, first)), Some((oldest, _))) = (run.first(), run.last()) else { continue };
-        // Each point stands in the middle of its 30 s, and the line goes on to both ends.
-        let mut corners = format!("{} {}", newest + 1, height(first));
-        for (x, point) in run {
-            // Writing into a string cannot fail.
-            let _ = write!(corners, " {x}.5 {}", height(point));
-        }
-        let _ = write!(line, "M{corners}H{oldest}");
-        let _ = write!(area, "M{corners}H{oldest}V{HEIGHT}H{}z", newest + 1);
+        let (Some((newest, _)), Some((oldest, _))) = (run.first(), run.last()) else { continue };
+        // Each point stands at the end of its 30 s. A flat piece after the newest one would look like a turn for the better.
+        let corners: Vec<String> = run.iter().map(|(x, point)| format!("{} {}", x + 1, height(point))).collect();
+        let outline = format!("M{}H{oldest}", corners.join(" "));
+        area += &format!("{outline}V{HEIGHT}H{}z", newest + 1);
+        line += &outline;
     }
     (line, area)
 }
@@ -199,8 +194,8 @@ mod tests {
     #[test]
     fn line_has_a_gap_where_a_value_is_not_known() {
         let (line, area) = paths(&[Some(10), Some(5), None, Some(0)], 20, 10);
-        assert_eq!(line, "M20 0 19.5 0 18.5 50H18M17 100 16.5 100H16");
-        assert_eq!(area, "M20 0 19.5 0 18.5 50H18V100H20zM17 100 16.5 100H16V100H17z");
+        assert_eq!(line, "M20 0 19 50H18M17 100H16");
+        assert_eq!(area, "M20 0 19 50H18V100H20zM17 100H16V100H17z");
         assert_eq!(paths(&[None], 20, 10), (String::new(), String::new()));
     }
 

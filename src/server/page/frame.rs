@@ -50,7 +50,7 @@ pub(super) fn html(page: &Page, status: &StatusView, site: &Site, address: Optio
         // Buttons within sentences send this form.
         form id="do" method="post" action="/do" hidden {}
         footer.foot {
-            p { "Cluster " (cluster_id(status)) ". Tanist " (env!("CARGO_PKG_VERSION")) ", node " (status.node) "." }
+            p { @if let Some(cluster) = &status.cluster { "Cluster " (cluster.0) ". " } "Tanist " (env!("CARGO_PKG_VERSION")) ", node " (status.node) "." }
             nav aria-label="More pages" {
                 (link(Tab::Topics, "/topics", "Topics")) " " (link(Tab::Settings, "/settings", "Settings"))
                 " " a href="/sign-in" { "Sign in or out" }

@@ -65,9 +65,9 @@ impl Monitor {
             ];
             (broker.id, values)
         });
-        self.trends.brokers.note(brokers.collect(), BROKER_MEASURES, wall_ms);
+        self.trends.brokers.note(&brokers.collect(), |values| *values, BROKER_MEASURES, wall_ms);
         let traffic = self.traffic_of_topics(now);
-        self.trends.note_topics(traffic, wall_ms);
+        self.trends.note_topics(&traffic, wall_ms);
     }
 
     /// Returns the bytes per second of each topic. They are not known if they are not known for one of its leaders.
@@ -105,17 +105,17 @@ impl Monitor {
 
 impl Trends {
     /// Notes the bytes per second of all topics.
-    pub fn note_topics(&mut self, traffic: BTreeMap<TopicId, Option<u64>>, wall_ms: u64) {
-        self.topics.note(traffic.into_iter().map(|(id, rate)| (id, [rate])).collect(), TOPIC_MEASURES, wall_ms);
+    pub fn note_topics(&mut self, traffic: &BTreeMap<TopicId, Option<u64>>, wall_ms: u64) {
+        self.topics.note(traffic, |rate| [*rate], TOPIC_MEASURES, wall_ms);
     }
 
     /// Notes the lag of all groups.
     pub fn note_groups(&mut self, groups: &[GroupView], wall_ms: u64) {
-        let values = |progress: Progress| {
+        let values = |progress: &Progress| {
             [progress.lag.time.as_secs(), progress.lag.records].map(|value| progress.is_known().then_some(value))
         };
-        let groups = groups.iter().map(|group| (sha256(group.name.as_bytes()), values(group.progress)));
-        self.groups.note(groups.collect(), GROUP_MEASURES, wall_ms);
+        let groups = groups.iter().map(|group| (sha256(group.name.as_bytes()), group.progress));
+        self.groups.note(&groups.collect(), values, GROUP_MEASURES, wall_ms);
     }
 }
 
@@ -125,13 +125,19 @@ impl<K, const N: usize> Default for Tracked<K, N> {
     }
 }
 
-impl<K: Ord, const N: usize> Tracked<K, N> {
+impl<K: Ord + Copy, const N: usize> Tracked<K, N> {
     /// Notes the values of all keys that exist, and forgets the others.
-    fn note(&mut self, all: BTreeMap<K, [Option<u64>; N]>, measures: [Measure; N], wall_ms: u64) {
+    fn note<T>(
+        &mut self,
+        all: &BTreeMap<K, T>,
+        values_of: impl Fn(&T) -> [Option<u64>; N],
+        measures: [Measure; N],
+        wall_ms: u64,
+    ) {
         let is_crowded = TRACKED_MAX < all.len();
         // If there are too many, those with nothing to show make room for the others.
         self.0.retain(|key, series| all.contains_key(key) && !(is_crowded && series.iter().all(Series::is_flat)));
-        for (key, values) in all {
+        for (key, values) in all.iter().map(|(key, one)| (*key, values_of(one))) {
             let has_room = self.0.len() < TRACKED_MAX && (!is_crowded || values.iter().any(|value| Some(0) < *value));
             if !has_room && !self.0.contains_key(&key) {
                 continue;
@@ -197,7 +203,9 @@ mod tests {
     /// Notes each value at its second, and returns the points at another one.
     fn points(values: &[(u64, Option<u64>)], asked_at_s: u64) -> Vec<Option<u32>> {
         let mut tracked = Tracked::default();
-        values.iter().for_each(|(second, value)| tracked.note([(1, [*value])].into(), LAG, second * 1000));
+        values
+            .iter()
+            .for_each(|(second, value)| tracked.note(&[(1, *value)].into(), |value| [*value], LAG, second * 1000));
         tracked.trends(Some(&1), "", LAG, asked_at_s * 1000 / STEP_MS).remove(0).points
     }
 
@@ -219,7 +227,7 @@ mod tests {
     fn idle_topics_make_room_and_the_number_is_bounded() {
         let mut tracked = Tracked::default();
         let mut note = |count: usize, is_busy: fn(usize) -> bool| {
-            tracked.note((0..count).map(|key| (key, [Some(is_busy(key).into())])).collect(), LAG, 0);
+            tracked.note(&(0..count).map(|key| (key, is_busy(key))).collect(), |busy| [Some((*busy).into())], LAG, 0);
             (tracked.0.len(), tracked.0.contains_key(&(count - 1)))
         };
         assert_eq!(note(TRACKED_MAX, |_| false), (TRACKED_MAX, true));

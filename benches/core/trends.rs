@@ -1,0 +1,50 @@
+//! Writes the table about the memory of the charts in BENCHMARKS.md.
+
+use std::hint::black_box;
+
+use tanist_core::monitor::trends::Trends;
+use tanist_model::ids::TopicId;
+use tanist_model::operator::group::{GroupState, GroupView, Progress};
+use tanist_model::operator::replication::Lag;
+use tanist_model::operator::trend::{POINTS, STEP_MS};
+
+use super::table::replace_table;
+use super::what_if::memory_mb;
+
+const GROUPS: u32 = 10_000;
+
+/// The worst case for 200,000 partitions: each is a topic of its own, and has traffic.
+const TOPICS: u128 = 200_000;
+
+fn group(number: u32) -> GroupView {
+    GroupView {
+        name: format!("group-{number}"),
+        state: GroupState::Stable,
+        progress: Progress { lag: Lag { records: 1, ..Lag::default() }, ..Progress::default() },
+        diagnosis: None,
+        has_stopped: false,
+        retention: None,
+        jumps: Vec::new(),
+        topics: [].into(),
+        left_topics: [].into(),
+        member_count: None,
+        partition_count: 0,
+        members: Vec::new(),
+        partitions: Vec::new(),
+    }
+}
+
+/// Call this first. Later, the process uses memory again that it has freed.
+pub(super) fn write() -> anyhow::Result<()> {
+    let groups: Vec<GroupView> = (0..GROUPS).map(group).collect();
+    let traffic = (0..TOPICS).map(|number| (TopicId(number.to_be_bytes()), Some(1))).collect();
+    let (mut trends, before) = (Trends::default(), memory_mb("VmRSS:")?);
+    for wall_ms in (0..).take(POINTS).map(|step| step * STEP_MS) {
+        trends.note_groups(&groups, wall_ms);
+        trends.note_topics(&traffic, wall_ms);
+    }
+    let more = memory_mb("VmRSS:")?.saturating_sub(before);
+    black_box(trends);
+    let heading = "| groups | topics with traffic | more memory after an hour |\n| ---: | ---: | ---: |";
+    replace_table("trends", &format!("{heading}\n| {GROUPS} | {TOPICS} | {more} MB |\n"))
+}
