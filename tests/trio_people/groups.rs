@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,7 +20,7 @@ use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::{Connection, Endpoint, LogPoint, Options, Rights, TopicPartition, topic_name};
 use tanist_lab::trio::Trio;
 use tanist_lab::{Authorization, BrokerId, Cluster, ClusterOptions, Fault, KraftMode, Listener, TopicPlan};
-use tanist_model::operator::group::{GroupsView, LagCause};
+use tanist_model::operator::group::{GroupsView, LagCause, MissingEvidence, Standing};
 use tokio::net::TcpStream;
 
 use crate::acls::{allow, create_acls, exchange};
@@ -27,7 +28,7 @@ use crate::test_trio::{TestTrio, options};
 use crate::testbed::{PATIENCE, until, with_testbed};
 
 /// Each group reads the topic of its name. With it stands the cause that Tanist must name, as in JSON.
-const PLANTED: [(&str, &str); 11] = [
+const PLANTED: [(&str, &str); 12] = [
     ("consumers-stop", "no_members"),
     ("member-hangs", "stuck_member"),
     ("record-fails", "stuck_partition"),
@@ -36,6 +37,7 @@ const PLANTED: [(&str, &str); 11] = [
     ("traffic-rises", "more_traffic"),
     ("key-is-hot", "hot_partition"),
     ("members-restart", "rebalances"),
+    ("consumers-crash", "crash_loop"),
     ("offsets-are-reset", "offsets_reset"),
     ("transaction-hangs", "open_transaction"),
     ("leader-dies", "no_leader"),
@@ -133,6 +135,8 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
         match fault {
             "consumers-stop" => running = None,
             "members-restart" if member == 2 && tick.is_multiple_of(80) => running = join(),
+            "consumers-crash" if 150 <= tick % 350 => running = None,
+            "consumers-crash" if running.is_none() => running = join(),
             _ => {}
         }
         let Some(consumer) = &running else { return };
@@ -149,7 +153,9 @@ fn consume(cluster: &Cluster, phase: &Arc<Phase>, group: &'static str, member: u
             _ => 3,
         };
         for record in (0..records).filter_map(|_| consumer.poll(Duration::ZERO)?.ok()) {
-            if fault != "members-restart" && (fault, record.partition()) != ("record-fails", 3) {
+            if !matches!(fault, "members-restart" | "consumers-crash")
+                && (fault, record.partition()) != ("record-fails", 3)
+            {
                 read.insert((group.to_owned(), record.partition()), Offset::Offset(record.offset() + 1));
             }
         }
@@ -244,7 +250,19 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
         }
         assert_eq!(named, expected.into());
         let group = |name: &str| view.groups.iter().find(|group| group.name == name).unwrap();
-        HEALTHY.into_iter().for_each(|name| assert_eq!(group(name).diagnosis, None, "{name}"));
+        for name in HEALTHY {
+            // Without the right to read records, and without having seen the members, Tanist cannot know these.
+            let missing = match name {
+                "ends-with-marker" => Some(MissingEvidence::MayBeTransactions),
+                "has-old-offsets" => Some(MissingEvidence::MayHaveLeftTopic),
+                _ => None,
+            };
+            assert_eq!(
+                group(name).diagnosis.as_ref().map(|found| found.cause),
+                missing.map(LagCause::Unknown),
+                "{name}"
+            );
+        }
         for name in ["member-hangs", "member-is-slow"] {
             assert_eq!(group(name).diagnosis.as_ref().unwrap().member.as_ref().unwrap().name, "app-2");
         }
@@ -263,6 +281,101 @@ fn planted_causes_of_lag_are_named_without_a_wrong_accusation() {
         // The other tests share the cluster.
         drop((clients, transaction));
         for name in PLANTED.map(|(name, _)| name).into_iter().chain(HEALTHY).chain(["forgotten"]) {
+            cluster.delete_topic(name).await.unwrap();
+        }
+    });
+}
+
+/// Runs a consumer that commits what it has read from some partitions, until the test is over or `ends` is planted.
+fn read_and_commit(cluster: &Cluster, phase: &Arc<Phase>, group: &str, topic: &str, committed: Range<i32>, ends: bool) {
+    let mut config = config(cluster);
+    config.set("group.id", group).set("auto.offset.reset", "earliest").set("enable.auto.offset.store", "false");
+    let consumer: BaseConsumer = config.create().unwrap();
+    consumer.subscribe(&[topic]).unwrap();
+    let mut running = Some(consumer);
+    every_tick(phase, move |_, is_planted| {
+        running.take_if(|_| is_planted && ends);
+        let Some(consumer) = &running else { return };
+        while let Some(record) = consumer.poll(Duration::ZERO) {
+            if let Some(record) = record.ok().filter(|record| committed.contains(&record.partition())) {
+                // It fails during a rebalance, and the next one makes up for it.
+                let _ = consumer.store_offset_from_message(&record);
+            }
+        }
+    });
+}
+
+/// The reports of the fourth batch, in which a group was said to keep up.
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
+fn groups_keep_up_only_with_evidence_for_each_partition() {
+    const TOPICS: [&str; 5] = ["shop-orders", "shop-refunds", "mails", "emptied", "one-mail"];
+    with_testbed(async |testbed| {
+        let (cluster, clients) = (&testbed.cluster, Clients(Arc::default()));
+        for name in TOPICS {
+            cluster.create_topic(&TopicPlan::led_by(name, BrokerId(1), 2, &cluster.brokers())).await.unwrap();
+        }
+        let producer: Writer = config(cluster).create().unwrap();
+        let write = |topic, partitions: Range<i32>, count| {
+            partitions
+                .for_each(|partition| (0..count).for_each(|_| send(&producer, topic, partition, clock::wall_ms())));
+            producer.flush(PATIENCE).unwrap();
+        };
+        TOPICS.into_iter().take(3).for_each(|topic| write(topic, 0..2, 5));
+        write("emptied", 0..1, 4000);
+        write("one-mail", 0..1, 1);
+        commit_as("lost", cluster, "emptied").await;
+        commit_as("one", cluster, "one-mail").await;
+        let admin: AdminClient<DefaultClientContext> = config(cluster).create().unwrap();
+        let mut end = TopicPartitionList::new();
+        end.add_partition_offset("emptied", 0, Offset::End).unwrap();
+        admin.delete_records(&end, &AdminOptions::new()).await.unwrap();
+        for (group, topic, committed, ends) in [
+            ("shop", "shop-orders", 0..2, false),
+            ("shop", "shop-refunds", 0..2, true),
+            ("sender", "mails", 0..2, true),
+            ("half", "shop-orders", 0..1, false),
+            ("never", "shop-orders", 0..0, false),
+        ] {
+            read_and_commit(cluster, &clients.0, group, topic, committed, ends);
+        }
+        let nodes = TestTrio::open(testbed, options("observe")).await;
+        let (_, follower) = nodes.await_ready_without_topic().await;
+        let says = async |command: &str, words: &str| {
+            let arguments: Vec<&str> = command.split(' ').collect();
+            until(words, Duration::from_secs(200), async || {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                let text = nodes
+                    .run_command(follower, &arguments)
+                    .await
+                    .stdout
+                    .split_whitespace()
+                    .collect::<Vec<_>>()
+                    .join(" ");
+                text.contains(words).then(|| println!("{text}"))
+            })
+            .await;
+        };
+        says("groups shop", "shop keeps up").await;
+        says("groups sender", "sender keeps up").await;
+        says("groups half", "shop-orders-1 rdkafka, never committed unknown").await;
+        says("groups never", "Tanist cannot tell how far never is behind").await;
+        says("groups --topic emptied", "Kafka has deleted 4000 records of emptied").await;
+
+        clients.0.is_planted.store(true, Ordering::Relaxed);
+        says("groups sender", "sender has no members, and no records wait").await;
+        write("shop-refunds", 0..2, 4);
+        write("mails", 0..2, 1);
+        says("groups --topic shop-refunds", "Start the consumer of this topic, which has 8 records to read").await;
+        says("groups sender", "the group has had no members since").await;
+        let view = groups(&nodes, follower).await.unwrap();
+        assert_ne!(view.groups.iter().find(|group| group.name == "one").unwrap().standing(), Standing::KeepsUp);
+
+        commit_as("sender", cluster, "mails").await;
+        says("groups sender", "its offsets went back, to read 5 records of mails again").await;
+        // The other tests share the cluster.
+        drop(clients);
+        for name in TOPICS {
             cluster.delete_topic(name).await.unwrap();
         }
     });

@@ -88,7 +88,7 @@ pub(super) fn address(name: &str) -> String {
 
 fn search() -> Markup {
     html! { header {
-        div { h2 { "Consumer groups" } " " p { "The worst first." } }
+        div { h2 { "Consumer groups" } " " p { "The worst first. Each line shows the lag of the last hour." } }
         form.actions action="/groups" {
             label.actions.soft { "Group " input name="name" placeholder="billing" required size="14"; } button.button { "Show" }
         }

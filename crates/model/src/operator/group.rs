@@ -66,6 +66,8 @@ pub struct GroupView {
     pub jumps: Vec<CommitJump>,
     /// The topics that it reads.
     pub topics: BTreeSet<String>,
+    /// The topics that it has left, and in which it has not read everything.
+    pub left_topics: BTreeSet<String>,
     /// `None` if Tanist cannot read the members, as in groups with the protocol of KIP-1071.
     pub member_count: Option<usize>,
     pub partition_count: usize,

@@ -181,6 +181,10 @@ pub fn explanation(group: &GroupView, now_wall_ms: u64) -> Vec<Text> {
         0 => text!("Kafka will soon delete records of {} that the group has not read.", risk.topic),
         lost => text!("Kafka has deleted {lost} records of {} that the group had not read.", risk.topic),
     }));
+    if !group.left_topics.is_empty() {
+        sentences
+            .push(text!("It no longer reads {}, so the records there do not count.", join_and(&group.left_topics)));
+    }
     sentences.extend(group.jumps.iter().map(|jump| jump_text(jump, now_wall_ms)));
     sentences
 }
@@ -220,7 +224,7 @@ fn missing_evidence_text(group: &GroupView, diagnosis: &Diagnosis, missing: Miss
             "the offsets that remain in {partition} can be records, or markers and aborted records of transactions"
         )),
         MissingEvidence::NoCommit => (
-            format!("{partition} has records, but {} has never committed for it", member_text(diagnosis)),
+            format!("{} has never committed for {partition}, which has records", member_text(diagnosis)),
             Some("Check whether the consumer fails on its first record, or stores its offsets outside Kafka.".into()),
         ),
         MissingEvidence::CommitAfterEnd => (

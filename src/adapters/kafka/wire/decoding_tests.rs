@@ -77,7 +77,7 @@ fn sample_of_each_answer_is_decoded_completely() {
         ListGroups v5: [ListedGroup { name: "readers", state: Stable, protocol: Consumer }] throttle=0 error=None message=None
         DescribeGroups v5: [("readers", Ok([(Member { id: "", name: "app", host: "10.0.0.7" }, [TopicPartition { topic: "t", partition: 3 }]), (Member { id: "", name: "app", host: "10.0.0.7" }, [])]))] throttle=0 error=None message=None
         ConsumerGroupDescribe v0: [("readers", Ok([(Member { id: "", name: "app-1", host: "" }, [TopicPartition { topic: "t", partition: 3 }])])), ("secret", Err(GroupAuthorizationFailed))] throttle=0 error=None message=None
-        OffsetFetch v8: [("readers", Ok([(TopicPartition { topic: "orders", partition: 0 }, 7)]))] throttle=0 error=None message=None
+        OffsetFetch v8: [("readers", Ok([(TopicPartition { topic: "orders", partition: 0 }, 7, None)]))] throttle=0 error=None message=None
         CreateTopics v7: [TopicOutcome { name: Some("t"), id: 00000000-0000-0000-0000-000000000003, error: None, message: Some("") }] throttle=0 error=None message=None
         CreatePartitions v3: [TopicOutcome { name: Some("t"), id: 00000000-0000-0000-0000-000000000000, error: Some(InvalidPartitions), message: Some("no") }] throttle=0 error=None message=None
         ElectLeaders v2: [PartitionOutcome { partition: TopicPartition { topic: "t", partition: 0 }, error: Some(ElectionNotNeeded), message: Some("not needed") }] throttle=0 error=None message=None

@@ -113,8 +113,9 @@ impl Membership {
         self.rebalances.last().is_some_and(|at| now.since(*at) < time)
     }
 
+    /// If all members have gone in between, this may be the beginning of a crash loop instead.
     pub(super) fn keeps_rebalancing(&self) -> bool {
-        REBALANCES_MIN <= self.rebalances.len()
+        REBALANCES_MIN <= self.rebalances.len() && self.emptied_at < self.rebalances.first().copied()
     }
 
     /// Returns the last start, if consumers have started again and again since this time, and have all ended in between.

@@ -108,6 +108,7 @@ fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
         retention: group.retention.clone().filter(|risk| is_wanted(&risk.topic)),
         jumps: group.jumps.iter().filter(|jump| is_wanted(&jump.topic)).take(TOPICS_MAX).cloned().collect(),
         topics: group.topics.iter().filter(|topic| is_wanted(topic)).take(rows.max(TOPICS_MAX)).cloned().collect(),
+        left_topics: group.left_topics.iter().filter(|topic| is_wanted(topic)).take(TOPICS_MAX).cloned().collect(),
         members: group.members.iter().take(rows).cloned().collect(),
         partitions: partitions.take(rows).cloned().collect(),
         ..*group
@@ -159,6 +160,7 @@ impl Group {
             |progress: Progress| (Reverse(progress.is_behind.then_some(progress.lag)), progress.is_known());
         members.sort_by_key(|row| (worst_first(row.progress), row.member.name.clone()));
         partitions.sort_by_key(|row| (worst_first(row.progress), !row.is_subscribed));
+        let left = partitions.iter().filter(|row| !row.is_subscribed && 0 < row.progress.lag.records);
         GroupView {
             name: name.to_owned(),
             state: self.membership.state,
@@ -168,6 +170,7 @@ impl Group {
             retention: self.retention_risk(kafka),
             jumps: self.jumps(kafka),
             topics,
+            left_topics: left.map(|row| row.partition.topic.clone()).collect(),
             member_count: self.membership.members.as_ref().map(Vec::len),
             partition_count: partitions.len(),
             members,

@@ -458,7 +458,20 @@ fn every_relation_of_commit_and_log_gets_its_answer() {
             (world.commit_every_s, world.commits[2]) = (u64::MAX, 900);
         }),
     ];
-    expect![[""]].assert_eq(&outcomes(&cases, 12));
+    expect![[r#"
+        no commit at all: NotKnown, unknown, unknown, []
+          Tanist cannot tell how far billing is behind. t1-0 has records, but member app-1 at 10.0.0.1 has never committed for it. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
+        no commit for one partition: NotKnown, unknown, at least 1800, []
+          Tanist cannot tell how far billing is behind. t1-1 has records, but member app-1 at 10.0.0.1 has never committed for it. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
+        no commit for an empty partition: KeepsUp, 6 s, 1800, []
+          billing keeps up.
+        no commit and no members: NotKnown, unknown, unknown, []
+          Tanist cannot tell how far billing is behind. t1-1 has records, but the group has never committed for it. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
+        commit before the start: KeepsUp, 0 s, 0, []
+          billing keeps up. Kafka has deleted 16000 records of t1 that the group had not read.
+        commit after the end: NotKnown, unknown, unknown, []
+          Tanist cannot tell how far billing is behind. Its commit for t1-2 lies after the end of the log. Reset its offsets. Otherwise, its consumers can skip records or read them again.
+    "#]].assert_eq(&outcomes(&cases, 12));
 }
 
 #[test]
@@ -494,7 +507,20 @@ fn few_records_count_unless_they_may_be_transactions() {
             }
         }),
     ];
-    expect![[""]].assert_eq(&outcomes(&cases, 12));
+    expect![[r#"
+        consumers end: InTrouble, 12 min, 8, ["groups-stopped"]
+          billing is 12 min behind since 14:04:02 UTC. Kafka answers in 3.0 ms; the group has had no members since 14:02:12 UTC. Start its consumers.
+        member hangs after it has read to the end: InTrouble, 12 min, 4, ["groups-stopped"]
+          billing is 12 min behind since 14:04:02 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:00:11 UTC. Read the consumer's log.
+        one offset, and the cluster has no transactions: InTrouble, 12 min, 4, ["groups-stopped"]
+          billing is 12 min behind since 14:02:01 UTC. Kafka answers in 3.0 ms; the group has no members. Check whether its consumers run. Those that assign partitions themselves, as in Flink, are never members.
+        one offset that may be a marker: NotKnown, unknown, at least 4, []
+          Tanist cannot tell how far billing is behind. The lag is not known, because the offsets that remain in t1-0 can be records, or markers and aborted records of transactions.
+        offsets that may be an aborted transaction: InTrouble, 12 min, 20004, []
+          billing is 12 min behind since 14:02:02 UTC. Kafka answers in 3.0 ms; the cause is not known, because the offsets that remain in t1-3 can be records, or markers and aborted records of transactions.
+        records keep coming: InTrouble, 15 min, 16, ["groups-stopped"]
+          billing is 15 min behind since 14:03:03 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:00:11 UTC. Read the consumer's log.
+    "#]].assert_eq(&outcomes(&cases, 12));
 }
 
 #[test]
@@ -532,7 +558,18 @@ fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
             world.monitor = GroupMonitor::default();
         }),
     ];
-    expect![[""]].assert_eq(&outcomes(&cases, 12));
+    expect![[r#"
+        its only reader ends: InTrouble, 12 min, 144000, ["groups-stopped"]
+          billing is 12 min behind since 14:03:00 UTC. Kafka answers in 3.0 ms; no member has read t2 since 14:02:10 UTC. Start the consumer of this topic, which has 144000 records to read. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
+        a day later: KeepsUp, 0 s, 0, []
+          billing keeps up.
+        the member unsubscribes: KeepsUp, 0 s, 0, []
+          billing keeps up.
+        a new member reads fewer topics: NotKnown, unknown, at least 144000, []
+          Tanist cannot tell how far billing is behind. No member reads t2, where the group has not read 144000 records. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
+        before Tanist's start: NotKnown, unknown, at least 144000, []
+          Tanist cannot tell how far billing is behind. No member reads t2, where the group has not read 144000 records. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
+    "#]].assert_eq(&outcomes(&cases, 12));
 }
 
 #[test]
@@ -561,7 +598,17 @@ fn jumps_are_told_after_the_lag_is_gone() {
             (world.positions, world.reads) = ([4000; 4], [150; 4]);
         }),
     ];
-    expect![[""]].assert_eq(&outcomes(&cases, 12));
+    expect![[r#"
+        set forward: KeepsUp, 0 s, 0, []
+          billing keeps up. At 14:02:00 UTC, it skipped 16000 records of t1: its offsets moved while it had no members.
+        a consumer ran between two readings: KeepsUp, 0 s, 0, []
+          billing keeps up.
+        set back: KeepsUp, 3 s, 1200, []
+          billing keeps up. At 14:01:00 UTC, its offsets went back, to read 2400 records of t1 again.
+        deleted unread: KeepsUp, 3 s, 1200, []
+          billing keeps up. At 14:01:10 UTC, it went on after 16000 records of t1 that Kafka had deleted unread.
+    "#]]
+    .assert_eq(&outcomes(&cases, 12));
 }
 
 #[test]
