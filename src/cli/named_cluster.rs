@@ -12,8 +12,9 @@ use super::import::{Properties, import_properties};
 use super::kafka_ui::KafkaUi;
 use crate::commands::arguments::ExistingFiles;
 use crate::commands::exit::{CommandError, ExitStatus};
-use crate::config::{self, Settings};
+use crate::config::{self, HostPort, Settings};
 use crate::node::data_dir::TemporaryFolder;
+use tanist_model::setting::ListItem as _;
 
 /// The settings that messages name, and the properties of a Kafka client from which they come.
 const PROPERTY_OF_SETTING: [(&str, &str); 10] = [
@@ -48,6 +49,10 @@ impl NamedCluster {
     /// Returns the settings for this cluster, and warns of variables without effect. Keep the folder as long as the settings
     /// are used.
     pub(super) fn settings(&self) -> anyhow::Result<(Settings, TemporaryFolder)> {
+        if let Err(problem) = HostPort::list_from_file(self.servers.as_str().into()) {
+            let message = format!("kafka.bootstrap.servers: {problem}: write it as HOST:PORT");
+            return Err(self.reworded(&CommandError { status: ExitStatus::Usage, message }.into()).into());
+        }
         let folder = TemporaryFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4().simple())));
         DirBuilder::new().mode(0o700).create(&folder.0).with_context(|| {
             format!("cannot create {}: set TMPDIR to a folder in which this user may write", folder.0.display())
@@ -124,7 +129,14 @@ mod tests {
         let names = "@NAME @SCHEMAREGISTRY @PROPERTIES_ACKS KAFKA_CLUSTERS_1_NAME SERVER_SERVLET_CONTEXT_PATH AUTH_TYPE \
                      SPRING_SECURITY_USER_PASSWORD DYNAMIC_CONFIG_ENABLED JAVA_OPTS HOME";
         let variables: Vec<_> = names.split(' ').map(|name| (name, "secret")).collect();
-        expect![[""]].assert_eq(&kafka_ui(&variables).unused(&["acks".to_owned()]).join("\n"));
+        expect![[r#"
+            Tanist does not use AUTH_TYPE and SPRING_SECURITY_USER_PASSWORD: the page opens only with the address that Tanist prints, which has a token
+            Tanist does not use SERVER_SERVLET_CONTEXT_PATH: the page is at /
+            Tanist does not use KAFKA_CLUSTERS_0_PROPERTIES_ACKS: Tanist takes only the address, the login, and the files for TLS if the protocol uses TLS
+            Tanist does not use KAFKA_CLUSTERS_0_SCHEMAREGISTRY: Tanist talks only to the brokers, and reads no records
+            Tanist does not use KAFKA_CLUSTERS_1_NAME: Tanist shows one cluster; start it once for each
+            Tanist does not use DYNAMIC_CONFIG_ENABLED: Tanist takes the cluster only from the variables KAFKA_CLUSTERS_0_*
+            Tanist does not use JAVA_OPTS: this concerns only kafka-ui"#]].assert_eq(&kafka_ui(&variables).unused(&["acks".to_owned()]).join("\n"));
     }
 
     #[test]
@@ -141,6 +153,17 @@ mod tests {
             of_variables(&[("@BOOTSTRAPSERVERS", "kafka")]),
             refusal(NamedCluster::from_arguments("kafka".to_owned(), None).unwrap()),
         ];
-        expect![[""]].assert_eq(&refusals.concat());
+        expect![[r#"
+            cannot use the variables of kafka-ui:
+              cannot read /no/ssl.jks (No such file or directory (os error 2)): correct KAFKA_CLUSTERS_0_SSL_TRUSTSTORELOCATION or the file's permissions
+            cannot use the variables of kafka-ui:
+              cannot read /no/ssl.jks (No such file or directory (os error 2)): correct KAFKA_CLUSTERS_0_PROPERTIES_SSL_KEYSTORE_LOCATION or the file's permissions
+            cannot use the variables of kafka-ui:
+              KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL is missing, although the file has settings for TLS or a login: add KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL=SASL_SSL, or the protocol of your listener
+            cannot use the variables of kafka-ui:
+              KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS: "kafka" is not a host with a port: write it as HOST:PORT
+            the settings are not valid:
+              the command line:1: --bootstrap-server: "kafka" is not a host with a port; example: "localhost:9092"
+        "#]].assert_eq(&refusals.concat());
     }
 }

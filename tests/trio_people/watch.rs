@@ -184,6 +184,49 @@ fn watch_needs_only_describe_and_says_what_it_cannot_see() {
 
 #[test]
 #[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
+fn mistakes_of_a_first_compose_file_are_named() {
+    install_ring();
+    with_testbed(async |_testbed| {
+        let settings = vec!["offsets.topic.replication.factor=3".to_owned()];
+        let options =
+            ClusterOptions { brokers: 1, kraft_mode: KraftMode::Combined, settings, ..ClusterOptions::default() };
+        let cluster = Cluster::start(options).await.unwrap();
+        cluster.create_topic(&TopicPlan::led_by("orders", BrokerId(1), 2, &cluster.brokers())).await.unwrap();
+        // The broker advertises the address of its proxy.
+        let listener = Listener::Tanist(NodeId(1));
+        let (answering, advertised) =
+            (cluster.direct_broker_address(BrokerId(1), listener).unwrap(), cluster.bootstrap(listener)[0]);
+        let cut = "client-cut b1 from tanist1".parse().unwrap();
+        cluster.inject(&cut).unwrap();
+        let run = |arguments: &[&str]| {
+            text(&tanist(arguments).output().unwrap()).split_whitespace().collect::<Vec<_>>().join(" ")
+        };
+        let doctor = || run(&["doctor", "--bootstrap-server", &format!("PLAINTEXT://{answering},")]);
+        let problem = format!("{answering} answers, but tells clients to use {advertised}");
+        assert!(doctor().contains(&problem), "{}", doctor());
+        let temporary = tempfile::tempdir().unwrap();
+        let watch = Watch::start(answering, temporary.path());
+        let page = watch.await_page("Kafka advertises an address that Tanist cannot reach").await;
+        assert!(page.contains(&problem) && page.contains("correct advertised.listeners"), "{page}");
+
+        cluster.heal(&cut).unwrap();
+        let setting = "offsets.topic.replication.factor is 3, but the cluster has only 1 broker";
+        for command in ["groups", "risks"] {
+            until(command, PATIENCE, async || {
+                run(&[command, "--server", &watch.server]).contains(setting).then_some(())
+            })
+            .await;
+        }
+        let checkup = doctor();
+        assert!(
+            checkup.contains(setting) && checkup.contains("a failover cannot help") && !checkup.contains("about "),
+            "{checkup}"
+        );
+    });
+}
+
+#[test]
+#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
 fn single_node_keeps_its_history_and_is_no_part_of_a_trio() {
     with_testbed(async |testbed| {
         let folder = tempfile::tempdir().unwrap();

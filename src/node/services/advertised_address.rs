@@ -14,7 +14,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// After the problem is known, the brokers need not be asked that often.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Publishes the problem as a full sentence, and logs each new one once.
+/// Publishes the problem as a full sentence, for the status and for an alert.
 pub(crate) async fn check_advertised_address(
     kafka: KafkaAccess,
     monitor: SharedMonitor,
@@ -28,7 +28,6 @@ pub(crate) async fn check_advertised_address(
             if let Some(ConnectError::WrongAddress { message, .. }) = result { Some(message + ".") } else { None };
         // A broker that shuts down can answer once, and refuse the next connection.
         if (found.is_none() || found == last) && found != *problem.borrow() {
-            found.iter().for_each(|text| tracing::warn!("{text}"));
             problem.send_replace(found.clone());
         }
         last = found;

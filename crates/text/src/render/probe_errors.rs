@@ -86,7 +86,7 @@ pub(super) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
             let own = cluster.map(|id| format!(" {}", escape(&id.0))).unwrap_or_default();
             format!("this node belongs to cluster{own}: correct kafka.bootstrap.servers in its settings")
         }
-        ProbeError::NoAnswer => "check that Kafka is running and that kafka.bootstrap.servers is correct".to_owned(),
+        ProbeError::NoAnswer => "check that Kafka is running, and that this node can reach its addresses".to_owned(),
         ProbeError::Stale => "the answer came too late: check the network if this continues".to_owned(),
         ProbeError::Unsupported => "update Kafka to version 3.9 or later".to_owned(),
     }
