@@ -72,6 +72,7 @@ pub(crate) struct Situation<'a> {
     /// What this node itself has read.
     pub(super) readings: &'a Readings,
     pub(super) group_alerts: &'a GroupAlerts,
+    pub(super) now: Timestamp,
 }
 
 impl<'a> Situation<'a> {
@@ -82,7 +83,16 @@ impl<'a> Situation<'a> {
     ) -> Self {
         let (reports, readings) = (&step.observations.reports, step.observations.tracker.readings());
         let group_alerts = &step.observations.group_alerts;
-        Self { snapshot, state: step.state, policy: &step.options.policy, minority, reports, readings, group_alerts }
+        Self {
+            snapshot,
+            state: step.state,
+            policy: &step.options.policy,
+            minority,
+            reports,
+            readings,
+            group_alerts,
+            now: step.now.at,
+        }
     }
 }
 

@@ -69,19 +69,28 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
 
 /// Describes that no node reaches Kafka's active controller.
 ///
-/// A broker passes the question on, so a slow broker or a slow node looks the same as a missing controller. People are paged
-/// soon only if requests have really failed, the controller has answered before, and all other answers arrive in time.
-fn lost_controller(Situation { snapshot, readings, .. }: Situation<'_>) -> Option<AlertProblem> {
-    readings.probe_errors.get(&ProbeKind::Quorum)?;
+/// A broker passes the question on, so a slow broker or a slow node looks the same as a missing controller. So only an unbroken
+/// series of failed requests counts. It must be long, unless the controller has answered before and other answers arrive in time.
+fn lost_controller(Situation { snapshot, state, readings, now, .. }: Situation<'_>) -> Option<AlertProblem> {
+    let (failing_since, _) = readings.probe_errors.get(&ProbeKind::Quorum)?;
     let is_timely = |report: &Report| {
-        report.local_health == 0 && report.brokers.values().all(|seen| seen.reachability != Reachability::Late)
+        let seen = || report.brokers.values().map(|broker| broker.reachability);
+        // Dead brokers also lower the health of a node, and they can be the controllers.
+        seen().all(|one| one != Reachability::Late)
+            && (report.local_health == 0 || seen().any(Reachability::is_unreachable))
     };
     let is_clear = readings.controller.is_some()
         && !snapshot.missing.contains(&MissingData::Topology)
         && snapshot.reports.values().all(|received| is_timely(&received.report));
-    let mut problem =
-        AlertProblem::new(KAFKA_CONTROLLERS, no_active_controller(), AlertLevel::Page, SLOW_CONTROLLER_MAX);
-    problem.levels.extend(is_clear.then_some((AlertLevel::Page, CONTROLLER_ELECTION_TIME)));
+    let needed = match state.alerts.get(KAFKA_CONTROLLERS) {
+        Some(alert) if alert.level == AlertLevel::Page => Duration::ZERO,
+        _ if is_clear => CONTROLLER_ELECTION_TIME,
+        _ => SLOW_CONTROLLER_MAX,
+    };
+    let mut problem = AlertProblem::new(KAFKA_CONTROLLERS, no_active_controller(), AlertLevel::Page, Duration::ZERO);
+    if now.since(*failing_since) < needed {
+        problem.levels.clear();
+    }
     Some(problem)
 }
 
