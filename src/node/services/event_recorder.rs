@@ -77,7 +77,7 @@ impl EventRecorder {
         }
         if let Some(last) = &self.last {
             state.keep_unread_from(last);
-            self.late.correct(&mut state, last, wall_ms);
+            self.late.correct(&mut state, last);
             found.extend(changes(last, &state));
         }
         let events: Vec<ClusterEvent> = found.into_iter().map(|change| ClusterEvent { wall_ms, change }).collect();

@@ -15,6 +15,7 @@ use tanist_model::observation::{ConnectionEvent, TopicSettings};
 use tanist_model::operator::TopicName;
 use tanist_model::operator::event::{ClusterChange, ClusterEvent, EventFilter, NamedPartitions, PastState};
 use tanist_model::operator::question::NamedPartition;
+use tanist_model::time::Timestamp;
 use tanist_model::topology::{BrokerState, Partition, PartitionRange, Topology};
 
 /// A broker that is cut off from the controllers can show a deleted topic for a long time.
@@ -32,6 +33,8 @@ pub struct ClusterState {
     /// The brokers that have sent the metadata.
     #[serde(skip)]
     sources: BTreeSet<BrokerId>,
+    #[serde(skip)]
+    read_at: Timestamp,
 }
 
 /// Keeps a broker with old metadata from undoing what others have shown.
@@ -42,31 +45,42 @@ pub struct ClusterState {
 #[derive(Debug, Default)]
 pub struct LateReadings {
     missing: BTreeMap<TopicId, MissingTopic>,
-    /// With the time of each deletion, in milliseconds since 1970 UTC.
-    deleted: BTreeMap<TopicId, u64>,
+    /// With the time of each deletion, and the brokers that have lacked the topic since.
+    deleted: BTreeMap<TopicId, (Timestamp, BTreeSet<BrokerId>)>,
 }
 
 #[derive(Debug)]
 struct MissingTopic {
-    since_wall_ms: u64,
+    since: Timestamp,
     /// The sources of the last reading with the topic, except those that have lacked it since. At least one of them knew it.
     not_asked_again: BTreeSet<BrokerId>,
 }
 
 impl LateReadings {
     /// Keeps the topics and partitions of `last` until they are certainly deleted, and keeps deleted topics out.
-    pub fn correct(&mut self, state: &mut ClusterState, last: &ClusterState, wall_ms: u64) {
-        let age = |since_wall_ms: u64| Duration::from_millis(wall_ms.saturating_sub(since_wall_ms));
-        self.deleted.retain(|_, at| age(*at) < DELETED_KEPT_FOR);
-        self.missing.retain(|id, _| !state.topology.topics.contains_key(id));
-        for id in last.topology.topics.keys().filter(|id| !state.topology.topics.contains_key(id)) {
-            let new = || MissingTopic { since_wall_ms: wall_ms, not_asked_again: last.sources.clone() };
+    pub fn correct(&mut self, state: &mut ClusterState, last: &ClusterState) {
+        let (now, topics) = (state.read_at, &state.topology.topics);
+        self.deleted.retain(|id, (at, lacking)| {
+            if !topics.contains_key(id) {
+                lacking.extend(&state.sources);
+            }
+            // If brokers show the topic again, they had only hidden it, because Tanist lacked the right to describe it.
+            let is_back = topics.contains_key(id) && state.sources.is_subset(lacking);
+            !is_back && now.since(*at) < DELETED_KEPT_FOR
+        });
+        self.missing.retain(|id, _| !topics.contains_key(id));
+        let is_new = |id: &TopicId| !last.topology.topics.contains_key(id) && !self.deleted.contains_key(id);
+        let new_names: BTreeSet<&String> =
+            topics.iter().filter(|(id, _)| is_new(id)).map(|(_, topic)| &topic.name).collect();
+        for (id, topic) in last.topology.topics.iter().filter(|(id, _)| !topics.contains_key(id)) {
+            let new = || MissingTopic { since: now, not_asked_again: last.sources.clone() };
             let missing = self.missing.entry(*id).or_insert_with(new);
             missing.not_asked_again.retain(|broker| !state.sources.contains(broker));
             // In a large cluster, it takes minutes until the same brokers are asked again.
-            if missing.not_asked_again.is_empty() || METADATA_DELAY_MAX <= age(missing.since_wall_ms) {
+            let is_certain = missing.not_asked_again.is_empty() || METADATA_DELAY_MAX <= now.since(missing.since);
+            if is_certain || new_names.contains(&topic.name) {
                 self.missing.remove(id);
-                self.deleted.insert(*id, wall_ms);
+                self.deleted.insert(*id, (now, state.sources.clone()));
             }
         }
         if self.deleted.keys().any(|id| state.topology.topics.contains_key(id)) {
@@ -130,6 +144,7 @@ impl Monitor {
         Some(ClusterState {
             topology: Arc::clone(&current.topology),
             sources: current.sources.clone(),
+            read_at: current.confirmed_at,
             topic_settings: Arc::clone(&self.readings.topic_settings),
             controller: self.readings.controller.map(|(id, _)| id),
             ended_processes: self.ended_processes.counts.clone(),
@@ -369,6 +384,7 @@ mod tests {
             controller: Some(ControllerId(9)),
             ended_processes: BTreeMap::new(),
             sources: BTreeSet::new(),
+            read_at: Timestamp(0),
         }
     }
 
@@ -420,8 +436,9 @@ mod tests {
         for (number, (source, partitions)) in (0..).zip(readings) {
             let text = if partitions.is_empty() { String::new() } else { format!("{partitions} led b1 of 1 isr 1") };
             let (sources, topic_settings) = ([BrokerId(*source)].into(), Arc::clone(&last.topic_settings));
-            let mut next = ClusterState { sources, topic_settings, ..state(&format!("{BROKERS}{text}")) };
-            late.correct(&mut next, &last, number * seconds_between * 1000);
+            let read_at = Timestamp(0).plus(Duration::from_secs(number * seconds_between));
+            let mut next = ClusterState { sources, read_at, topic_settings, ..state(&format!("{BROKERS}{text}")) };
+            late.correct(&mut next, &last);
             let kind = |change| serde_json::to_string(&change).unwrap().split('"').nth(1).unwrap().to_owned();
             told.extend(changes(&last, &next).into_iter().map(|change| format!("{number} {}", kind(change))));
             last = next;
@@ -435,6 +452,8 @@ mod tests {
         assert_eq!(events_of(&created, 1), ["0 topic_created", "3 partitions_added"]);
         let deleted = [(1, "p0"), (2, ""), (1, ""), (3, "p0"), (2, "")];
         assert_eq!(events_of(&deleted, 1), ["0 topic_created", "2 topic_deleted"]);
+        let hidden = [(1, "p0"), (1, ""), (2, ""), (2, "p0")];
+        assert_eq!(events_of(&hidden, 1), ["0 topic_created", "1 topic_deleted", "3 topic_created"]);
         let never_asked_again = [(1, "p0"), (2, ""), (3, ""), (2, "")];
         assert_eq!(events_of(&never_asked_again, 20), ["0 topic_created", "3 topic_deleted"]);
     }
