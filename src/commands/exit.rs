@@ -79,7 +79,9 @@ impl ExitStatus {
             },
             OperatorResponse::RestartCheck(view) if view.may_restart => Self::Yes,
             OperatorResponse::Restart(view) if !matches!(view.restart.status, RestartStatus::Stopped(_)) => Self::Yes,
-            OperatorResponse::Checkup(view) if !view.checkup.lacks_rights() => Self::Yes,
+            OperatorResponse::Checkup(view) if !view.checkup.lacks_rights() && view.checkup.unreachable.is_empty() => {
+                Self::Yes
+            }
             OperatorResponse::AlertsTested(results) if results.iter().all(|result| result.problem.is_none()) => {
                 Self::Yes
             }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
+use crate::adapters::clock;
 use crate::adapters::kafka::wire::Options;
 use crate::adapters::kafka::{GroupReader, TcpNetwork};
 use crate::adapters::thread_priority::lower_priority;
@@ -95,14 +96,18 @@ impl GroupWatch {
                 tokio::time::sleep(METADATA_CHECK_INTERVAL).await;
                 continue;
             };
-            let report = self.read(&mut reader, &mut groups, &context).await;
+            let report = Arc::new(self.read(&mut reader, &mut groups, &context).await);
             let pause = report.all.cost.busiest_broker.saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
-            self.monitor.with(|monitor| monitor.trends.note_groups(&report.all.groups, report.all.read_wall_ms));
             let alerts = report.alerts(&self.ignored);
-            self.reports.send_replace(Some(Arc::new(report)));
+            self.reports.send_replace(Some(Arc::clone(&report)));
             // The controller is gone only while the node stops.
             let _ = self.alerts.send(alerts).await;
-            tokio::time::sleep(pause).await;
+            // A reading counts until the next one, so that the charts of a large cluster have no gaps.
+            let parts = u32::try_from(pause.as_secs() / PAUSE_MIN.as_secs()).unwrap_or(1);
+            for _ in 0..parts {
+                self.monitor.with(|monitor| monitor.trends.note_groups(&report.all.groups, clock::wall_ms()));
+                tokio::time::sleep(pause / parts).await;
+            }
         }
     }
 

@@ -22,13 +22,13 @@ use super::leader_logs::LeaderLog;
 use super::{DurationCounts, Monitor};
 use cause::{CoordinatorState, KafkaHealth, Pings};
 use members::{Membership, Readers};
-use position::{Position, Tolerance};
+use position::{Position, Reader, Tolerance};
 pub use report::GroupReport;
 pub(super) use report::ROWS_MAX;
 use tanist_model::broker_setting::AUTHORIZER;
 use tanist_model::ids::{BrokerId, Offset, PartitionId, TopicId};
 use tanist_model::observation::TopicSettings;
-use tanist_model::operator::group::{GroupState, GroupsView, JumpKind, Member, MissingEvidence, ReadingCost};
+use tanist_model::operator::group::{GroupState, GroupsView, JumpKind, Member, ReadingCost};
 use tanist_model::operator::risk::NoOffsetsTopic;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topology};
@@ -176,8 +176,8 @@ struct Group {
     misses: u8,
     /// The last reading at which no partition was behind.
     kept_up_at: Timestamp,
-    /// Whether it has committed since it last had members. Its consumers then assign partitions themselves.
-    commits_without_members: bool,
+    /// How many readings have shown new commits since it last had members. Its consumers then assign partitions themselves.
+    commits_without_members: u8,
     /// The newest jump of each kind in each topic: its records, and when it last grew.
     jumps: BTreeMap<(TopicId, JumpKind), (u64, Timestamp)>,
 }
@@ -262,7 +262,7 @@ impl GroupMonitor {
                 // Somebody has deleted the group, or Tanist may no longer describe it.
                 return false;
             }
-            group.judge(is_missing || coordinator == CoordinatorState::RefusesCommits, now);
+            group.judge(is_missing, coordinator, now);
             views.push(group.view(name, coordinator, &kafka, now));
             true
         });
@@ -300,7 +300,10 @@ impl Group {
         let owners: BTreeMap<PartitionId, usize> =
             assigned.flat_map(|(owner, (_, partitions))| partitions.iter().map(move |id| (*id, owner))).collect();
         self.positions.iter_mut().for_each(|(id, position)| position.owner = owners.get(id).copied());
-        let partitions = found.partitions(topology);
+        let mut partitions = found.partitions(topology);
+        // If the only consumer of a topic ends before its first commit, Kafka no longer shows that the group reads it.
+        let with_records = self.uncommitted.iter().filter(|(_, partition)| !partition.is_known()).map(|(id, _)| *id);
+        partitions.extend(with_records.filter(|id| topology.partitions.contains_key(id)));
         let uncommitted = partitions.iter().filter(|id| !found.commits.contains_key(id));
         self.uncommitted = uncommitted
             .map(|id| (*id, Uncommitted { owner: owners.get(id).copied(), range: logs.ranges.get(id).copied() }))
@@ -311,40 +314,57 @@ impl Group {
 
     fn note_commits(&mut self, found: &DescribedGroup, logs: Logs<'_>, now: Timestamp) {
         let (was_empty, is_empty) = (self.membership.state == GroupState::Empty, found.state == GroupState::Empty);
-        self.commits_without_members &= is_empty;
+        let mut has_read = false;
         self.positions.retain(|id, _| found.commits.contains_key(id));
         self.jumps.retain(|_, (_, at)| now.since(*at) < JUMPS_KEPT_FOR);
         for (id, commit) in &found.commits {
             let position = self.positions.entry(*id).or_insert_with(|| Position::new(*commit, now));
             // A consumer can have run between two readings, so the commit itself must look like that of a tool.
-            let is_set = was_empty && !commit.has_epoch && (position.commit.has_epoch || self.subscribes && is_empty);
-            for (kind, records) in position.jumps_to(commit.offset, is_set) {
+            let is_set = was_empty && position.commit.has_epoch && !commit.has_epoch;
+            for (kind, records) in
+                position.jumps_to(commit.offset, logs.ranges.get(id).map(|range| range.start), is_set)
+            {
                 let (sum, at) = self.jumps.entry((id.topic, kind)).or_insert((0, now));
                 let earlier = if now.since(*at) < SAME_JUMP_WITHIN { *sum } else { 0 };
                 (*sum, *at) = (earlier.saturating_add(records), now);
             }
-            let has_read = position.commit.offset < commit.offset && !is_set;
-            self.commits_without_members |= has_read && was_empty && is_empty && !self.subscribes;
+            has_read |= position.commit.offset < commit.offset && !is_set;
             let log = logs.ranges.get(id).copied().zip(logs.histories.get(id));
             position.note(*commit, log, logs.transactions, self.tolerance, now);
         }
+        let commits = self.commits_without_members.saturating_add(has_read.into());
+        self.commits_without_members = if was_empty && is_empty { commits } else { 0 };
         self.tolerance = Tolerance::of(self.positions.values());
     }
 
     /// Decides which partitions count, and which are behind. While Kafka does not serve the group, its delay is excused.
-    fn judge(&mut self, cannot_commit: bool, now: Timestamp) {
-        for (id, position) in &mut self.positions {
+    fn judge(&mut self, is_missing: bool, coordinator: CoordinatorState, now: Timestamp) {
+        let is_recent = |at: Timestamp| now.since(at) < ABANDONED_AFTER;
+        let mut positions = std::mem::take(&mut self.positions);
+        for (id, position) in &mut positions {
             let readers = self.membership.readers(id.topic);
             position.is_subscribed = match readers {
-                None | Some(Readers::Members(_)) => true,
-                Some(Readers::LostAt(at)) => now.since(*at) < ABANDONED_AFTER,
-                Some(Readers::MayHaveLeft) => position.has_records_younger_than(ABANDONED_AFTER),
+                None | Some(Readers::Members) => true,
+                Some(Readers::LostAt(at) | Readers::MayHaveLeftAt(at)) => {
+                    is_recent(at) && position.progress.lag.time < ABANDONED_AFTER
+                        || position.has_records_younger_than(ABANDONED_AFTER)
+                }
                 Some(Readers::Unsubscribed) => false,
             };
-            let doubt = (readers == Some(&Readers::MayHaveLeft)).then_some(MissingEvidence::MayHaveLeftTopic);
-            position.judge(doubt, self.tolerance, cannot_commit, now);
+            let reader = match readers {
+                Some(Readers::MayHaveLeftAt(_)) => Reader::MayHaveLeft,
+                _ if self.lacks_reader(id) => Reader::Missing,
+                _ => Reader::Present,
+            };
+            position.progress.is_lower_bound |= is_missing;
+            position.judge(reader, self.tolerance, is_missing || coordinator == CoordinatorState::RefusesCommits, now);
         }
-        self.uncommitted.retain(|id, _| matches!(self.membership.readers(id.topic), None | Some(Readers::Members(_))));
+        self.positions = positions;
+        self.uncommitted.retain(|id, _| match self.membership.readers(id.topic) {
+            None | Some(Readers::Members) => true,
+            Some(Readers::LostAt(at)) => is_recent(at),
+            Some(Readers::MayHaveLeftAt(_) | Readers::Unsubscribed) => false,
+        });
         if !self.is_behind() {
             self.kept_up_at = now;
         }

@@ -107,7 +107,7 @@ fn reason_and_next(impact: &Impact, now_wall_ms: u64) -> (String, Text) {
             let brokers = join_and(down);
             (
                 format!(", because clients cannot reach {brokers}"),
-                text!(" Check the client listener and the network of {brokers}."),
+                text!(" Check the client listener, advertised.listeners and the network of {brokers}."),
             )
         }
         (count, _) if *trouble == BrokerTrouble::DiskHangs => {

@@ -187,7 +187,7 @@ fn answers(incident: &IncidentView, view: &StatusView) -> IncidentAnswers {
         _ if kind.is_gray() => sentences::gray_remedy(*kind, *broker).map(|remedy| format!("{remedy}.")),
         _ if answers_again || failback.is_some() => None,
         _ if *kind == FindingKind::ClientListenerUnreachable => {
-            Some(format!("Check the client listener and the network of {broker}."))
+            Some(format!("Check the client listener, advertised.listeners and the network of {broker}."))
         }
         _ if *kind == FindingKind::BrokerUnresponsive => Some(format!("Restart {broker}, or check its host.")),
         _ if kind.has_stopped() => Some(format!("Start {broker} again.")),

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::members::{Membership, Readers};
-use super::position::{Position, TOLERANCE_MIN};
+use super::members::Readers;
+use super::position::{COMMIT_INTERVAL_MAX, Position, TOLERANCE_MIN};
 use super::unread::Unread;
 use super::{Group, GroupContext, MISSES_MIN, wall_ms};
 use crate::decide::partition_health::FreshFailures;
@@ -21,9 +21,6 @@ const SLOW_ANSWER: Duration = Duration::from_millis(250);
 
 /// The rates of a group still show a slow broker for this long after it has recovered.
 const SLOWNESS_KEPT_FOR: Duration = Duration::from_mins(3);
-
-/// Hardly any program commits less often than this.
-const COMMIT_INTERVAL_MAX: Duration = Duration::from_mins(10);
 
 /// A hot partition receives this many times the mean of the other partitions of its topic.
 const HOT_FACTOR: u64 = 3;
@@ -171,7 +168,7 @@ impl Group {
         let slowest = slowest.map(|(leader, coordinator)| leader.max(coordinator));
         let was_slow = |broker: BrokerId| kafka.pings.slow_at.contains_key(&broker);
         let was_fast = !was_slow(self.coordinator) && !kafka.leader(id).is_some_and(was_slow);
-        let still_commits = self.is_being_read(worst, now);
+        let still_commits = worst.is_being_read(self.tolerance, now);
         let cause = match (coordinator, slowest) {
             (CoordinatorState::Unavailable(broker), _) if MISSES_MIN <= self.misses => LagCause::NoCoordinator(broker),
             // If the group still commits, only Tanist may fail to reach the leader.
@@ -179,7 +176,9 @@ impl Group {
             _ if MISSES_MIN <= worst.misses => LagCause::NoLeader(kafka.leader(id)),
             _ if !self.is_behind() => return None,
             (CoordinatorState::RefusesCommits, _) => LagCause::CommitsRefused,
-            _ if self.is_in_crash_loop(worst, now) => LagCause::CrashLoop,
+            _ if self.membership.is_in_crash_loop(worst.moved_at, now.minus(worst.progress.lag.time), now) => {
+                LagCause::CrashLoop
+            }
             _ if self.lacks_reader(id) => self.cause_without_reader(id, worst, now),
             (CoordinatorState::Works, Some(_)) if was_fast && self.misses == 0 && worst.misses == 0 => {
                 self.cause_in_clients(id, worst, now)
@@ -200,7 +199,7 @@ impl Group {
     fn worst_partition(&self, now: Timestamp) -> Option<(&PartitionId, &Position)> {
         let (id, oldest) = self.subscribed().max_by_key(|(id, position)| {
             let progress = position.progress;
-            let has_records = position.unread == Unread::Records || self.is_being_read(position, now);
+            let has_records = position.unread == Unread::Records || position.is_being_read(self.tolerance, now);
             (progress.is_behind, MISSES_MIN <= position.misses, self.lacks_reader(id), has_records, progress.lag)
         })?;
         if !oldest.progress.is_behind || 0 < oldest.misses || self.is_stuck(oldest, now) {
@@ -215,21 +214,17 @@ impl Group {
     /// Returns whether people should hear that the group no longer reads a partition.
     pub(super) fn has_stopped(&self, now: Timestamp) -> bool {
         self.subscribed().any(|(_, position)| {
-            let Position { progress, unread, owner, .. } = position;
-            // A member that runs is only accused if it certainly has records to read.
-            let has_work = *unread == Unread::Records || owner.is_none();
-            progress.is_behind && has_work && self.is_stuck(position, now) && COMMIT_INTERVAL_MAX <= progress.lag.time
+            position.progress.is_behind
+                && self.is_stuck(position, now)
+                && COMMIT_INTERVAL_MAX <= position.progress.lag.time
         })
     }
 
-    fn is_being_read(&self, position: &Position, now: Timestamp) -> bool {
-        position.moved_at.is_some_and(|at| now.since(at) < self.tolerance.time())
-    }
-
     /// Returns whether Tanist sees no consumer for a partition.
-    fn lacks_reader(&self, id: &PartitionId) -> bool {
+    pub(super) fn lacks_reader(&self, id: &PartitionId) -> bool {
         match self.membership.state {
-            GroupState::Empty => !self.commits_without_members,
+            // A tool can have set the offsets of a group that has had members.
+            GroupState::Empty => self.commits_without_members <= u8::from(self.subscribes),
             GroupState::Rebalancing | GroupState::Stable => {
                 matches!(self.membership.readers(id.topic), Some(Readers::LostAt(_)))
             }
@@ -239,29 +234,18 @@ impl Group {
     /// A consumer that has only just gone may be restarting.
     fn cause_without_reader(&self, id: &PartitionId, worst: &Position, now: Timestamp) -> LagCause {
         let has_lasted = |since: Timestamp| TOLERANCE_MIN <= now.since(since);
-        let Membership { state, emptied_at, .. } = self.membership;
-        match (state, emptied_at, self.membership.readers(id.topic)) {
+        match (self.membership.state, self.membership.emptied_at(), self.membership.readers(id.topic)) {
             (GroupState::Empty, Some(at), _) if has_lasted(at) => {
                 LagCause::NoMembers { since_wall_ms: Some(wall_ms(at)) }
             }
             (GroupState::Empty, None, _) if self.subscribes || COMMIT_INTERVAL_MAX <= worst.progress.lag.time => {
                 LagCause::NoMembers { since_wall_ms: None }
             }
-            (GroupState::Rebalancing | GroupState::Stable, _, Some(Readers::LostAt(at))) if has_lasted(*at) => {
-                LagCause::NoReader { since_wall_ms: wall_ms(*at) }
+            (GroupState::Rebalancing | GroupState::Stable, _, Some(Readers::LostAt(at))) if has_lasted(at) => {
+                LagCause::NoReader { since_wall_ms: wall_ms(at) }
             }
             _ => LagCause::Unknown(MissingEvidence::NoMemberNow),
         }
-    }
-
-    /// The loop is over when the last consumer has run for a while, and commits.
-    fn is_in_crash_loop(&self, worst: &Position, now: Timestamp) -> bool {
-        let last_start = self.membership.last_start_of_crash_loop(now.minus(worst.progress.lag.time), now);
-        last_start.is_some_and(|start| {
-            self.membership.state == GroupState::Empty
-                || worst.moved_at < Some(start)
-                || now.since(start) < TOLERANCE_MIN
-        })
     }
 
     /// Returns whether the group keeps up with the partitions of fast brokers, and is behind only with those of this one.
@@ -293,9 +277,6 @@ impl Group {
             _ if !commits_regularly && worst.waits_for_transaction() => LagCause::OpenTransaction,
             _ if rebalanced_recently && self.membership.keeps_rebalancing() => LagCause::Rebalances,
             _ if rebalanced_recently => TOO_EARLY,
-            _ if self.is_stuck(worst, now) && worst.unread == Unread::Offsets => {
-                LagCause::Unknown(MissingEvidence::MayBeTransactions)
-            }
             _ if self.is_stuck(worst, now) => self.cause_of_standstill(worst, now),
             (_, Some((Pace::Slower, rates))) => self.cause_of_slowness(id, worst, rates),
             (_, Some((Pace::Same, _))) => LagCause::Unknown(MissingEvidence::SamePace),

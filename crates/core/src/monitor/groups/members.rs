@@ -13,8 +13,8 @@ const REBALANCES_KEPT_FOR: Duration = Duration::from_mins(5);
 /// A group keeps rebalancing if this many recent readings have shown it. One restart of a member can appear in three.
 const REBALANCES_MIN: usize = 4;
 
-/// Two starts can be a deployment and its rollback.
-const CRASH_LOOP_STARTS: usize = 3;
+/// After the first end, two whole runs without a commit are hardly a deployment.
+const CRASH_LOOP_ENDS: usize = 3;
 
 /// Kubernetes waits up to five minutes before it starts a container again.
 const CRASH_LOOP_PAUSE_MAX: Duration = Duration::from_mins(6);
@@ -24,28 +24,29 @@ pub(super) struct Membership {
     pub(super) state: GroupState,
     /// `None` if Tanist does not know the group's protocol.
     pub(super) members: Option<Vec<Member>>,
-    /// When the last member left.
-    pub(super) emptied_at: Option<Timestamp>,
     /// Has no entry for a topic until Tanist has seen a complete assignment.
     readers: BTreeMap<TopicId, Readers>,
+    /// The members of the last complete assignment by their IDs, with all topics that each has ever had.
+    topics_of_members: BTreeMap<String, BTreeSet<TopicId>>,
     /// The recent readings that showed a rebalance or other members, oldest first.
     rebalances: Vec<Timestamp>,
-    /// The last readings that showed a new member, oldest first.
-    starts: Vec<Timestamp>,
+    /// The last times at which the group became empty, oldest first.
+    ends: Vec<Timestamp>,
+    /// When it last became empty, or got its first member.
+    turned_at: Timestamp,
 }
 
 /// Who reads a topic. Kafka keeps the offsets of a topic that a group has left, so only the members show the difference
 /// between that and a consumer that has died.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Readers {
-    /// The IDs of the members.
-    Members(BTreeSet<String>),
+    Members,
     /// A member that read it is still there, so it has changed its subscription.
     Unsubscribed,
-    /// Its members have gone, and they read none of the topics that the group still reads.
+    /// Its members have gone while others go on, and they never read one of the others' topics.
     LostAt(Timestamp),
-    /// Tanist has never seen its members, or others have taken over their remaining topics, as after a deployment.
-    MayHaveLeft,
+    /// Tanist has never seen its members, or new ones have taken their place, as after a deployment.
+    MayHaveLeftAt(Timestamp),
 }
 
 impl Membership {
@@ -71,42 +72,46 @@ impl Membership {
             self.rebalances.push(now);
         }
         self.rebalances.retain(|at| now.since(*at) < REBALANCES_KEPT_FOR);
-        if !new.is_subset(&old) {
-            self.starts.push(now);
-            self.starts.drain(..self.starts.len().saturating_sub(CRASH_LOOP_STARTS));
-        }
-        if state == GroupState::Empty && self.state != GroupState::Empty {
-            self.emptied_at = Some(now);
+        if (state == GroupState::Empty) != (self.state == GroupState::Empty) {
+            self.turned_at = now;
+            self.ends.extend((state == GroupState::Empty).then_some(now));
+            self.ends.drain(..self.ends.len().saturating_sub(CRASH_LOOP_ENDS));
         }
         (self.state, self.members) = (state, members);
     }
 
     fn note_readers(&mut self, members: &[(Member, Vec<PartitionId>)], topics: &BTreeSet<TopicId>, now: Timestamp) {
-        let mut read: BTreeMap<TopicId, BTreeSet<String>> = BTreeMap::new();
+        let read: BTreeSet<TopicId> = members.iter().flat_map(|(_, own)| own).map(|id| id.topic).collect();
+        let before = std::mem::take(&mut self.topics_of_members);
         for (member, own) in members {
-            for topic in own.iter().map(|id| id.topic).collect::<BTreeSet<_>>() {
-                read.entry(topic).or_default().insert(member.id.clone());
-            }
+            let earlier = before.get(&member.id).into_iter().flatten().copied();
+            self.topics_of_members.insert(member.id.clone(), earlier.chain(own.iter().map(|id| id.topic)).collect());
         }
-        let before = std::mem::take(&mut self.readers);
-        let had_other_topic = |gone: &BTreeSet<String>| {
-            let mut still_read = read.keys().filter_map(|topic| before.get(topic));
-            still_read.any(|readers| matches!(readers, Readers::Members(ids) if !ids.is_disjoint(gone)))
-        };
-        let readers = |topic: &TopicId| match (read.get(topic), before.get(topic)) {
-            (Some(ids), _) => Readers::Members(ids.clone()),
-            (None, Some(Readers::Members(ids))) if members.iter().any(|(member, _)| ids.contains(&member.id)) => {
-                Readers::Unsubscribed
+        let stays = |id: &String| self.topics_of_members.contains_key(id);
+        let readers = |topic: &TopicId| {
+            let former = || before.iter().filter(|(_, own)| own.contains(topic));
+            match self.readers.get(topic) {
+                _ if read.contains(topic) => Readers::Members,
+                Some(Readers::Members) if former().any(|(id, _)| stays(id)) => Readers::Unsubscribed,
+                Some(Readers::Members)
+                    if before.keys().any(stays) && former().all(|(_, own)| own.is_disjoint(&read)) =>
+                {
+                    Readers::LostAt(now)
+                }
+                Some(Readers::Members) | None => Readers::MayHaveLeftAt(now),
+                Some(unchanged) => *unchanged,
             }
-            (None, Some(Readers::Members(ids))) if !had_other_topic(ids) => Readers::LostAt(now),
-            (None, Some(Readers::Members(_)) | None) => Readers::MayHaveLeft,
-            (None, Some(unchanged)) => unchanged.clone(),
         };
         self.readers = topics.iter().map(|topic| (*topic, readers(topic))).collect();
     }
 
-    pub(super) fn readers(&self, topic: TopicId) -> Option<&Readers> {
-        self.readers.get(&topic)
+    pub(super) fn readers(&self, topic: TopicId) -> Option<Readers> {
+        self.readers.get(&topic).copied()
+    }
+
+    /// Returns when the last member left.
+    pub(super) fn emptied_at(&self) -> Option<Timestamp> {
+        self.ends.last().copied()
     }
 
     pub(super) fn has_rebalanced_within(&self, time: Duration, now: Timestamp) -> bool {
@@ -115,13 +120,17 @@ impl Membership {
 
     /// If all members have gone in between, this may be the beginning of a crash loop instead.
     pub(super) fn keeps_rebalancing(&self) -> bool {
-        REBALANCES_MIN <= self.rebalances.len() && self.emptied_at < self.rebalances.first().copied()
+        REBALANCES_MIN <= self.rebalances.len() && self.emptied_at() < self.rebalances.first().copied()
     }
 
-    /// Returns the last start, if consumers have started again and again since this time, and have all ended in between.
-    pub(super) fn last_start_of_crash_loop(&self, since: Timestamp, now: Timestamp) -> Option<Timestamp> {
-        let (first, last) = (*self.starts.first()?, *self.starts.last()?);
-        let is_loop = self.starts.len() == CRASH_LOOP_STARTS && since <= first && Some(first) < self.emptied_at;
-        (is_loop && now.since(last) < CRASH_LOOP_PAUSE_MAX).then_some(last)
+    /// Returns whether consumers keep starting and ending without a commit, while a record waits that was written at this time.
+    pub(super) fn is_in_crash_loop(
+        &self,
+        last_commit: Option<Timestamp>,
+        written_at: Timestamp,
+        now: Timestamp,
+    ) -> bool {
+        let [first, second, _] = *self.ends.as_slice() else { return false };
+        last_commit <= Some(first) && written_at <= second && now.since(self.turned_at) < CRASH_LOOP_PAUSE_MAX
     }
 }

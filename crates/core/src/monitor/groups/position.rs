@@ -13,6 +13,9 @@ use tanist_model::time::Timestamp;
 /// A smaller lag never counts as behind.
 pub(super) const TOLERANCE_MIN: Duration = Duration::from_mins(1);
 
+/// Hardly any program commits less often than this.
+pub(super) const COMMIT_INTERVAL_MAX: Duration = Duration::from_mins(10);
+
 /// The markers of this many transactions can stand between a commit and an open transaction.
 const MARKERS_MAX: u64 = 10;
 
@@ -58,6 +61,14 @@ pub(super) struct Position {
     samples: Option<[Sample; 2]>,
 }
 
+/// Whether a partition has a consumer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reader {
+    Present,
+    Missing,
+    MayHaveLeft,
+}
+
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     at: Timestamp,
@@ -68,7 +79,11 @@ struct Sample {
 impl Tolerance {
     /// Takes the shorter of the last two waits, so that one outage does not become the measure.
     pub(super) fn of<'a>(positions: impl Iterator<Item = &'a Position>) -> Self {
-        Self { usual_wait: positions.filter_map(|position| position.waits.into_iter().flatten().min()).max() }
+        let usual = |position: &Position| match position.waits {
+            [Some(last), Some(before)] => Some(last.min(before)),
+            [only, _] => only.filter(|wait| *wait <= COMMIT_INTERVAL_MAX),
+        };
+        Self { usual_wait: positions.filter(|position| position.is_subscribed).filter_map(usual).max() }
     }
 
     /// Assumes at first that the group commits once a minute, as Kafka Connect does.
@@ -87,6 +102,10 @@ impl Position {
         self.moved_at.unwrap_or(self.first_seen_at)
     }
 
+    pub(super) fn is_being_read(&self, tolerance: Tolerance, now: Timestamp) -> bool {
+        self.moved_at.is_some_and(|at| now.since(at) < tolerance.time())
+    }
+
     /// Returns whether the group has read everything before an open transaction, and nothing after it.
     pub(super) fn waits_for_transaction(&self) -> bool {
         self.range.is_some_and(|range| {
@@ -101,10 +120,22 @@ impl Position {
         self.unread != Unread::Nothing && is_kept && self.progress.lag.time < age
     }
 
-    /// Returns the records that a new commit passes over or returns to. `is_set` says that no consumer has sent it.
-    pub(super) fn jumps_to(&self, new: Offset, is_set: bool) -> impl Iterator<Item = (JumpKind, u64)> + use<> {
+    /// Returns the records that a new commit passes over or returns to. `start` is where the log begins now, and `is_set` says
+    /// that no consumer has sent the commit.
+    pub(super) fn jumps_to(
+        &self,
+        new: Offset,
+        start: Option<Offset>,
+        is_set: bool,
+    ) -> impl Iterator<Item = (JumpKind, u64)> + use<> {
         let old = self.commit.offset;
-        let jumps = self.range.map(|range| {
+        // The group has read some records since the last reading, so only a large gap shows that it has lost the race.
+        let has_lost_race = |start: &Offset| {
+            let gap = start.0.saturating_sub(old.0);
+            self.progress.is_behind && self.progress.rates.is_some_and(|rates| rates.read_per_min < gap)
+        };
+        let jumps = self.range.map(|before| {
+            let range = LogRange { start: start.filter(has_lost_race).unwrap_or(before.start), ..before };
             [
                 (JumpKind::OverDeleted, range.deleted_after(old).saturating_sub(range.deleted_after(new))),
                 (JumpKind::Forward, if is_set { new.0.saturating_sub(old.max(range.start).0) } else { 0 }),
@@ -201,24 +232,21 @@ impl Position {
     }
 
     /// Decides whether the partition is behind. With a doubt, it is neither behind nor known to keep up.
-    pub(super) fn judge(
-        &mut self,
-        doubt: Option<MissingEvidence>,
-        tolerance: Tolerance,
-        cannot_commit: bool,
-        now: Timestamp,
-    ) {
+    pub(super) fn judge(&mut self, reader: Reader, tolerance: Tolerance, cannot_commit: bool, now: Timestamp) {
         if cannot_commit || MISSES_MIN <= self.misses {
             self.excuse_delay(now);
         }
         let is_late = tolerance.time() <= self.progress.lag.time;
+        // A consumer that runs is only accused if it certainly has records to read.
+        let may_have_read_all = self.unread == Unread::Offsets
+            && (self.progress.lag.records == 1 || reader == Reader::Present && !self.is_being_read(tolerance, now));
         self.doubt = match self.range {
             _ if !self.is_subscribed => None,
-            _ if doubt.is_some() => doubt,
-            Some(range) if self.misses == 0 && range.end < self.commit.offset => Some(MissingEvidence::CommitAfterEnd),
-            _ if is_late && self.unread == Unread::Offsets && self.progress.lag.records == 1 => {
-                Some(MissingEvidence::MayBeTransactions)
+            _ if reader == Reader::MayHaveLeft && self.unread != Unread::Nothing => {
+                Some(MissingEvidence::MayHaveLeftTopic)
             }
+            Some(range) if self.misses == 0 && range.end < self.commit.offset => Some(MissingEvidence::CommitAfterEnd),
+            _ if is_late && may_have_read_all => Some(MissingEvidence::MayBeTransactions),
             _ if is_late || !self.progress.is_lower_bound => None,
             _ if self.misses == 0 => Some(MissingEvidence::TooEarly),
             _ => Some(MissingEvidence::KafkaUnclear),

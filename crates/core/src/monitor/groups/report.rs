@@ -10,8 +10,8 @@ use super::{ABANDONED_AFTER, Group, wall_ms};
 use crate::decide::disk_growth::Retention;
 use tanist_model::ids::{Offset, PartitionId, TopicId};
 use tanist_model::operator::group::{
-    CommitJump, GroupPartition, GroupQuery, GroupState, GroupView, GroupsView, JumpKind, MemberView, Pace, Progress,
-    RetentionRisk, Standing,
+    CommitJump, GroupPartition, GroupQuery, GroupState, GroupView, GroupsView, JumpKind, LagCause, MemberView, Pace,
+    Progress, RetentionRisk, Standing,
 };
 use tanist_model::operator::{NotFound, OperatorResponse};
 use tanist_model::similar::similar;
@@ -23,6 +23,10 @@ pub(in crate::monitor) const ROWS_MAX: usize = 200;
 
 /// A list of groups names at most this many topics of each.
 const TOPICS_MAX: usize = 10;
+
+/// How Kafka Streams ends the names of the topics that it empties itself.
+const REPARTITION_SUFFIXES: [&str; 3] =
+    ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
 
 #[derive(Debug, Default)]
 pub struct GroupReport {
@@ -104,7 +108,13 @@ fn select(group: &GroupView, query: &GroupQuery) -> Option<GroupView> {
     Some(GroupView {
         name: group.name.clone(),
         progress,
-        diagnosis: group.diagnosis.clone().filter(|found| progress.is_behind || is_wanted(&found.partition.topic)),
+        diagnosis: group.diagnosis.clone().filter(|found| {
+            let is_about_all = match found.cause {
+                LagCause::NoCoordinator(_) => true,
+                _ => group.state == GroupState::Empty && 0 < progress.lag.records,
+            };
+            is_about_all || progress.is_behind || is_wanted(&found.partition.topic)
+        }),
         retention: group.retention.clone().filter(|risk| is_wanted(&risk.topic)),
         jumps: group.jumps.iter().filter(|jump| is_wanted(&jump.topic)).take(TOPICS_MAX).cloned().collect(),
         topics: group.topics.iter().filter(|topic| is_wanted(topic)).take(rows.max(TOPICS_MAX)).cloned().collect(),
@@ -210,9 +220,9 @@ impl Group {
 /// Compaction keeps the newest record of each key, and Kafka Streams itself deletes what it has read.
 fn loses_records(topic: TopicId, kafka: &KafkaHealth<'_>) -> bool {
     let retention = kafka.context.topic_settings.get(&topic).map(Retention::of);
-    let is_repartition =
-        kafka.context.topology.topics.get(&topic).is_some_and(|topic| topic.name.ends_with("-repartition"));
-    !is_repartition && retention.is_none_or(|known| known.time != Some(Duration::ZERO))
+    let name = kafka.context.topology.topics.get(&topic).map_or("", |topic| &topic.name);
+    !REPARTITION_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
+        && retention.is_none_or(|known| known.time != Some(Duration::ZERO))
 }
 
 /// Returns the unread records that Kafka has deleted. Returns 0 if there are none yet, but the unread ones fill three quarters

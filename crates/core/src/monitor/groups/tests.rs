@@ -150,8 +150,8 @@ impl World {
         self.add_topic(2, "t2");
         let partitions = &mut Arc::make_mut(&mut self.context.topology).partitions;
         for number in 2..4 {
-            let moved = partitions.remove(&partition(number)).unwrap();
-            partitions.insert(PartitionId { topic: topic(2), number }, moved);
+            let moved = partitions.remove(&partition(number));
+            partitions.extend(moved.map(|moved| (PartitionId { topic: topic(2), number }, moved)));
         }
     }
 
@@ -460,13 +460,13 @@ fn every_relation_of_commit_and_log_gets_its_answer() {
     ];
     expect![[r#"
         no commit at all: NotKnown, unknown, unknown, []
-          Tanist cannot tell how far billing is behind. t1-0 has records, but member app-1 at 10.0.0.1 has never committed for it. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
+          Tanist cannot tell how far billing is behind. Member app-1 at 10.0.0.1 has never committed for t1-0, which has records. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
         no commit for one partition: NotKnown, unknown, at least 1800, []
-          Tanist cannot tell how far billing is behind. t1-1 has records, but member app-1 at 10.0.0.1 has never committed for it. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
+          Tanist cannot tell how far billing is behind. Member app-1 at 10.0.0.1 has never committed for t1-1, which has records. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
         no commit for an empty partition: KeepsUp, 6 s, 1800, []
           billing keeps up.
         no commit and no members: NotKnown, unknown, unknown, []
-          Tanist cannot tell how far billing is behind. t1-1 has records, but the group has never committed for it. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
+          Tanist cannot tell how far billing is behind. The group has never committed for t1-1, which has records. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
         commit before the start: KeepsUp, 0 s, 0, []
           billing keeps up. Kafka has deleted 16000 records of t1 that the group had not read.
         commit after the end: NotKnown, unknown, unknown, []
@@ -516,10 +516,10 @@ fn few_records_count_unless_they_may_be_transactions() {
           billing is 12 min behind since 14:02:01 UTC. Kafka answers in 3.0 ms; the group has no members. Check whether its consumers run. Those that assign partitions themselves, as in Flink, are never members.
         one offset that may be a marker: NotKnown, unknown, at least 4, []
           Tanist cannot tell how far billing is behind. The lag is not known, because the offsets that remain in t1-0 can be records, or markers and aborted records of transactions.
-        offsets that may be an aborted transaction: InTrouble, 12 min, 20004, []
-          billing is 12 min behind since 14:02:02 UTC. Kafka answers in 3.0 ms; the cause is not known, because the offsets that remain in t1-3 can be records, or markers and aborted records of transactions.
+        offsets that may be an aborted transaction: NotKnown, unknown, at least 20004, []
+          Tanist cannot tell how far billing is behind. The lag is not known, because the offsets that remain in t1-0 can be records, or markers and aborted records of transactions.
         records keep coming: InTrouble, 15 min, 16, ["groups-stopped"]
-          billing is 15 min behind since 14:03:03 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:00:11 UTC. Read the consumer's log.
+          billing is 15 min behind since 14:03:14 UTC. Kafka answers in 3.0 ms; member app-2 at 10.0.0.2 has not committed since 14:00:11 UTC. Read the consumer's log.
     "#]].assert_eq(&outcomes(&cases, 12));
 }
 
@@ -544,8 +544,19 @@ fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
     fn reader_ends(world: &mut World) {
         change_members(world, &[(1, vec![0, 1]), (2, vec![2, 3])], 1);
     }
-    let cases: [Case; 5] = [
+    let cases: [Case; 8] = [
         ("its only reader ends", reader_ends),
+        ("that reader has never committed", |world| {
+            world.uncommitted = [2, 3].into();
+            reader_ends(world);
+        }),
+        ("all members are replaced", |world| change_members(world, &[(1, vec![0, 1]), (2, vec![2, 3])], 3)),
+        ("the last old member had only this topic", |world| {
+            world.split_topic();
+            world.members = vec![(2, vec![0, 1, 2, 3])];
+            world.watch(1);
+            reader_ends(world);
+        }),
         ("a day later", |world| {
             reader_ends(world);
             world.writes = [0; 4];
@@ -561,15 +572,51 @@ fn topic_without_a_reader_counts_unless_the_group_has_left_it() {
     expect![[r#"
         its only reader ends: InTrouble, 12 min, 144000, ["groups-stopped"]
           billing is 12 min behind since 14:03:00 UTC. Kafka answers in 3.0 ms; no member has read t2 since 14:02:10 UTC. Start the consumer of this topic, which has 144000 records to read. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
+        that reader has never committed: NotKnown, unknown, unknown, []
+          Tanist cannot tell how far billing is behind. The group has never committed for t2-2, which has records. Check whether the consumer fails on its first record, or stores its offsets outside Kafka.
+        all members are replaced: NotKnown, unknown, at least 144000, []
+          Tanist cannot tell how far billing is behind. No member reads t2, where the group has not read 144000 records. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
+        the last old member had only this topic: NotKnown, unknown, at least 144800, []
+          Tanist cannot tell how far billing is behind. No member reads t2, where the group has not read 144000 records. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
         a day later: KeepsUp, 0 s, 0, []
           billing keeps up.
         the member unsubscribes: KeepsUp, 0 s, 0, []
-          billing keeps up.
+          billing keeps up. It no longer reads t2, so the records there do not count.
         a new member reads fewer topics: NotKnown, unknown, at least 144000, []
           Tanist cannot tell how far billing is behind. No member reads t2, where the group has not read 144000 records. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
         before Tanist's start: NotKnown, unknown, at least 144000, []
           Tanist cannot tell how far billing is behind. No member reads t2, where the group has not read 144000 records. If the group has left the topic on purpose, delete its offsets with `kafka-consumer-groups.sh --bootstrap-server KAFKA:9092 --delete-offsets --group billing --topic t2`.
     "#]].assert_eq(&outcomes(&cases, 12));
+}
+
+#[test]
+fn no_topic_keeps_up_while_the_coordinator_is_down() {
+    let mut world = World::new();
+    world.split_topic();
+    world.watch(3);
+    world.dead = Some(BrokerId(1));
+    let report = world.watch(1).pop().unwrap();
+    for topic in ["t1", "t2"] {
+        let answer =
+            answer(&report.answer(&GroupQuery { name: None, topics: [topic.to_owned()].into() }), Style::plain(200));
+        assert!(answer.contains("coordinator b1 does not answer") && answer.contains("unknown"), "{answer}");
+    }
+}
+
+#[test]
+fn one_long_outage_does_not_become_the_usual_wait() {
+    let mut world = World::new();
+    world.writes = [0; 4];
+    world.watch(1);
+    world.write(1);
+    world.watch(1);
+    for minutes in [60, 12] {
+        world.reads = [0; 4];
+        world.write(1);
+        assert!(billing(&world.watch(minutes).pop().unwrap()).has_stopped, "{minutes}");
+        world.reads = [150; 4];
+        world.watch(1);
+    }
 }
 
 #[test]
@@ -582,7 +629,12 @@ fn jumps_are_told_after_the_lag_is_gone() {
         world.read();
         (world.state, world.reads, world.commits_have_epochs) = (GroupState::Stable, [150; 4], true);
     }
-    let cases: [Case; 4] = [
+    let cases: [Case; 5] = [
+        ("deleted under a slow consumer", |world| {
+            world.reads = [10; 4];
+            world.watch(4);
+            (world.log_start, world.positions, world.reads) = (20_000, [20_000; 4], [150; 4]);
+        }),
         ("set forward", |world| set_offsets(world, false)),
         ("a consumer ran between two readings", |world| set_offsets(world, true)),
         ("set back", |world| {
@@ -599,6 +651,8 @@ fn jumps_are_told_after_the_lag_is_gone() {
         }),
     ];
     expect![[r#"
+        deleted under a slow consumer: KeepsUp, 1 s, 400, []
+          billing keeps up. At 14:04:10 UTC, it went on after 70480 records of t1 that Kafka had deleted unread.
         set forward: KeepsUp, 0 s, 0, []
           billing keeps up. At 14:02:00 UTC, it skipped 16000 records of t1: its offsets moved while it had no members.
         a consumer ran between two readings: KeepsUp, 0 s, 0, []
@@ -629,9 +683,9 @@ fn crash_loop_is_named_in_every_reading_until_it_ends() {
             }
         }
         assert_eq!(named_causes(&reports), [LagCause::CrashLoop]);
-        assert!(reports[12..].iter().all(|report| sentences(report).contains("keep restarting")));
+        assert!(reports[12..].iter().all(|report| sentences(report).contains("keep restarting")), "{pauses_s:?}");
         (world.state, world.members[0].0, world.reads) = (GroupState::Stable, 99, [150; 4]);
-        assert_eq!(named_causes(&world.watch(3)), [LagCause::CrashLoop, LagCause::CatchingUp]);
+        assert_eq!(named_causes(&world.watch(3)), [LagCause::CatchingUp]);
     }
 }
 

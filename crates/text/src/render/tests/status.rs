@@ -159,8 +159,8 @@ fn status_says_how_to_get_missing_data() {
             `tanist doctor --acls --config FILE` to see how to give this node's user the missing rights
           the cluster metadata (different cluster): this node belongs to cluster MkU3OEVBNTcwNTJENDM2Qg: correct
             kafka.bootstrap.servers in its settings
-          the active controller and the metadata lag (no answer): check that Kafka is running and that
-            kafka.bootstrap.servers is correct
+          the active controller and the metadata lag (no answer): check that Kafka is running, and that this node can
+            reach its addresses
 
         Data that this node lacks
           the active controller and the metadata lag (no answer)
