@@ -14,8 +14,8 @@ use tanist_model::observation::Observation;
 /// If the monitor falls behind by more than this, it misses observations.
 const OBSERVATIONS_MAX: usize = 1_024;
 
-/// Three samples for each point of a chart also show short peaks.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+/// Twice for each point of a chart, so that none stays empty. A sample looks at each replica, as `/metrics` does.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Starts the monitor. Its task ends when the sender of the observations is dropped.
 pub(crate) fn start_monitor() -> (mpsc::Sender<Observation>, SharedMonitor, JoinHandle<()>) {
@@ -58,10 +58,12 @@ pub(crate) async fn sample_trends(monitor: SharedMonitor, clock: NodeClock, log_
     loop {
         tokio::time::sleep(SAMPLE_INTERVAL).await;
         let (monitor, now, wall_ms) = (monitor.clone(), clock.now(), clock.wall_ms());
-        // This looks at each replica. The task fails only if it panics or the runtime stops.
-        let _ = tokio::task::spawn_blocking(move || {
-            monitor.with(|known| known.sample_trends(now, wall_ms, log_end_age_max))
-        })
-        .await;
+        let sample = tokio::task::spawn_blocking(move || {
+            monitor.with(|known| known.sample_brokers(now, wall_ms, log_end_age_max));
+            let traffic = monitor.with(|known| known.traffic_readings()).map(|readings| readings.by_topic(now));
+            monitor.with(|known| known.trends.note_topics(&traffic.unwrap_or_default(), wall_ms));
+        });
+        // The task fails only if it panics or the runtime stops.
+        let _ = sample.await;
     }
 }

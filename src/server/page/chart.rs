@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use super::parts;
 use super::site::Site;
 use tanist_model::change::{ChangeCommand, ChangeStatus};
+use tanist_model::operator::event::{ClusterChange, EventFilter};
 use tanist_model::operator::trend::{KEPT_FOR, Measure, POINTS, STEP_MS, Trend, TrendQuery, TrendsView};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 use tanist_text::render::{self, sentences, trends as text};
@@ -18,8 +19,11 @@ const HEIGHT: u64 = 100;
 /// The line in a row joins this many points, so that a list of 200 groups stays small.
 const SMALL_LINE_POINTS_MAX: usize = 30;
 
-/// More marks could not be told apart. The newest ones are shown.
+/// More marks could not be told apart. Those about the page's own broker or topic come first, then the newest ones.
 const MARKS_MAX: usize = 8;
+
+/// Enough for a rolling restart of a large cluster.
+const INCIDENTS_MAX: u32 = 100;
 
 /// An incident or a change.
 struct Mark {
@@ -27,6 +31,8 @@ struct Mark {
     /// The class that gives it its colour and its shape.
     kind: &'static str,
     text: String,
+    /// Whether it is about the broker or the topic of this page.
+    is_own: bool,
 }
 
 struct TimeAxis {
@@ -41,12 +47,13 @@ pub(super) async fn ask(site: &Site, query: TrendQuery) -> Option<TrendsView> {
 
 /// Returns the part of a page with all charts of a broker, a topic or a group.
 pub(super) async fn last_hour(site: &Site, query: TrendQuery) -> Markup {
-    let (view, mut marks) = tokio::join!(ask(site, query), marks(site));
+    let (view, mut marks) = tokio::join!(ask(site, query.clone()), marks(site, &query));
     let view = view.unwrap_or_default();
     let axis = TimeAxis::of(&view);
     marks.retain(|mark| axis.begin_wall_ms() <= mark.wall_ms);
-    marks.sort_by_key(|mark| mark.wall_ms);
+    marks.sort_by_key(|mark| (mark.is_own, mark.wall_ms));
     marks.drain(..marks.len().saturating_sub(MARKS_MAX));
+    marks.sort_by_key(|mark| mark.wall_ms);
     let note = match view.trends.iter().map(|trend| trend.points.len()).max().unwrap_or(0) {
         0 => "Tanist has no values yet. Of more than 10,000 topics or groups, it keeps only those with traffic or lag."
             .to_owned(),
@@ -63,18 +70,24 @@ pub(super) async fn last_hour(site: &Site, query: TrendQuery) -> Markup {
     } }
 }
 
-/// Returns the incidents of the last hour, and the changes that have started.
-async fn marks(site: &Site) -> Vec<Mark> {
-    let limit = u32::try_from(MARKS_MAX).unwrap_or(u32::MAX);
-    let (incidents, changes) = tokio::join!(
-        site.ask(RequestBody::Incidents { since: KEPT_FOR, limit }),
-        site.ask(RequestBody::Change(ChangeCommand::List))
+/// Returns the incidents of the last hour, the changes that Tanist has carried out, and those of topics, also by other tools.
+async fn marks(site: &Site, query: &TrendQuery) -> Vec<Mark> {
+    let (broker, topic) = match query {
+        TrendQuery::Broker(broker) => (Some(*broker), None),
+        TrendQuery::Topic(topic) => (None, Some(topic.clone())),
+        TrendQuery::Group(_) | TrendQuery::Groups(_) => (None, None),
+    };
+    let has_subject = broker.is_some() || topic.is_some();
+    let (incidents, changes, events) = tokio::join!(
+        site.ask(RequestBody::Incidents { since: KEPT_FOR, limit: INCIDENTS_MAX }),
+        site.ask(RequestBody::Change(ChangeCommand::List)),
+        site.ask(RequestBody::Events(EventFilter { since: KEPT_FOR, topic, partition: None, broker })),
     );
     let mut marks = Vec::new();
     if let OperatorResponse::Incidents(view) = incidents {
         marks.extend(view.incidents.iter().map(|incident| {
             let text = format!("{}: {}", incident.id, sentences::past_problem(incident.kind, incident.broker));
-            Mark { wall_ms: incident.began_wall_ms, kind: "bad", text }
+            Mark { wall_ms: incident.began_wall_ms, kind: "bad", text, is_own: broker == Some(incident.broker) }
         }));
     }
     if let OperatorResponse::Changes(changes) = changes {
@@ -83,8 +96,23 @@ async fn marks(site: &Site) -> Vec<Mark> {
             matches!(change.status, Running | Paused { .. } | Done | Failed { .. })
         });
         marks.extend(started.filter_map(|change| {
-            let text = format!("{}: {}", change.id?, render::request_text(&change.request));
-            Some(Mark { wall_ms: change.requested_wall_ms, kind: "wait", text })
+            let text = format!("{} was requested: {}", change.id?, render::request_text(&change.request));
+            Some(Mark { wall_ms: change.requested_wall_ms, kind: "wait", text, is_own: false })
+        }));
+    }
+    if let OperatorResponse::Events(mut view) = events {
+        use ClusterChange::{PartitionsAdded, ReplicasAdded, TopicSetting};
+        view.events.retain(|event| {
+            matches!(event.change, TopicSetting { .. } | PartitionsAdded { .. } | ReplicasAdded { .. })
+        });
+        // A change can have many events, and the chart cannot tell those of one point apart.
+        view.events.dedup_by_key(|event| event.wall_ms / STEP_MS);
+        let rows = view.events.iter().zip(render::event_rows(&view));
+        marks.extend(rows.map(|(event, (_, text))| Mark {
+            wall_ms: event.wall_ms,
+            kind: "wait",
+            text,
+            is_own: has_subject,
         }));
     }
     marks

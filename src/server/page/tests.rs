@@ -61,6 +61,7 @@ fn site(topology: Topology) -> Site {
     let monitor = SharedMonitor::default();
     let reading = TopologyReading { topology: Arc::new(topology), sources: [].into(), sent_at: NOW };
     monitor.with(|monitor| monitor.note(&Observation { at: NOW, fact: Fact::Topology(reading) }));
+    monitor.with(|monitor| monitor.sample_brokers(NOW, 0, Duration::from_secs(10)));
     let brokers = (1..=BROKERS).map(|id| BrokerView {
         rack: rack(id),
         partitions_led: 1000,
@@ -154,6 +155,14 @@ async fn each_number_leads_to_as_many_partitions() {
         assert_eq!(page.matches("<tr id=\"partition-").count(), count.parse::<usize>().unwrap().min(20), "{address}");
     }
     assert!(page_at(&site, "/").await.contains("href=\"/partitions?problem=under_min_isr\">7</a>"));
+}
+
+#[tokio::test]
+async fn charts_show_what_is_known_and_say_what_is_not() {
+    let page = page_at(&troubled_site(), "/brokers/b52").await;
+    assert!(page.contains("Partitions that it leads, b52: now 10, highest 10."), "{page}");
+    assert!(page.contains("Answer time, b52: now not known"), "{page}");
+    assert_eq!(page.matches("<path class=\"line\" d=\"M").count(), 1, "{page}");
 }
 
 #[tokio::test]

@@ -3,16 +3,19 @@
 //! The memory is bounded, whatever the cluster has: each series has a fixed size, and their number has a limit.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::groups::ROWS_MAX;
 use super::metrics::METADATA_AGE_MAX;
 use super::{DurationCounts, Monitor};
+use crate::decide::readings::BrokerLogDirs;
 use tanist_model::chain::sha256;
 use tanist_model::ids::{BrokerId, Digest, TopicId};
 use tanist_model::operator::group::{GroupView, Progress};
 use tanist_model::operator::trend::{Measure, POINTS, STEP_MS, Trend, TrendQuery, TrendsView};
 use tanist_model::time::Timestamp;
+use tanist_model::topology::Topology;
 
 /// How many topics, and how many groups, have series. Together they then need about 16 MB.
 const TRACKED_MAX: usize = 10_000;
@@ -50,8 +53,8 @@ struct Series {
 }
 
 impl Monitor {
-    /// Adds the present values of brokers and topics. Call this several times for each point.
-    pub fn sample_trends(&mut self, now: Timestamp, wall_ms: u64, log_end_age_max: Duration) {
+    /// Adds the present values of the brokers. Call this at least once for each point.
+    pub fn sample_brokers(&mut self, now: Timestamp, wall_ms: u64, log_end_age_max: Duration) {
         let Some(view) = self.brokers(&BTreeSet::new(), now, log_end_age_max) else { return };
         let before = std::mem::replace(&mut self.trends.response_times, self.response_times.clone());
         let is_current = view.metadata_age <= METADATA_AGE_MAX;
@@ -66,22 +69,12 @@ impl Monitor {
             (broker.id, values)
         });
         self.trends.brokers.note(&brokers.collect(), |values| *values, BROKER_MEASURES, wall_ms);
-        let traffic = self.traffic_of_topics(now);
-        self.trends.note_topics(&traffic, wall_ms);
     }
 
-    /// Returns the bytes per second of each topic. They are not known if they are not known for one of its leaders.
-    fn traffic_of_topics(&self, now: Timestamp) -> BTreeMap<TopicId, Option<u64>> {
-        let mut traffic = BTreeMap::new();
-        for (id, partition) in self.readings.topology().iter().flat_map(|topology| &topology.partitions) {
-            let rate = partition.leader.map_or(Some(0), |leader| {
-                let dirs = self.readings.log_dirs.get(&leader)?;
-                dirs.has_rates_since(now.minus(RATES_AGE_MAX)).then(|| dirs.rate(id).unwrap_or(0))
-            });
-            let sum = traffic.entry(id.topic).or_insert(Some(0_u64));
-            *sum = sum.zip(rate).map(|(sum, rate)| sum.saturating_add(rate));
-        }
-        traffic
+    /// Returns what the traffic of the topics is summed from, so that this need not lock the monitor.
+    pub fn traffic_readings(&self) -> Option<TrafficReadings> {
+        let topology = Arc::clone(&self.readings.topology.as_ref()?.topology);
+        Some(TrafficReadings { topology, log_dirs: self.readings.log_dirs.clone() })
     }
 
     pub(super) fn trends_of(&self, query: &TrendQuery, wall_ms: u64) -> TrendsView {
@@ -100,6 +93,32 @@ impl Monitor {
             }
         };
         TrendsView { newest_wall_ms: step * STEP_MS, trends }
+    }
+}
+
+#[derive(Debug)]
+pub struct TrafficReadings {
+    topology: Arc<Topology>,
+    log_dirs: BTreeMap<BrokerId, Arc<BrokerLogDirs>>,
+}
+
+impl TrafficReadings {
+    /// Returns the bytes per second of each topic. They are not known if they are not known for one of its leaders.
+    pub fn by_topic(&self, now: Timestamp) -> BTreeMap<TopicId, Option<u64>> {
+        let mut traffic: Vec<(TopicId, Option<u64>)> = Vec::new();
+        for (id, partition) in &self.topology.partitions {
+            let rate = partition.leader.map_or(Some(0), |leader| {
+                let dirs = self.log_dirs.get(&leader)?;
+                dirs.has_rates_since(now.minus(RATES_AGE_MAX)).then(|| dirs.rate(id).unwrap_or(0))
+            });
+            match traffic.last_mut() {
+                Some((topic, sum)) if *topic == id.topic => {
+                    *sum = sum.zip(rate).map(|(sum, rate)| sum.saturating_add(rate))
+                }
+                Some(_) | None => traffic.push((id.topic, rate)),
+            }
+        }
+        traffic.into_iter().collect()
     }
 }
 

@@ -52,7 +52,7 @@ pub enum Measure {
     UnreadRecords,
     /// What producers send to a topic.
     BytesPerSecond,
-    /// The mean time of ten seconds in which a broker answers pings.
+    /// How long a broker needs for pings, as the mean of 15 s.
     AnswerMicroseconds,
     Leaders,
     /// The lag of the replica that is farthest behind.
