@@ -1,11 +1,13 @@
 //! `tanist doctor`: asks Kafka what this user may do, and tests the language model. It changes nothing, and needs no running node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+
+use futures::future::join_all;
 
 use super::client::{ApiEndpoint, ask_status};
 use super::progress_bar::ProgressBar;
-use crate::adapters::kafka::wire::{Connection, ResponseError, Rights, WireError, is_denial};
+use crate::adapters::kafka::wire::{ClusterView, Connection, ResponseError, Rights, WireError, is_denial};
 use crate::commands::address::ApiAddress;
 use crate::commands::assistant::chat_tools;
 use crate::commands::exit::{CommandError, ExitStatus};
@@ -17,7 +19,8 @@ use crate::node::kafka_access::{KafkaAccess, principal};
 use crate::node::language_model::language_model;
 use tanist_core::decide::tanist_settings::with_changed_settings;
 use tanist_model::acl::{AclResource, ResourceType};
-use tanist_model::checkup::{CheckupSettings, ModeSource};
+use tanist_model::checkup::{Checkup, CheckupSettings, ModeSource};
+use tanist_model::ids::BrokerId;
 use tanist_model::operator::OperatorResponse;
 use tanist_model::operator::view::StatusView;
 use tanist_text::render;
@@ -66,7 +69,8 @@ async fn resources_safe_to_extend(connection: &Connection) -> Result<BTreeSet<Ac
     Ok(AclResource::safe_to_extend(&restricted, with_acls))
 }
 
-/// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing, or the language model is not good enough.
+/// Exit status 0: Tanist can do what its settings ask for. 1: a right is missing, a broker cannot be reached, or the
+/// language model is not good enough.
 pub(super) async fn run(
     settings: &Settings,
     mode_source: ModeSource,
@@ -87,12 +91,22 @@ pub(super) async fn run(
         timeout: settings.policy.detect.timeout,
         isolate_after: settings.isolate.after_if_set(),
     };
-    let checkup = check(&kafka, &connection, cluster, known, Rights::ReadWrite).await;
+    let unreachable = unreachable_brokers(&kafka, &cluster).await;
+    let checkup = Checkup { unreachable, ..check(&kafka, &connection, cluster, known, Rights::ReadWrite).await };
     let answer = OperatorResponse::Checkup(Box::new(checkup.into()));
     let style = OutputStyle::for_stdout(output);
     let status = style.print(&answer, &mut std::io::stdout())?;
     let has_rules = !with_changed_settings(&settings.policy, &changed).llm.rules.is_empty();
     Ok(if examine_model(&settings.llm, has_rules, style).await? { status } else { ExitStatus::No })
+}
+
+/// Tries the advertised address of each broker that runs.
+async fn unreachable_brokers(kafka: &KafkaAccess, cluster: &ClusterView) -> BTreeMap<BrokerId, String> {
+    let tries = cluster.nodes.iter().filter(|node| !node.fenced).map(async |node| {
+        let opened = Connection::open(&node.endpoint, &kafka.connect).await;
+        opened.is_err().then(|| (BrokerId(node.id), node.endpoint.to_string()))
+    });
+    join_all(tries).await.into_iter().flatten().collect()
 }
 
 /// Gives the language model its exam, if there is one. Returns whether it is good enough for what the settings ask of it.

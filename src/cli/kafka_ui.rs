@@ -62,11 +62,12 @@ pub(super) struct KafkaUi(BTreeMap<String, String>);
 impl KafkaUi {
     /// Returns `None` if the variables name no cluster.
     pub(super) fn new(variables: BTreeMap<String, String>) -> Option<Self> {
-        variables.contains_key(BOOTSTRAP_SERVERS).then_some(Self(variables))
+        let kafka_ui = Self(variables);
+        kafka_ui.0.contains_key(&kafka_ui.variable_of("bootstrap.servers")).then_some(kafka_ui)
     }
 
     pub(super) fn servers(&self) -> String {
-        self.0.get(BOOTSTRAP_SERVERS).cloned().unwrap_or_default()
+        self.0.get(&self.variable_of("bootstrap.servers")).cloned().unwrap_or_default()
     }
 
     pub(super) fn name(&self) -> Option<String> {
@@ -116,7 +117,11 @@ impl KafkaUi {
 
 fn property_of(variable: &str) -> Option<String> {
     let name = variable.strip_prefix(CLUSTER)?;
-    let own = OWN_VARIABLES.iter().find(|(_, known)| *known == name).map(|(property, _)| (*property).to_owned());
+    // Spring also accepts underscores between the words, as in BOOTSTRAP_SERVERS.
+    let own = OWN_VARIABLES
+        .iter()
+        .find(|(_, known)| known.replace('_', "") == name.replace('_', ""))
+        .map(|(property, _)| (*property).to_owned());
     own.or_else(|| Some(name.strip_prefix("PROPERTIES_")?.to_lowercase().replace('_', ".")))
 }
 

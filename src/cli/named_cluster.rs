@@ -16,8 +16,11 @@ use crate::config::{self, HostPort, Settings};
 use crate::node::data_dir::TemporaryFolder;
 use tanist_model::setting::ListItem as _;
 
+/// How the name of the temporary folder begins.
+const FOLDER: &str = "tanist-";
+
 /// The settings that messages name, and the properties of a Kafka client from which they come.
-const PROPERTY_OF_SETTING: [(&str, &str); 10] = [
+const PROPERTY_OF_SETTING: [(&str, &str); 11] = [
     ("kafka.bootstrap.servers", "bootstrap.servers"),
     ("kafka.brokers_security.protocol", "security.protocol"),
     ("kafka.brokers_security.tls.ca", "ssl.truststore.location"),
@@ -28,6 +31,15 @@ const PROPERTY_OF_SETTING: [(&str, &str); 10] = [
     ("kafka.brokers_security.sasl.user", "sasl.jaas.config"),
     ("kafka.brokers_security.sasl.password_file", "sasl.jaas.config"),
     ("kafka.brokers_security.oauth.token_url", "sasl.oauthbearer.token.endpoint.url"),
+    ("kafka.brokers_security.oauth.scope", "sasl.oauthbearer.scope"),
+];
+
+/// The same for the copies of secrets in the temporary folder.
+const PROPERTY_OF_FILE: [(&str, &str); 4] = [
+    ("/kafka.password", "sasl.jaas.config"),
+    ("/kafka-ca.crt", "ssl.truststore.location"),
+    ("/kafka.crt", "ssl.keystore.location"),
+    ("/kafka.key", "ssl.keystore.location"),
 ];
 
 pub(super) struct NamedCluster {
@@ -53,7 +65,7 @@ impl NamedCluster {
             let message = format!("kafka.bootstrap.servers: {problem}: write it as HOST:PORT");
             return Err(self.reworded(&CommandError { status: ExitStatus::Usage, message }.into()).into());
         }
-        let folder = TemporaryFolder(std::env::temp_dir().join(format!("tanist-{}", Uuid::new_v4().simple())));
+        let folder = TemporaryFolder(std::env::temp_dir().join(format!("{FOLDER}{}", Uuid::new_v4().simple())));
         DirBuilder::new().mode(0o700).create(&folder.0).with_context(|| {
             format!("cannot create {}: set TMPDIR to a folder in which this user may write", folder.0.display())
         })?;
@@ -79,17 +91,34 @@ impl NamedCluster {
             let is_argument = property == "bootstrap.servers" && self.kafka_ui.is_none();
             message = message.replace(setting, if is_argument { "--bootstrap-server" } else { property });
         }
-        if let Some(kafka_ui) = &self.kafka_ui {
-            let is_end = |letter: char| letter.is_whitespace() || "=,:;()".contains(letter);
-            let variable = |piece: &str| {
-                let word = piece.trim_end_matches(is_end).trim_end_matches('.');
-                let is_property =
-                    ["bootstrap.", "security.", "ssl.", "sasl."].iter().any(|start| word.starts_with(start));
-                if is_property { piece.replacen(word, &kafka_ui.variable_of(word), 1) } else { piece.to_owned() }
-            };
-            message = message.split_inclusive(is_end).map(variable).collect();
+        let is_end = |letter: char| letter.is_whitespace() || "=,:;()".contains(letter);
+        let (mut reworded, mut before) = (String::new(), "");
+        for piece in message.split_inclusive(is_end) {
+            let word = piece.trim_end_matches(is_end).trim_end_matches('.');
+            // The brokers have settings with the same names.
+            let own = if before == "brokers'" { None } else { self.own_name_of(word) };
+            reworded += &own.map_or_else(|| piece.to_owned(), |own| piece.replacen(word, &own, 1));
+            before = word;
         }
-        CommandError { status: ExitStatus::of_error(error), message }
+        CommandError { status: ExitStatus::of_error(error), message: reworded }
+    }
+
+    /// Returns what this person calls a property or a temporary file. `None` if the word is neither.
+    fn own_name_of(&self, word: &str) -> Option<String> {
+        let is_temporary = Path::new(word)
+            .parent()?
+            .file_name()
+            .is_some_and(|folder| folder.as_encoded_bytes().starts_with(FOLDER.as_bytes()))
+            && Path::new(word).starts_with(std::env::temp_dir());
+        let of_file = PROPERTY_OF_FILE.iter().find(|(file, _)| is_temporary && word.ends_with(file));
+        let is_property =
+            ["bootstrap.servers", "security.protocol", "ssl.", "sasl."].iter().any(|start| word.starts_with(start));
+        let property = match of_file {
+            Some((_, property)) => property,
+            None if is_property && !self.servers.contains(word) => word,
+            None => return None,
+        };
+        Some(self.kafka_ui.as_ref().map_or_else(|| property.to_owned(), |kafka_ui| kafka_ui.variable_of(property)))
     }
 }
 
@@ -101,7 +130,7 @@ mod tests {
 
     /// `@` stands for the beginning of the variables of the first cluster.
     fn kafka_ui(variables: &[(&str, &str)]) -> KafkaUi {
-        let all = [("@BOOTSTRAPSERVERS", "PLAINTEXT://kafka-1:9092,kafka-2:9092,")].iter().chain(variables);
+        let all = [("@BOOTSTRAP_SERVERS", "PLAINTEXT://ssl.example.com:9092,kafka-2:9092,")].iter().chain(variables);
         KafkaUi::new(all.map(|(name, value)| (name.replace('@', "KAFKA_CLUSTERS_0_"), (*value).to_owned())).collect())
             .unwrap()
     }
@@ -140,6 +169,17 @@ mod tests {
     }
 
     #[test]
+    fn hosts_and_settings_of_brokers_keep_their_names() {
+        let file = std::env::temp_dir().join("tanist-1/kafka.password");
+        let error =
+            anyhow::anyhow!("ssl.example.com:9092 refuses {}: see the brokers' ssl.client.auth.", file.display());
+        assert_eq!(
+            NamedCluster::from_kafka_ui(kafka_ui(&[])).reworded(&error).message,
+            "ssl.example.com:9092 refuses KAFKA_CLUSTERS_0_PROPERTIES_SASL_JAAS_CONFIG: see the brokers' ssl.client.auth."
+        );
+    }
+
+    #[test]
     fn refusals_name_what_the_person_has_written() {
         let refusal = |named: NamedCluster| named.settings().err().unwrap().to_string() + "\n";
         let of_variables = |variables| refusal(NamedCluster::from_kafka_ui(kafka_ui(variables)));
@@ -150,7 +190,7 @@ mod tests {
                 ("@PROPERTIES_SSL_KEYSTORE_LOCATION", "/no/ssl.jks"),
             ]),
             of_variables(&[("@PROPERTIES_SASL_MECHANISM", "PLAIN")]),
-            of_variables(&[("@BOOTSTRAPSERVERS", "kafka")]),
+            of_variables(&[("@BOOTSTRAP_SERVERS", "kafka")]),
             refusal(NamedCluster::from_arguments("kafka".to_owned(), None).unwrap()),
         ];
         expect![[r#"
@@ -160,10 +200,8 @@ mod tests {
               cannot read /no/ssl.jks (No such file or directory (os error 2)): correct KAFKA_CLUSTERS_0_PROPERTIES_SSL_KEYSTORE_LOCATION or the file's permissions
             cannot use the variables of kafka-ui:
               KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL is missing, although the file has settings for TLS or a login: add KAFKA_CLUSTERS_0_PROPERTIES_SECURITY_PROTOCOL=SASL_SSL, or the protocol of your listener
-            cannot use the variables of kafka-ui:
-              KAFKA_CLUSTERS_0_BOOTSTRAPSERVERS: "kafka" is not a host with a port: write it as HOST:PORT
-            the settings are not valid:
-              the command line:1: --bootstrap-server: "kafka" is not a host with a port; example: "localhost:9092"
+            KAFKA_CLUSTERS_0_BOOTSTRAP_SERVERS: "kafka" is not a host with a port: write it as HOST:PORT
+            --bootstrap-server: "kafka" is not a host with a port: write it as HOST:PORT
         "#]].assert_eq(&refusals.concat());
     }
 }

@@ -166,12 +166,18 @@ async fn find_cluster(kafka: &KafkaAccess, named: &NamedCluster) -> Result<Clust
 }
 
 fn named_cluster(arguments: &WatchClusterArguments) -> Result<NamedCluster, CommandError> {
-    if let Some(servers) = arguments.bootstrap_server.clone() {
-        return NamedCluster::from_arguments(servers, arguments.command_config.as_deref());
-    }
     let variables =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    KafkaUi::new(variables.collect()).map(NamedCluster::from_kafka_ui).ok_or_else(|| CommandError {
+    let kafka_ui = KafkaUi::new(variables.collect());
+    if let Some(servers) = arguments.bootstrap_server.clone() {
+        if kafka_ui.is_some() {
+            tracing::warn!(
+                "Tanist does not use the variables of kafka-ui, because --bootstrap-server names the cluster"
+            );
+        }
+        return NamedCluster::from_arguments(servers, arguments.command_config.as_deref());
+    }
+    kafka_ui.map(NamedCluster::from_kafka_ui).ok_or_else(|| CommandError {
         status: ExitStatus::Usage,
         message: format!(
             "name the Kafka cluster: add --bootstrap-server HOST:PORT, or set {}",

@@ -92,6 +92,7 @@ pub(crate) async fn check(
         partitions_per_broker: topology.map(|answer| partitions_per_broker(&answer.body)).unwrap_or_default(),
         lacks_other_replicas,
         no_offsets_topic,
+        unreachable: BTreeMap::new(),
         access: access.into(),
         session_timeout,
         unneeded_rights: allowed.map(Allowed::unneeded).unwrap_or_default(),

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fast_failover::{FastFailover, KafkaRelease, NoFastFailover};
 use super::finding::FindingKind;
+use super::ids::BrokerId;
 use super::operator::risk::NoOffsetsTopic;
 use super::operator::view::Mode;
 use super::time::{Millis, OptionalMillis};
@@ -29,6 +30,9 @@ pub struct Checkup {
     /// Whether no other broker could lead after a failure: there is none, or each partition has a single replica.
     pub lacks_other_replicas: bool,
     pub no_offsets_topic: Option<NoOffsetsTopic>,
+    /// The brokers that Kafka lists as running, but that do not answer at their advertised address, with that address. Only
+    /// `tanist doctor` tries this, because a node sees it all the time.
+    pub unreachable: BTreeMap<BrokerId, String>,
     /// Kafka's `broker.session.timeout.ms`, or its default if this user may not read it.
     #[serde(with = "Millis", rename = "session_timeout_ms")]
     pub session_timeout: Duration,
@@ -477,6 +481,7 @@ mod tests {
             partitions_per_broker: 500,
             lacks_other_replicas: false,
             no_offsets_topic: None,
+            unreachable: BTreeMap::new(),
             session_timeout: DEFAULT_SESSION_TIMEOUT,
             access,
             unneeded_rights: Vec::new(),

@@ -28,6 +28,13 @@ pub fn checkup(checkup: &Checkup, style: Style) -> Text {
         ),
         style,
     ));
+    for (broker, address) in &checkup.unreachable {
+        let problem = format!(
+            "{broker} tells clients to use {}, which Tanist cannot reach. Check that it runs, and its advertised.listeners.",
+            escape(address)
+        );
+        text.push(&text!("\n{}", wrap(&problem, style)));
+    }
     if let Some(problem) = checkup.no_offsets_topic {
         text.push(&text!("\n{}", wrap(&risk_text(&Risk::NoOffsetsTopic(problem)), style)));
     }
@@ -243,6 +250,7 @@ mod tests {
             partitions_per_broker: 500,
             lacks_other_replicas: false,
             no_offsets_topic: None,
+            unreachable: BTreeMap::new(),
             session_timeout: DEFAULT_SESSION_TIMEOUT,
             access,
             unneeded_rights: vec!["IdempotentWrite".to_owned()],
