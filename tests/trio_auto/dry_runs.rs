@@ -40,6 +40,7 @@ impl Forecast {
         })
         .await;
         assert_eq!(exit_code, i32::from(view.expected().stops_writes()));
+        println!("whatif {question}: {:?}", view.leaders);
         let mut leaders: BTreeMap<_, _> =
             topic.partitions.iter().map(|partition| (partition.index, partition.leader)).collect();
         for group in &view.leaders {

@@ -97,14 +97,23 @@ fn skip_to<T: Copy>(rest: &mut &[(PartitionId, T)], partition: &PartitionId) -> 
     rest.first().filter(|(id, _)| id == partition).map(|(_, value)| *value)
 }
 
-impl<T: Copy> FromIterator<(PartitionId, BrokerId, T)> for PerReplica<T> {
+impl<T: Copy> Extend<(PartitionId, BrokerId, T)> for PerReplica<T> {
     /// If a replica has several values, the last one counts.
-    fn from_iter<I: IntoIterator<Item = (PartitionId, BrokerId, T)>>(values: I) -> Self {
-        let mut brokers: BTreeMap<BrokerId, BTreeMap<PartitionId, T>> = BTreeMap::new();
+    fn extend<I: IntoIterator<Item = (PartitionId, BrokerId, T)>>(&mut self, values: I) {
+        let mut changed: BTreeMap<BrokerId, BTreeMap<PartitionId, T>> = BTreeMap::new();
         for (partition, broker, value) in values {
-            brokers.entry(broker).or_default().insert(partition, value);
+            let present = || self.0.get(&broker).iter().flat_map(|own| own.iter().copied()).collect();
+            changed.entry(broker).or_insert_with(present).insert(partition, value);
         }
-        Self(brokers.into_iter().map(|(broker, own)| (broker, Arc::new(own.into_iter().collect()))).collect())
+        self.0.extend(changed.into_iter().map(|(broker, own)| (broker, Arc::new(own.into_iter().collect()))));
+    }
+}
+
+impl<T: Copy> FromIterator<(PartitionId, BrokerId, T)> for PerReplica<T> {
+    fn from_iter<I: IntoIterator<Item = (PartitionId, BrokerId, T)>>(values: I) -> Self {
+        let mut all = Self::default();
+        all.extend(values);
+        all
     }
 }
 

@@ -9,13 +9,15 @@ use crate::decide::evaluate::{Evaluation, conclusion, evaluate_broker};
 use crate::decide::review::{build_brief, plan_rule_check, skipped_review};
 use tanist_model::checkup::BrokerFailure;
 use tanist_model::finding::{FindingKind, GrayFailure};
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{BrokerObservation, ClientTraffic, MetadataLag, MetadataLagState, Reachability};
+use tanist_model::ids::{BrokerId, Offset, PartitionId};
+use tanist_model::observation::{
+    BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability,
+};
 use tanist_model::operator::dry_run::{ControllersAfter, ForecastDecision, Reaction, WhatIf};
 use tanist_model::plan::{Action, CandidateResult, Plan};
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::review::{NoReview, Review};
-use tanist_model::snapshot::Snapshot;
+use tanist_model::snapshot::{MissingData, Snapshot};
 use tanist_model::topology::{Partition, Topology};
 
 /// How long the invented failure has lasted. The nodes know its cause by then.
@@ -153,6 +155,7 @@ fn without_shutdown(mut evaluation: Evaluation) -> Evaluation {
 /// Returns the snapshot in which each node has seen the failure.
 fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     let mut snapshot = dry_run.cluster.snapshot.clone();
+    snapshot.log_ends.extend(awaited_log_ends(dry_run, failure));
     let constraints = &mut snapshot.constraints;
     // A running plan ends within seconds. An isolation comes later than the failover.
     (constraints.in_flight, constraints.isolation) = (None, None);
@@ -174,6 +177,27 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
         }
     }
     snapshot
+}
+
+/// Returns the log ends for which a real failover would wait: those of new replicas, which the regular probe has not read yet.
+///
+/// Without them, a healthy replica would not be eligible, and the forecast would name another leader than the failover. A replica
+/// that is in sync is taken to be as long as the others. Brokers that do not answer the probe at all get none.
+fn awaited_log_ends(dry_run: &DryRun<'_>, failure: &Failure) -> Vec<(PartitionId, BrokerId, LogEnd)> {
+    let Snapshot { log_ends, missing, .. } = &dry_run.cluster.snapshot;
+    let mut awaited = Vec::new();
+    for id in failure.brokers.iter().flat_map(|failed| dry_run.hosted(*failed)) {
+        let Some(partition) = dry_run.topology.partitions.get(id) else { continue };
+        let in_sync = || partition.isr.iter().copied();
+        let is_awaited = |broker: &BrokerId| {
+            log_ends.get(id, *broker).is_none() && !missing.contains(&MissingData::LogEnds(*broker))
+        };
+        for broker in in_sync().filter(is_awaited) {
+            let longest = in_sync().filter_map(|other| log_ends.get(id, other)).max_by_key(|end| end.offset);
+            awaited.push((*id, broker, longest.unwrap_or(LogEnd { offset: Offset(0), leader_epoch: None })));
+        }
+    }
+    awaited
 }
 
 /// Changes a node's observation of a broker that leads `led` partitions.

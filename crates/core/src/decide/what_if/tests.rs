@@ -82,6 +82,16 @@ fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
 }
 
 #[test]
+fn new_replica_is_eligible_before_its_log_end_is_read() {
+    let leaders = |cluster: &ClusterSnapshot| view(cluster, "b1", BrokerFailure::Crash).leaders;
+    let mut partly_read = cluster(&format!("{SIX}ends p0..p3 1=1000 3=1000"));
+    assert_eq!(leaders(&partly_read), leaders(&cluster(SIX)));
+
+    partly_read.snapshot.missing.insert(MissingData::LogEnds(BrokerId(2)));
+    assert!(leaders(&partly_read).iter().all(|group| group.with_tanist == Some(BrokerId(3))));
+}
+
+#[test]
 fn held_plan_gets_another_try_after_the_others() {
     let view = view(&cluster(&format!("{SIX}p12 led b4 of 4,1,2 isr 4,1,2")), "rack:a", BrokerFailure::Crash);
     let decided = view.decisions.iter().map(|decision| (decision.broker.0, &decision.conclusion.reaction));
