@@ -39,7 +39,7 @@ pub(super) fn tanist_problems(situation: Situation<'_>) -> Vec<AlertProblem> {
         && !snapshot.missing.contains(&MissingData::Probe(ProbeKind::Metadata, ProbeError::NoAnswer))
         && snapshot.reports.values().all(|received| !received.report.reaches_controller);
     if is_controller_lost {
-        problems.extend(lost_controller(situation));
+        problems.extend(lost_controller(situation).or_else(|| controller_problem(situation)));
     } else if snapshot.controller.is_some() {
         problems.extend(controller_problem(situation));
     }
@@ -87,11 +87,8 @@ fn lost_controller(Situation { snapshot, state, readings, now, .. }: Situation<'
         _ if is_clear => CONTROLLER_ELECTION_TIME,
         _ => SLOW_CONTROLLER_MAX,
     };
-    let mut problem = AlertProblem::new(KAFKA_CONTROLLERS, no_active_controller(), AlertLevel::Page, Duration::ZERO);
-    if now.since(*failing_since) < needed {
-        problem.levels.clear();
-    }
-    Some(problem)
+    (needed <= now.since(*failing_since))
+        .then(|| AlertProblem::new(KAFKA_CONTROLLERS, no_active_controller(), AlertLevel::Page, Duration::ZERO))
 }
 
 /// Returns the problems with logins to Kafka, one of each kind, because several nodes often have the same.
