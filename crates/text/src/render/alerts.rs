@@ -600,8 +600,15 @@ fn stuck_title(stuck: &StuckFollowers) -> Option<String> {
     }
 }
 
-/// `out_of_sync` are the brokers whose replicas of these partitions are not in sync. In `by_setting`, all replicas are.
-pub fn no_copy_to_spare(topics: &TopicCounts, out_of_sync: &BTreeSet<BrokerId>, by_setting: &TopicCounts) -> AlertText {
+/// `topics` counts the `partitions`. `out_of_sync` are the brokers whose replicas of them are not in sync. In `by_setting`, all
+/// replicas are.
+pub fn no_copy_to_spare(
+    partitions: &PartitionSet,
+    topics: &TopicCounts,
+    out_of_sync: &BTreeSet<BrokerId>,
+    by_setting: &TopicCounts,
+    topology: &Topology,
+) -> AlertText {
     let mut details = vec!["When one of their brokers fails or restarts, acks=all writes are refused.".into()];
     if !out_of_sync.is_empty() {
         let problem = Some(PartitionProblem::AtMinIsr);
@@ -618,8 +625,9 @@ pub fn no_copy_to_spare(topics: &TopicCounts, out_of_sync: &BTreeSet<BrokerId>, 
             actions::risks()
         ));
     }
-    AlertText::new(format!("{} {} no copy to spare", risks::partitions(topics), risks::have(topics)), details)
-        .about_partitions()
+    let is_many = NAMED_PARTITIONS_MAX < partitions.len();
+    let subject = if is_many { risks::partitions(topics) } else { few_or_count(partitions, topology) };
+    AlertText::new(format!("{subject} {} no copy to spare", risks::have(topics)), details).about_partitions()
 }
 
 /// Describes partitions that have fewer replicas than the others of their topics. `last` are those with a single one.

@@ -195,7 +195,8 @@ pub(super) fn spare_copy_problem(unexplained: &[&UnhealthyPartition], topology: 
     let after = if by_setting.is_empty() { AT_MIN_ISR_MAX } else { PERSISTENT_AFTER };
     let all: Vec<PartitionId> = at_min_isr().map(|partition| partition.id).collect();
     let out_of_sync = at_min_isr().flat_map(|partition| &partition.missing).copied().collect();
-    let text = || no_copy_to_spare(&topic_counts(topology, &all), &out_of_sync, &topic_counts(topology, &by_setting));
+    let (topics, by_setting) = (topic_counts(topology, &all), topic_counts(topology, &by_setting));
+    let text = || no_copy_to_spare(&all.iter().copied().collect(), &topics, &out_of_sync, &by_setting, topology);
     (!all.is_empty()).then(|| AlertProblem::ticket("no-copy-to-spare", text(), after))
 }
 
