@@ -148,7 +148,7 @@ fn risks(view: Option<&RisksView>, visitor: &Visitor) -> Markup {
             Some(view) => ol { @for (rank, risk) in (1..).zip(&view.risks) {
                 li.change.brief.ranked id={ "risk-" (rank) } {
                     b.soft { (rank) }
-                    div { p { (with_controls(&render::risk_text(risk), visitor)) } (counted(risk)) }
+                    div { p { (with_controls(&render::listed_risk_text(risk, view), visitor)) } (counted(risk)) }
                 }
             } },
         }

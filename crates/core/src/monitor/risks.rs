@@ -62,6 +62,7 @@ impl Monitor {
             now_wall_ms: status.now_wall_ms,
             impacts: self.impacts(status, now),
             risks,
+            brokers: topology.brokers.values().filter(|broker| broker.state != BrokerState::Unregistered).count(),
             failures,
             more_failures,
             metadata_age: now.since(current.confirmed_at),

@@ -60,6 +60,26 @@ fn healthy_cluster_has_no_risks() {
 }
 
 #[test]
+fn single_broker_gets_no_command_for_more_replicas() {
+    show_risks(
+        &monitor_at(START, "broker b1\np0..p1 led b1 of 1 isr 1\n"),
+        START,
+        &expect![[r#"
+        1 risk
+
+        1.  2 partitions of t1 have only one replica. If its broker fails, clients can neither write nor read. If its
+              disk fails, the records are lost.
+            Add brokers first: 3 replicas need 3 brokers, and the cluster has only 1.
+
+        What stops if one broker or rack fails now
+        FAILS  WITHOUT LEADER  REFUSE ACKS=ALL  TOPICS
+        b1     2               0                t1
+        Details: tanist whatif b1
+    "#]],
+    );
+}
+
+#[test]
 fn too_few_or_lagging_replicas_are_risks() {
     let partitions = "p0..p5 led b1 of 1,2,3 isr 1,2 min 2\np6 led none of 3 isr 3\np7 led b1 of 1 isr 1\n\
                       p0..p49 led b2 of 2 isr 2 internal\np8..p9 led b2 of 2,3 isr 2,3\n";

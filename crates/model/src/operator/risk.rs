@@ -26,6 +26,8 @@ pub struct RisksView {
     pub impacts: Vec<Impact>,
     /// The worst comes first.
     pub risks: Vec<Risk>,
+    /// How many brokers are registered. A partition cannot have more replicas.
+    pub brokers: usize,
     /// The brokers and racks whose failure stops writes to a topic. The worst ones come first, and at most ten are
     /// listed.
     pub failures: Vec<FailureForecast>,

@@ -46,7 +46,7 @@ pub(super) fn risks(view: &RisksView, style: Style) -> Text {
     }
     for (number, risk) in (1..).zip(&view.risks) {
         let problem = wrap(&format!("    {}", problem(risk)), style);
-        let remedy = wrap(&text!("    {}", remedy(risk)), style);
+        let remedy = wrap(&text!("    {}", remedy_with(risk, view.brokers)), style);
         let numbered = problem.map_start(|start| format!("{:<4}{}", format!("{number}."), start.trim_start()));
         text += &text!("\n{}{}", numbered, remedy);
     }
@@ -59,6 +59,11 @@ pub(super) fn risks(view: &RisksView, style: Style) -> Text {
 /// Returns a risk and its remedy as full sentences.
 pub fn risk_text(risk: &Risk) -> Text {
     text!("{} {}", problem(risk), remedy(risk))
+}
+
+/// The same for a risk in the list of a cluster.
+pub fn listed_risk_text(risk: &Risk, view: &RisksView) -> Text {
+    text!("{} {}", problem(risk), remedy_with(risk, view.brokers))
 }
 
 fn problem(risk: &Risk) -> String {
@@ -148,6 +153,22 @@ fn problem(risk: &Risk) -> String {
         Risk::UnevenLeaders { broker, leaders, average, .. } => {
             format!("{broker} leads {leaders} partitions, while the average is {average}.")
         }
+    }
+}
+
+/// Returns what to do about a risk in a cluster of this size. A command that needs more brokers would be refused.
+fn remedy_with(risk: &Risk, brokers: usize) -> Text {
+    let replicas = match risk {
+        Risk::InternalTopicOneReplica { .. } | Risk::OneReplica { .. } => Some(SAFE_REPLICAS),
+        Risk::FewReplicas { replicas_min, .. } => Some(*replicas_min),
+        Risk::NoSpareReplica { replicas_needed, .. } => replicas_needed.values().copied().max(),
+        _ => None,
+    };
+    match replicas.filter(|replicas| brokers < *replicas as usize) {
+        Some(replicas) => {
+            text!("Add brokers first: {replicas} replicas need {replicas} brokers, and the cluster has only {brokers}.")
+        }
+        None => remedy(risk),
     }
 }
 
