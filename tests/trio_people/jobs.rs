@@ -160,6 +160,7 @@ async fn ask_after_a_crash(testbed: &Testbed, nodes: &TestTrio, follower: u8, na
 }
 
 #[test]
+#[cfg_attr(not(feature = "soak"), ignore = "takes a minute")]
 fn jobs_of_an_sre_are_answered() {
     with_testbed(async |testbed| {
         let topic = testbed.topic().await;
