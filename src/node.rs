@@ -29,7 +29,7 @@ use uuid::Uuid;
 
 use crate::adapters::clock;
 use crate::adapters::isolation::Isolator;
-use crate::adapters::kafka::wire::Rights;
+use crate::adapters::kafka::wire::{Reword, Rights};
 use crate::adapters::kafka::{KafkaOptions, KafkaProbe, TcpNetwork};
 use crate::adapters::ledger::{self, LedgerOptions, StartedLedger};
 use crate::adapters::peers::{LinkEvent, LinkOptions, PeerIdentity, PeerLinks, Refusal, TlsFiles};
@@ -111,6 +111,7 @@ pub(super) struct Watching {
     pub(super) token: StartToken,
     /// The arguments that name the cluster, as a shell reads them.
     pub(super) arguments: String,
+    pub(super) reword: Reword,
 }
 
 pub(super) fn exit_status(stopped: StopReason) -> anyhow::Result<ExitStatus> {
@@ -153,7 +154,7 @@ pub(super) async fn run_node(
 
     let (roles, role) = watch::channel(NodeRole::Leaderless(Term(0)));
     let (mode, modes) = watch::channel(settings.policy.mode);
-    let kafka = KafkaAccess::from_settings(settings);
+    let kafka = KafkaAccess::with_reword(settings, watching.as_ref().map(|watching| Arc::clone(&watching.reword)));
     let model = language_model(&settings.llm)?;
     let review = if model.is_some() { LlmReview::On { timeout: settings.llm.timeout } } else { LlmReview::Off };
     let pause_path = data_dir.join("PAUSE");
@@ -262,7 +263,7 @@ pub(super) async fn run_node(
     let answering = tokio::spawn(answer_about_replicas(handler, requests_to_monitor));
     let (stop_api, api_stopped) = oneshot::channel::<()>();
     let (mut access, mut site) = (access(settings, people), site_options(settings));
-    if let Some(Watching { token, arguments }) = watching {
+    if let Some(Watching { token, arguments, .. }) = watching {
         (access.start_token, site.watch_arguments) = (Some(token), Some(arguments));
         http = http.with_private_metrics(access.clone());
     }

@@ -4,12 +4,14 @@
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::Context;
 use uuid::Uuid;
 
 use super::import::{Properties, import_properties};
 use super::kafka_ui::KafkaUi;
+use crate::adapters::kafka::wire::Reword;
 use crate::commands::arguments::ExistingFiles;
 use crate::commands::exit::{CommandError, ExitStatus};
 use crate::config::{self, HostPort, Settings};
@@ -86,7 +88,17 @@ impl NamedCluster {
 
     /// Returns the error with the names that this person has written, instead of the settings of a file that does not exist.
     pub(super) fn reworded(&self, error: &anyhow::Error) -> CommandError {
-        let mut message = format!("{error:#}");
+        CommandError { status: ExitStatus::of_error(error), message: self.reworded_text(&format!("{error:#}")) }
+    }
+
+    /// Lets a running node do the same, for example after a password has changed.
+    pub(super) fn reword(self: &Arc<Self>) -> Reword {
+        let named = Arc::clone(self);
+        Arc::new(move |message| named.reworded_text(message))
+    }
+
+    fn reworded_text(&self, message: &str) -> String {
+        let mut message = message.to_owned();
         for (setting, property) in PROPERTY_OF_SETTING {
             let is_argument = property == "bootstrap.servers" && self.kafka_ui.is_none();
             message = message.replace(setting, if is_argument { "--bootstrap-server" } else { property });
@@ -100,7 +112,7 @@ impl NamedCluster {
             reworded += &own.map_or_else(|| piece.to_owned(), |own| piece.replacen(word, &own, 1));
             before = word;
         }
-        CommandError { status: ExitStatus::of_error(error), message: reworded }
+        reworded
     }
 
     /// Returns what this person calls a property or a temporary file. `None` if the word is neither.

@@ -5,6 +5,7 @@ use std::io::{IsTerminal as _, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -51,7 +52,7 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
     logging::start(output, LevelFilter::WARN);
     // Ctrl+C or a closed terminal must not leave the folder with the secrets behind.
     let (stopped, mut terminal_closed) = (stop_signal()?, signal(SignalKind::hangup())?);
-    let named = named_cluster(&arguments)?;
+    let named = Arc::new(named_cluster(&arguments)?);
     let (mut settings, folder) = single_node_settings(&named)?;
     let first_host = settings.kafka.bootstrap_servers.first().map(|server| server.host.clone());
     settings.alerts.cluster = named.kafka_ui.as_ref().and_then(KafkaUi::name).or(first_host).unwrap_or_default();
@@ -62,7 +63,7 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
         .await
         .with_context(|| format!("cannot listen at {listen}: choose another port with --port"))?;
     settings.http.listen = http.address()?;
-    let kafka = KafkaAccess::from_settings(&settings);
+    let kafka = KafkaAccess::with_reword(&settings, Some(named.reword()));
     let cluster = tokio::select! {
         cluster = find_cluster(&kafka, &named) => cluster?,
         () = stopped => return Ok(ExitStatus::Yes),
@@ -77,7 +78,7 @@ pub(super) async fn run(arguments: WatchClusterArguments, output: OutputFormat) 
     let file = arguments.command_config.or_else(|| has_login.then(|| "client.properties".into()));
     let login = file.map(|file| format!(" --command-config {}", shell_word(&file.to_string_lossy())));
     let arguments = format!("--bootstrap-server {}{}", shell_word(&named.servers), login.unwrap_or_default());
-    let watching = Watching { token: StartToken::of(&token), arguments };
+    let watching = Watching { token: StartToken::of(&token), arguments, reword: named.reword() };
     tokio::select! {
         stopped = run_node(&settings, cluster, http, Some(watching), PollIntervals::default()) => exit_status(stopped?),
         _ = terminal_closed.recv() => Ok(ExitStatus::Yes),
@@ -104,7 +105,7 @@ pub(super) async fn ask_own_node(
 ) -> anyhow::Result<ExitStatus> {
     // Ctrl+C must not leave the folder with the secrets behind.
     let stopped = stop_signal()?;
-    let named = NamedCluster::from_arguments(servers.to_owned(), properties)?;
+    let named = Arc::new(NamedCluster::from_arguments(servers.to_owned(), properties)?);
     let (settings, _folder) = single_node_settings(&named)?;
     let answered = async {
         let connected = checkup::connect(&KafkaAccess::from_settings(&settings)).await;
@@ -113,7 +114,7 @@ pub(super) async fn ask_own_node(
         let http = HttpServer::bind((Ipv4Addr::LOCALHOST, 0).into()).await.context("cannot listen on a local port")?;
         // No person gets this token, so other users of the machine cannot read the cluster through the port.
         let token = StartToken::of(&create_token().context("the system has no random numbers")?);
-        let watching = Watching { token, arguments: String::new() };
+        let watching = Watching { token, arguments: String::new(), reword: named.reword() };
         let intervals = PollIntervals { background: FIRST_READINGS_INTERVAL, ..PollIntervals::default() };
         let mut node =
             ApiEndpoint { address: ApiAddress::Unix(settings.api.socket.clone()), tls: None, others: Vec::new() };

@@ -11,8 +11,8 @@ use x509_parser::objects::{oid_registry, oid2abbrev};
 use super::services::permissions::PermissionProblem;
 use crate::adapters::clock;
 use crate::adapters::kafka::wire::{
-    ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Rights, SaslOptions, Security, SecurityOptions,
-    TlsOptions, TokenOptions, TopicFilter, WireError, certificate_file_expiry,
+    ClientEncoding, Connection, Endpoint, HostNameCheck, Options, Reword, Rights, SaslOptions, Security,
+    SecurityOptions, TlsOptions, TokenOptions, TopicFilter, WireError, certificate_file_expiry,
 };
 use crate::config::sections::{ListenerSecurity, SecurityProtocol};
 use crate::config::{HostPort, Settings};
@@ -43,7 +43,16 @@ impl KafkaAccess {
     /// Returns read-only access. Call this within a tokio runtime, which reads certificates and passwords again when
     /// they change.
     pub(crate) fn from_settings(settings: &Settings) -> Self {
-        let security = Security::new(security_options(&settings.brokers_security));
+        Self::with_reword(settings, None)
+    }
+
+    /// The same for settings that come from no file.
+    pub(crate) fn with_reword(settings: &Settings, reword: Option<Reword>) -> Self {
+        let options = security_options(&settings.brokers_security);
+        let security = match reword {
+            Some(reword) => Security::with_reword(options, reword),
+            None => Security::new(options),
+        };
         Self {
             brokers: endpoints(&settings.kafka.bootstrap_servers),
             connect: Options { security, ..Options::new(Rights::ReadOnly) },

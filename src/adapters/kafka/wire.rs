@@ -54,7 +54,7 @@ pub use moves::{Order, Reassigning, millis, topic_name};
 pub use offsets::{EndOffset, FoundRecord, LogPoint, ReplicaSide};
 pub use quorum::{Quorum, QuorumNode, QuorumReplica};
 pub use reader::Malformed;
-pub use security::{HostNameCheck, LoginError, SaslOptions, Security, SecurityOptions, TlsOptions};
+pub use security::{HostNameCheck, LoginError, Reword, SaslOptions, Security, SecurityOptions, TlsOptions};
 pub use tanist_core::kafka::{ElectionKind, ReplicationFactorChange, is_denial};
 pub use tls::certificate_file_expiry;
 pub use token::{ClientEncoding, TokenOptions};

@@ -74,17 +74,17 @@ pub(super) fn remedy(why: ProbeError, cluster: Option<&ClusterId>) -> String {
         }
         ProbeError::ConnectionLimit => {
             "the broker closes new connections immediately: raise its max.connections.per.ip or \
-                                        max.connections, or correct kafka.brokers_security.protocol"
+                                        max.connections, or correct the security protocol of this node"
                 .to_owned()
         }
         ProbeError::NoRoute => "check the network and the DNS of this node".to_owned(),
         ProbeError::Malformed => {
-            "check that kafka.bootstrap.servers names a Kafka listener, and kafka.brokers_security its protocol"
+            "check that this node's bootstrap servers are Kafka listeners, and that it uses their security protocol"
                 .to_owned()
         }
         ProbeError::WrongCluster => {
             let own = cluster.map(|id| format!(" {}", escape(&id.0))).unwrap_or_default();
-            format!("this node belongs to cluster{own}: correct kafka.bootstrap.servers in its settings")
+            format!("this node belongs to cluster{own}: correct its bootstrap servers")
         }
         ProbeError::NoAnswer => "check that Kafka is running, and that this node can reach its addresses".to_owned(),
         ProbeError::Stale => "the answer came too late: check the network if this continues".to_owned(),

@@ -86,12 +86,16 @@ impl LoginError {
     }
 }
 
+/// Replaces the names of settings in a message with those that a person without a settings file has written.
+pub type Reword = Arc<dyn Fn(&str) -> String + Send + Sync>;
+
 /// How connections to the brokers are secured. Clones share all files and failures.
 #[derive(Debug, Clone, Default)]
 pub struct Security(Option<Arc<Shared>>);
 
 struct Shared {
     options: SecurityOptions,
+    reword: Reword,
     state: Mutex<State>,
     check_files_now: Arc<Notify>,
     /// The last token and the last error of the identity provider.
@@ -221,9 +225,15 @@ impl Security {
     ///
     /// If a file cannot be used, each connection fails with the reason until the file is correct.
     pub fn new(options: SecurityOptions) -> Self {
+        Self::with_reword(options, Arc::new(str::to_owned))
+    }
+
+    /// The same, with other names in the log and in [`Self::problems`].
+    pub fn with_reword(options: SecurityOptions, reword: Reword) -> Self {
         let (check_files_now, fetch_token_now) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
         let shared = Arc::new(Shared {
             options,
+            reword,
             state: Mutex::default(),
             check_files_now: Arc::clone(&check_files_now),
             token: watch::Sender::default(),
@@ -329,7 +339,7 @@ impl Security {
             None => RETRY_AFTER,
         };
         if previous.is_none_or(|previous| previous.error != *error) {
-            tracing::warn!(%peer, "cannot log in: {error}");
+            tracing::warn!(%peer, "cannot log in: {}", (shared.reword)(&error.text));
         }
         let failed = FailedLogin { error: error.clone(), at: clock::now(), retry_after };
         state.failed_logins.insert(peer.clone(), failed);
@@ -371,7 +381,7 @@ impl Security {
                 .into_iter()
                 .map(|(text, peers)| format!("Cannot log in to the brokers at {}: {text}.", peers.join(", "))),
         );
-        problems
+        problems.iter().map(|problem| (shared.reword)(problem)).collect()
     }
 
     /// Returns the brokers that have shown a certificate.
@@ -433,7 +443,7 @@ impl Shared {
                 state.failed_logins.clear();
             }
             Err(error) => {
-                tracing::warn!("{error}");
+                tracing::warn!("{}", (self.reword)(&error.text));
                 state.file_error = Some(error);
             }
         }
@@ -469,7 +479,7 @@ async fn keep_token_current(shared: Weak<Shared>, fetch_token_now: Arc<Notify>) 
             Err(FetchError { error, retry_after: long_pause }) => {
                 let is_new = shared.token.borrow().error.as_ref() != Some(&error);
                 if is_new {
-                    tracing::warn!("{error}");
+                    tracing::warn!("{}", (shared.reword)(&error.text));
                 }
                 shared.token.send_modify(|state| state.error = Some(error));
                 let delay = long_pause.unwrap_or(retry_after);
