@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -17,6 +17,7 @@ use tanist_lab::{Authorization, Cluster, ClusterOptions, KraftMode, Listener, Lo
 #[cfg(feature = "soak")]
 use tanist_lab::{BrokerId, Fault, TopicPlan};
 use tanist_model::login::{LoginFailure, SaslMechanism};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::task::JoinHandle;
 
 use crate::acls;
@@ -33,10 +34,8 @@ const NEW_PASSWORD: &str = "a new one";
 /// How long the tokens of the identity provider are valid.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(12);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn logins_survive_short_sessions_and_changed_secrets() {
-    let _turn = alone::alone();
-    let (token_url, identity_provider) = start_identity_provider(0).await;
+/// Each node has another kind of login, and sessions last 5 s.
+async fn start_secure_cluster(token_url: &str) -> Cluster {
     let logins = BTreeMap::from([
         (SCRAM, Login::Sasl(SaslMechanism::ScramSha512)),
         (CERTIFICATE, Login::Certificate),
@@ -45,17 +44,31 @@ async fn logins_survive_short_sessions_and_changed_secrets() {
     let options = ClusterOptions {
         kraft_mode: KraftMode::Combined,
         logins,
-        token_url: Some(token_url.clone()),
+        token_url: Some(token_url.to_owned()),
         authorization: Authorization::Acls,
         // The brokers, which have no login of their own, keep their rights.
         settings: ["connections.max.reauth.ms=5000", "super.users=User:ANONYMOUS"].map(str::to_owned).into(),
         ..ClusterOptions::default()
     };
-    let cluster = Cluster::start(options).await.unwrap();
+    Cluster::start(options).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_kind_of_login_works_and_mistakes_are_explained() {
+    let _turn = alone::alone();
+    let (token_url, _identity_provider) = start_identity_provider(0).await;
+    let cluster = start_secure_cluster(&token_url).await;
     every_mechanism_works(&cluster).await;
     wrong_settings_are_explained(&cluster).await;
     imported_client_properties_log_in(&cluster);
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "soak"), ignore = "takes minutes")]
+async fn logins_survive_short_sessions_and_changed_secrets() {
+    let _turn = alone::alone();
+    let (token_url, identity_provider) = start_identity_provider(0).await;
+    let cluster = start_secure_cluster(&token_url).await;
     let folder = tempfile::tempdir().unwrap();
     let options = TrioOptions::auto(env!("CARGO_BIN_EXE_tanist"));
     let trio = Trio::start(&cluster, folder.path(), options).await.unwrap();
@@ -186,22 +199,65 @@ fn run_tanist(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_tanist")).args(arguments).output().unwrap()
 }
 
-/// What `tanist config import` prints for the file of a Java client must be enough for `tanist doctor`.
-fn imported_client_properties_log_in(cluster: &Cluster) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).display().to_string();
+/// Returns the file of a Java client.
+fn client_properties(cluster: &Cluster) -> String {
     let peer = address(cluster, Listener::Tanist(SCRAM));
     // Java needs a backslash before a quotation mark, and another one in a properties file.
     let password = secrets::PASSWORD.replace('"', "\\\\\"");
-    let properties = format!(
+    format!(
         "bootstrap.servers={peer}\nsecurity.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\n\
          sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \\\n  \
          username=\"{}\" password=\"{password}\";\n\
          ssl.truststore.type=PEM\nssl.truststore.location={}\n",
         secrets::USER,
         cluster.secrets().path("ca.crt").display()
-    );
-    std::fs::write(path("client.properties"), properties).unwrap();
+    )
+}
+
+/// `tanist watch` has no settings file, so its messages must not name one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "soak"), ignore = "needs a cluster of its own")]
+async fn watch_names_the_property_of_a_revoked_password() {
+    let _turn = alone::alone();
+    let (token_url, _identity_provider) = start_identity_provider(0).await;
+    let cluster = &start_secure_cluster(&token_url).await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("client.properties");
+    std::fs::write(&file, client_properties(cluster)).unwrap();
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_tanist"));
+    command.args([
+        "watch",
+        "--port",
+        "0",
+        "--bootstrap-server",
+        &address(cluster, Listener::Tanist(SCRAM)).to_string(),
+    ]);
+    command.arg("--command-config").arg(file).env("TMPDIR", folder.path());
+    let mut watch = command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut output = BufReader::new(watch.stdout.take().unwrap()).lines();
+    assert!(output.next_line().await.unwrap().unwrap().starts_with("Tanist watches"));
+
+    cluster.set_password(SaslMechanism::ScramSha512, None).await.unwrap();
+    let mut log = BufReader::new(watch.stderr.take().unwrap()).lines();
+    let alert = async {
+        loop {
+            let line = log.next_line().await.unwrap().unwrap();
+            println!("{line}");
+            assert!(!line.contains("brokers_security") && !line.contains("kafka.password"), "{line}");
+            if line.contains("alert login") {
+                return line;
+            }
+        }
+    };
+    assert!(tokio::time::timeout(PATIENCE, alert).await.unwrap().contains("sasl.jaas.config"));
+}
+
+/// What `tanist config import` prints for the file of a Java client must be enough for `tanist doctor`.
+fn imported_client_properties_log_in(cluster: &Cluster) {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let peer = address(cluster, Listener::Tanist(SCRAM));
+    std::fs::write(path("client.properties"), client_properties(cluster)).unwrap();
     let imported = run_tanist(&["config", "import", &path("client.properties"), "--secrets", &path("secrets")]);
     assert!(imported.status.success(), "{imported:?}");
     std::fs::write(path("kafka.toml"), &imported.stdout).unwrap();
