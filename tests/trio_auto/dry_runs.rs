@@ -36,7 +36,7 @@ impl Forecast {
             let (view, exit_code): (WhatIfView, _) = ask(testbed, &format!("whatif {question}")).await;
             let knows_topic = view.topics.values().any(|name| *name == topic.name) && view.basis.unknown.is_empty();
             let has_log_ends = view.leaders.iter().all(|group| !group.scores.is_empty() || group.with_tanist.is_none());
-            (knows_topic && has_log_ends).then_some((view, exit_code))
+            (knows_topic && has_log_ends && view.unread_replicas == 0).then_some((view, exit_code))
         })
         .await;
         assert_eq!(exit_code, i32::from(view.expected().stops_writes()));

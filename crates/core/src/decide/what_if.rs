@@ -130,6 +130,7 @@ impl<'a> DryRun<'a> {
             outage: self.outage(&failure, &failovers, &kafka_alone, &with_tanist),
             isolates_after: self.isolates_after(&failure, &failovers, &with_tanist),
             controllers,
+            unread_replicas: failovers.unread_replicas,
             leaders: self.new_leaders(&kafka_alone, &with_tanist, &failovers),
             brokers: self.broker_forecasts(&failure, &kafka_alone, &with_tanist),
             topics: of_each_topic.iter().filter_map(topic_name).collect(),

@@ -47,6 +47,8 @@ pub struct WhatIfView {
     #[serde(with = "OptionalMillis", rename = "isolates_after_ms")]
     pub isolates_after: Option<Duration>,
     pub controllers: ControllersAfter,
+    /// How many in-sync replicas are so new that their log ends are not known. The forecast takes them to be as long as the others.
+    pub unread_replicas: usize,
     /// One for each failed broker that works now, in the order in which Tanist would decide.
     pub decisions: Vec<ForecastDecision>,
     /// The largest groups come first. Large clusters have more groups than the answer lists.

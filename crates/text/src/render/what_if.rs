@@ -146,6 +146,12 @@ pub fn explanation(view: &WhatIfView) -> Vec<Text> {
         )
     }));
     lines.extend(about_fault(view));
+    if 0 < view.unread_replicas {
+        lines.push(text!(
+            "The leaders are not certain, because Tanist has not read the log ends of {} yet. Ask again in a few seconds.",
+            count_text(view.unread_replicas, "new replica")
+        ));
+    }
     let FailureForecast { relieved, at_min_isr, .. } = view.expected();
     if !relieved.is_empty() {
         let (accept, them) = if total(relieved) == 1 { ("accepts", "it") } else { ("accept", "them") };

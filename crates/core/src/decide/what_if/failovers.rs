@@ -38,6 +38,8 @@ pub(super) struct Failovers {
     /// The eligible replicas of each partition that needs a leader, the best first.
     pub(super) scores: BTreeMap<PartitionId, Vec<(BrokerId, u32)>>,
     pub(super) has_fast_failover: bool,
+    /// How many log ends are assumed.
+    pub(super) unread_replicas: usize,
     /// The question about the first plan that would run. Only a node can ask it.
     pub(super) review: Option<Box<Review>>,
 }
@@ -46,7 +48,9 @@ impl Failovers {
     /// Only one plan runs at a time (invariant 9), so each decision sees the result of those before it. A plan that the guard holds
     /// back gets another try after the others, because they may have replaced a dead leader that was in its way.
     pub(super) fn decide(dry_run: &DryRun<'_>, failure: &Failure, question: &WhatIf) -> Self {
-        let (mut failovers, mut snapshot) = (Self::default(), failed_snapshot(dry_run, failure));
+        let (mut snapshot, awaited) = (failed_snapshot(dry_run, failure), awaited_log_ends(dry_run, failure));
+        let mut failovers = Self { unread_replicas: awaited.len(), ..Self::default() };
+        snapshot.log_ends.extend(awaited.into_iter().map(|((id, broker), end)| (id, broker, end)));
         let mut waiting: Vec<BrokerId> =
             failure.brokers.iter().copied().filter(|broker| !dry_run.is_down(*broker)).collect();
         loop {
@@ -155,7 +159,6 @@ fn without_shutdown(mut evaluation: Evaluation) -> Evaluation {
 /// Returns the snapshot in which each node has seen the failure.
 fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     let mut snapshot = dry_run.cluster.snapshot.clone();
-    snapshot.log_ends.extend(awaited_log_ends(dry_run, failure));
     let constraints = &mut snapshot.constraints;
     // A running plan ends within seconds. An isolation comes later than the failover.
     (constraints.in_flight, constraints.isolation) = (None, None);
@@ -183,9 +186,9 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
 ///
 /// Without them, a healthy replica would not be eligible, and the forecast would name another leader than the failover. A replica
 /// that is in sync is taken to be as long as the others. Brokers that do not answer the probe at all get none.
-fn awaited_log_ends(dry_run: &DryRun<'_>, failure: &Failure) -> Vec<(PartitionId, BrokerId, LogEnd)> {
+fn awaited_log_ends(dry_run: &DryRun<'_>, failure: &Failure) -> BTreeMap<(PartitionId, BrokerId), LogEnd> {
     let Snapshot { log_ends, missing, .. } = &dry_run.cluster.snapshot;
-    let mut awaited = Vec::new();
+    let mut awaited = BTreeMap::new();
     for id in failure.brokers.iter().flat_map(|failed| dry_run.hosted(*failed)) {
         let Some(partition) = dry_run.topology.partitions.get(id) else { continue };
         let in_sync = || partition.isr.iter().copied();
@@ -194,7 +197,7 @@ fn awaited_log_ends(dry_run: &DryRun<'_>, failure: &Failure) -> Vec<(PartitionId
         };
         for broker in in_sync().filter(is_awaited) {
             let longest = in_sync().filter_map(|other| log_ends.get(id, other)).max_by_key(|end| end.offset);
-            awaited.push((*id, broker, longest.unwrap_or(LogEnd { offset: Offset(0), leader_epoch: None })));
+            awaited.insert((*id, broker), longest.unwrap_or(LogEnd { offset: Offset(0), leader_epoch: None }));
         }
     }
     awaited

@@ -86,6 +86,7 @@ fn new_replica_is_eligible_before_its_log_end_is_read() {
     let leaders = |cluster: &ClusterSnapshot| view(cluster, "b1", BrokerFailure::Crash).leaders;
     let mut partly_read = cluster(&format!("{SIX}ends p0..p3 1=1000 3=1000"));
     assert_eq!(leaders(&partly_read), leaders(&cluster(SIX)));
+    assert!(verdict(&partly_read, "b1", BrokerFailure::Crash).contains("not read the log ends of 4 new replicas yet"));
 
     partly_read.snapshot.missing.insert(MissingData::LogEnds(BrokerId(2)));
     assert!(leaders(&partly_read).iter().all(|group| group.with_tanist == Some(BrokerId(3))));
