@@ -173,13 +173,13 @@ pub(crate) async fn stalled_disk_is_replaced_and_isolated(testbed: &Testbed) {
 pub(crate) async fn only_a_long_hang_is_isolated(testbed: &Testbed) {
     let file = testbed.cluster.folder().join("isolated");
     fs::write(file, "earlier\n").unwrap();
-    let refusal = async |broker: &str| {
+    let refusal = async |broker: &str, exit_code| {
         let output = testbed.trio.run_command(1, &["isolate", broker]).await.unwrap();
-        assert_eq!(output.exit_code, 1, "{}", output.stdout);
+        assert_eq!(output.exit_code, exit_code, "{}", output.stdout);
         output.stdout + &output.stderr
     };
-    assert!(refusal("b1").await.contains("sees no failure of b1"));
-    assert!(refusal("b9").await.contains("b9"));
+    assert!(refusal("b1", 1).await.contains("sees no failure of b1"));
+    assert!(refusal("b9", 2).await.contains("b9"));
 
     let loaded = spread_load(testbed, "isolate").await;
     let (fault, _) = inject(testbed, "stop b1");
