@@ -135,6 +135,11 @@ impl Controller {
         &self.state
     }
 
+    #[cfg(test)]
+    pub(super) fn state_mut(&mut self) -> &mut State {
+        &mut self.state
+    }
+
     /// Returns a function that decodes a large record, if this committed entry completes one.
     ///
     /// The driver runs it on another thread, and passes [`Event::Decoded`] before the entry.

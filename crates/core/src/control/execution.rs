@@ -14,6 +14,7 @@ use super::state::Incident;
 use crate::decide::guard::recheck;
 use crate::decide::plan::IDLE_AFTER;
 use tanist_model::fast_failover::OpenRequest;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, Person, Term};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::{Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition};
@@ -372,6 +373,15 @@ impl PlanExecution {
         }
     }
 
+    /// Returns whether Tanist itself returns leadership to a broker from which followers could not copy.
+    ///
+    /// That failure stalls producers too: their new requests wait behind an old one for up to 30 s. So a log that stops growing now
+    /// does not show that the broker is repaired.
+    fn needs_proof_of_copies(&self, context: &StepContext<'_>) -> bool {
+        let Origin::Failback { incident, .. } = &self.plan.origin else { return false };
+        context.state.incidents.get(incident).is_some_and(|open| open.finding.kind == FindingKind::FollowersCutOff)
+    }
+
     /// Waits until all in-sync followers of the first moved partition have copied a new record from its new leader. If
     /// one stays behind, stops the plan.
     fn check_copies(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
@@ -405,7 +415,8 @@ impl PlanExecution {
         let partition = readings.topology.as_ref().and_then(|current| current.topology.partitions.get(&id));
         let mut isr = partition.into_iter().flat_map(|partition| partition.isr.iter().copied());
         let has_timed_out = COPY_TIMEOUT <= now.since(since);
-        if has_timed_out && isr.clone().any(is_behind) {
+        let lacks_proof = self.needs_proof_of_copies(context) && !isr.clone().all(has_grown);
+        if has_timed_out && (lacks_proof || isr.clone().any(is_behind)) {
             self.retract(step, &[id].into_iter().collect(), StepRefusal::NotCopied);
             return Some(self.finish(None));
         }

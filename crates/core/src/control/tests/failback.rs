@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::fixtures::{UNSTABLE, approve, failed_over, quick_failback};
 use super::world::{VICTIM, World};
 use crate::decide::policy::{ApprovalPolicy, Mode, Policy};
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::plan::Origin;
@@ -76,6 +77,22 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
     world.request_body(1, RequestBody::Undo { incident });
     world.live(Duration::from_secs(15));
     assert_eq!(endings(&world), [Resolution::Undone]);
+}
+
+#[test]
+fn cut_off_leader_must_show_that_followers_copy() {
+    let failback_without_writes = |kind| {
+        let mut world = failed_over(quick_failback(Mode::Auto));
+        world.growing = [2, 3].map(BrokerId).into();
+        world.live(Duration::from_secs(2));
+        world.growing.clear();
+        world.revive();
+        world.controller.state_mut().incidents.values_mut().for_each(|incident| incident.finding.kind = kind);
+        world.live(Duration::from_secs(30));
+        (endings(&world), waits(&world).contains(&"not copied"))
+    };
+    assert_eq!(failback_without_writes(FindingKind::BrokerCrashed), (vec![Resolution::FailedBack], false));
+    assert_eq!(failback_without_writes(FindingKind::FollowersCutOff), (vec![], true));
 }
 
 fn waits(world: &World) -> Vec<&'static str> {
