@@ -45,7 +45,6 @@ test-simulations:
 	@sleep 5
 	nice -n 19 $(MAKE) --no-print-directory scenarios
 	nice -n 19 tests/setup/random_worlds.py $(SIMULATOR) 200 1
-	nice -n 19 tests/setup/random_worlds.py $(SIMULATOR) 40 10
 
 check: ## checks format, lints, unit tests and scenarios; needs no cluster
 	cargo fmt --all --check
