@@ -280,8 +280,10 @@ fn healthy_groups_are_never_accused() {
         let reports = world.watch(30);
         assert!(named_causes(&reports).is_empty(), "{name}: {:?}", named_causes(&reports));
         assert!(reports.iter().all(|report| report.alerts(&BTreeSet::new()).is_empty()), "{name}");
-        let last = reports.last().unwrap();
-        assert!(!billing(last).needs_explanation(), "{name}: {}", sentences(last));
+        let has_members = world.state != GroupState::Empty;
+        let expected =
+            if has_members { "billing keeps up." } else { "billing has no members, and no records wait for it." };
+        assert_eq!(sentences(reports.last().unwrap()), expected, "{name}");
     }
 }
 
