@@ -13,6 +13,7 @@ use std::time::Duration;
 use super::policy::{Policy, PromotionRule};
 use super::votes;
 use tanist_model::exact::Minus;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::observation::{LogEnd, Reachability};
 use tanist_model::plan::{Candidate, CandidateResult, FailedRack, Ineligible, Promotion, Score};
@@ -308,9 +309,15 @@ fn broker_candidate(
     let configured = policy.score.promotion.get(&broker).copied().unwrap_or(PromotionRule::Neutral);
     let is_last_choice = deprioritized || snapshot.constraints.demoted.contains(&broker);
     let rule = if is_last_choice { PromotionRule::PreferNot } else { configured };
+    // These failures show only while the broker leads, so its failover has removed their signs.
+    let incident = snapshot.constraints.incidents.get(&broker);
+    let is_suspected = incident.is_some_and(|incident| {
+        matches!(incident.kind, FindingKind::FollowersCutOff | FindingKind::ClientWritesStopped)
+    });
     BrokerCandidate {
         ineligible: ineligible_broker(broker, failed_broker, snapshot, policy),
         promotion: match rule {
+            _ if is_suspected => Promotion::LastResort,
             PromotionRule::Prefer => Promotion::Prefer,
             PromotionRule::Neutral => Promotion::Neutral,
             PromotionRule::PreferNot | PromotionRule::Never => Promotion::PreferNot,

@@ -77,6 +77,8 @@ pub enum Promotion {
     Neutral,
     /// Set by the operator, or because the broker lost leadership recently.
     PreferNot,
+    /// The broker has failed as a leader, and nothing has shown since that it is repaired.
+    LastResort,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

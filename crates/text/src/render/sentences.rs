@@ -255,6 +255,7 @@ pub(super) fn score(score: &Score) -> String {
         Promotion::Prefer => parts.push("preferred by the settings".to_owned()),
         Promotion::Neutral => {}
         Promotion::PreferNot => parts.push("avoided by the settings".to_owned()),
+        Promotion::LastResort => parts.push("the last resort, because its own failure may last".to_owned()),
     }
     if score.shares_failed_rack == FailedRack::Yes {
         parts.push("in the rack of the failed broker".to_owned());
