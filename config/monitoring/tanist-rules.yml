@@ -97,7 +97,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Kafka broker {{ $labels.broker }} has lost the log directory {{ $labels.dir }}"
-          description: "The broker still runs, but the replicas in this directory are gone. Repair or replace the disk, then restart the broker"
+          description: "The broker still runs, but the replicas in this directory are gone. Repair the disk, and restart the broker. Replace the disk only if all partitions have a leader: it may have a last copy"
           runbook: docs/alerts.md#kafka-alerts
       - alert: KafkaDiskFillsUp
         # 85 % full, or 60 % full and full within a day if it continues to grow as in the last six hours.

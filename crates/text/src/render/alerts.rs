@@ -87,6 +87,18 @@ pub struct FailedBroker {
     pub isolation: Option<Isolation>,
     /// If Kafka has shrunk ISRs to this broker: how many records only it has, at least.
     pub unreplicated_records: Option<u64>,
+    pub data: BrokerData,
+}
+
+/// Whether records would be lost with the disks of a failed broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BrokerData {
+    /// Each of its partitions has a complete copy on a broker that works.
+    Copied,
+    /// A partition has no such copy, so this broker may have the best one.
+    MayBeNeeded,
+    /// The broker was the last replica in sync of a partition.
+    LastCopy,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -473,6 +485,20 @@ fn unreplicated_text(FailedBroker { broker, unreplicated_records, .. }: &FailedB
     Some(text!("{records} only on {broker}. If you stop it, another replica can lead only without them."))
 }
 
+/// Warns of an empty replacement. If Kafka elects it, the other replicas delete their records to match it.
+fn keep_disks_text(FailedBroker { broker, data, .. }: &FailedBroker) -> Option<Text> {
+    match data {
+        BrokerData::Copied => None,
+        BrokerData::MayBeNeeded => Some(text!(
+            "Keep the disks of {broker}: some of its partitions have no complete copy on a broker that works."
+        )),
+        BrokerData::LastCopy => Some(text!(
+            "Keep the disks of {broker}: it was the last replica in sync. If it starts with empty disks, all copies \
+             can be erased."
+        )),
+    }
+}
+
 /// Says what the reader should do with the brokers.
 fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<'_>) -> Vec<Text> {
     let mut steps: Vec<Text> = Vec::new();
@@ -483,10 +509,14 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
             && !matches!(broker.kind, FindingKind::ClientListenerUnreachable | FindingKind::BrokerRecovering)
     };
     let dead: Vec<BrokerId> = down.iter().filter(must_start).map(|broker| broker.broker).collect();
+    let keeps_disks = down.iter().any(|failed| failed.data != BrokerData::Copied);
     match dead.as_slice() {
         // The alert already says which broker to start first.
         _ if !outage.partitions.offline.is_empty() => {}
         [] => {}
+        _ if keeps_disks => {
+            steps.push(text!("{}.", sentences::start_or_restart(&dead.iter().copied().collect(), hung)));
+        }
         [one] if hung.contains(one) => steps.push(text!("Restart {one}, or replace it.")),
         [one] => steps.push(text!("Start {one} again, or replace it.")),
         [..] if dead.iter().any(|broker| hung.contains(broker)) => {
@@ -495,6 +525,8 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
         }
         [..] => steps.push("Start these brokers again, or replace them.".into()),
     }
+    let is_named = |failed: &FailedBroker| outage.partitions.last_copies.contains(&failed.broker);
+    steps.extend(down.iter().filter(|failed| !is_named(failed)).filter_map(|failed| keep_disks_text(failed)));
     let remedies = down.iter().filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
     steps.extend(remedies.map(|remedy| text!("{remedy}.")));
     steps.extend(down.iter().filter_map(|failed| unreplicated_text(failed)));

@@ -24,8 +24,8 @@ use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::snapshot::{ActiveConstraints, Snapshot};
 use tanist_model::topology::{OngoingReassignment, Partition, PartitionSet, Topology};
 use tanist_text::render::alerts::{
-    AffectedPartitions, FailedBroker, Outage, Recovery, Response, controllers_down, new_connections_fail, outage,
-    pauses, recovered, slow_brokers,
+    AffectedPartitions, BrokerData, FailedBroker, Outage, Recovery, Response, controllers_down, new_connections_fail,
+    outage, pauses, recovered, slow_brokers,
 };
 
 /// A failover by Tanist takes less than this.
@@ -136,7 +136,29 @@ fn failed_broker(incident: &Incident, situation: Situation<'_>) -> FailedBroker 
         recovery,
         isolation: incident.isolation,
         unreplicated_records,
+        data: if kind.has_stopped() || kind.hangs() { broker_data(broker, situation) } else { BrokerData::Copied },
     }
+}
+
+/// Returns whether a broker's disks may be needed.
+///
+/// If the last broker dies, no metadata shows it any more. So a copy counts only if its broker answers.
+fn broker_data(broker: BrokerId, Situation { snapshot, policy, .. }: Situation<'_>) -> BrokerData {
+    let topology = &snapshot.topology;
+    let others = topology.brokers.keys().copied().filter(|other| *other != broker);
+    let working: BTreeSet<BrokerId> = others.filter(|other| answers(*other, snapshot, policy)).collect();
+
+    let mut data = BrokerData::Copied;
+    for partition in topology.partitions.values().filter(|partition| partition.replicas.contains(&broker)) {
+        let copies = partition.complete_copies();
+        if copies.iter().eq([&broker]) {
+            return BrokerData::LastCopy;
+        }
+        if copies.is_disjoint(&working) {
+            data = BrokerData::MayBeNeeded;
+        }
+    }
+    data
 }
 
 /// Returns how many records no other replica has, at least, in the partitions that a broker leads alone.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use expect_test::{Expect, expect};
 
 use crate::render::alerts::{
-    AffectedPartitions, AlertText, FailedBroker, Outage, Recovery, Response, StuckFollowers, cluster, controllers_down,
-    new_connections_fail, outage, slow_copies,
+    AffectedPartitions, AlertText, BrokerData, FailedBroker, Outage, Recovery, Response, StuckFollowers, cluster,
+    controllers_down, new_connections_fail, outage, slow_copies,
 };
 use tanist_model::finding::FindingKind;
 use tanist_model::fixture::{ORDERS, PLAN, b, orders};
@@ -31,7 +31,7 @@ fn topology() -> Topology {
 }
 
 fn failed(broker: i32, kind: FindingKind, failures: u16, recovery: Recovery) -> FailedBroker {
-    FailedBroker { broker: BrokerId(broker), kind, failures, recovery, isolation: None, unreplicated_records: None }
+    FailedBroker { broker: BrokerId(broker), kind, failures, recovery, ..CRASHED }
 }
 
 fn check(brokers: &[FailedBroker], partitions: AffectedPartitions, response: Response<'_>, expected: Expect) {
@@ -54,6 +54,7 @@ const CRASHED: FailedBroker = FailedBroker {
     recovery: Recovery::Down,
     isolation: None,
     unreplicated_records: None,
+    data: BrokerData::Copied,
 };
 
 #[test]
