@@ -119,6 +119,7 @@ fn report(count: i32, dead: Option<i32>) -> Report {
         silent_for: Some(Duration::from_millis(200)),
         timeout: Duration::from_secs(1),
         metadata_lag: MetadataLag {
+            stalled_for: Duration::ZERO,
             state: MetadataLagState::CaughtUp,
             records_since_unreachable: 0,
             lagged_since_unreachable: false,

@@ -400,6 +400,10 @@ pub struct MetadataLag {
     pub lagged_since_unreachable: bool,
     /// Consecutive metadata records that the broker has fetched in time.
     pub caught_up_records: u32,
+    /// For how long the broker has lagged without a sign of life: it has fetched no metadata record, and has joined no ISR.
+    /// Zero if it does not lag, or if that is not known.
+    #[serde(with = "Millis", rename = "stalled_for_ms", default, skip_serializing_if = "is_default")]
+    pub stalled_for: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize, JsonSchema)]

@@ -466,10 +466,11 @@ fn incident_kind(incident: Option<&OpenIncident>, evidence: &BrokerEvidence) -> 
             found
         }
         (FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive, _) => Some(incident.kind),
+        // A short pause also makes a broker miss a metadata record.
         (
             FindingKind::ClientListenerUnreachable,
             Some(FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive),
-        ) => found,
+        ) if evidence.is_far_behind() => found,
         (FindingKind::ClientListenerUnreachable, _) => Some(incident.kind),
         // Less is known than before, which says nothing new about the broker.
         (_, Some(FindingKind::ConflictingViews | FindingKind::Unknown) | None) => Some(incident.kind),

@@ -406,8 +406,15 @@ impl SnapshotBuilder {
         };
         let records = if let ["records", records, ..] = rest { records.parse().ok()? } else { 0 };
         let lagged = rest.last() == Some(&"once-lagging") || state.is_lagging();
+        // Kafka writes two metadata records a second.
+        let stalled_for = if let MetadataLagState::Lagging(behind) = state {
+            Duration::from_millis(500 * behind)
+        } else {
+            Duration::ZERO
+        };
         let metadata_lag = MetadataLag {
             state,
+            stalled_for,
             records_since_unreachable: records,
             lagged_since_unreachable: lagged,
             caught_up_records: if state == MetadataLagState::CaughtUp { records } else { 0 },
@@ -457,6 +464,7 @@ fn healthy_observation() -> BrokerObservation {
             records_since_unreachable: 50,
             lagged_since_unreachable: false,
             caught_up_records: 50,
+            stalled_for: Duration::ZERO,
         },
         client_traffic: ClientTraffic::Unknown,
         new_connection_error: None,

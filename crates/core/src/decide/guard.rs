@@ -113,11 +113,16 @@ fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> Ruling {
 
 /// Returns whether the end of a broker's process can do no further harm, so that no person has to approve its isolation.
 ///
+/// Kafka must agree that the broker hangs, because Tanist's own network can be the reason for its silence: for all of
+/// `isolate.after`, the broker has fetched no metadata record and has joined no ISR, and it is in none now.
+///
 /// If the broker still leads, it may have the only complete copy of a partition, and records that are not on its disk yet. If
 /// another broker has failed too, the cause may be the network or a shared storage, and Tanist would end one broker after the
 /// other. And a broker that is also a controller may be needed for their majority.
 fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
     let Snapshot { constraints, loads, topology, .. } = context.snapshot;
+    let Some(limits) = &constraints.isolation else { return false };
+
     let is_down = |other: &BrokerId| {
         let has_replicas = loads.get(other).is_some_and(|load| 0 < load.replicas);
         has_replicas && (!topology.is_active(*other) || context.reachable_votes(*other) < context.votes_needed())
@@ -125,10 +130,11 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
     // Without ELR, Kafka keeps the last member in the ISR of a partition that has no leader.
     let is_last_copy = |partition: &Partition| partition.elr.contains(&broker) || partition.isr.iter().eq([&broker]);
     let mut others = topology.brokers.keys().filter(|other| **other != broker);
-    loads.get(&broker).is_none_or(|load| load.partitions_led == 0)
+    loads.get(&broker).is_none_or(|load| load.partitions_led == 0 && load.shared_isrs == 0)
+        && context.has_stalled_for(broker, limits.after)
         && !topology.partitions.values().any(is_last_copy)
         && !others.any(|other| is_down(other) || context.is_lagging(*other) || 0 < context.gray_votes(*other, |_| true))
-        && constraints.isolation.as_ref().is_some_and(|limits| limits.dispensable.contains(&broker))
+        && limits.dispensable.contains(&broker)
 }
 
 /// Returns whether a person must decide about the plan for a gray failure, also in mode `auto`.

@@ -185,9 +185,11 @@ impl BrokerTracker {
         let Some(CurrentTopology { topology, loads, .. }) = &self.readings.topology else { return };
         for broker in topology.brokers.keys() {
             let connection = connection_entry(&mut self.connections, *broker, at);
-            if loads.get(broker).is_some_and(|load| 0 < load.partitions_led + load.shared_isrs) {
+            let load = loads.get(broker).copied().unwrap_or_default();
+            if load.partitions_led > 0 || load.shared_isrs > 0 {
                 connection.takes_part();
             }
+            self.metadata_lags.note_shared_isrs(*broker, load.shared_isrs);
         }
         // Forget brokers that are neither registered nor in any replica list, unless they still answer.
         self.connections.retain(|broker, connection| {

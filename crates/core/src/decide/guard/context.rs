@@ -113,6 +113,12 @@ impl GuardContext<'_> {
         usize::from(self.votes_needed()) <= self.count(broker, |own| own.metadata_lag.state.is_lagging())
     }
 
+    /// Returns `true` if a majority sees the broker lag, and Kafka has shown a node no sign of its life for this long. All nodes read
+    /// that from the same controller.
+    pub(super) fn has_stalled_for(&self, broker: BrokerId, span: Duration) -> bool {
+        self.is_lagging(broker) && self.count(broker, |own| own.metadata_lag.stalled_for >= span) > 0
+    }
+
     /// Returns `true` if the broker has been unreachable for a long time and Kafka does not use it either. It then does
     /// not count towards the blast radius.
     fn is_long_fenced(&self, broker: BrokerId) -> bool {

@@ -9,7 +9,7 @@ use crate::decide::policy::Policy;
 use crate::decide::votes::broker_observations;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::BrokerId;
-use tanist_model::observation::BrokerObservation;
+use tanist_model::observation::{BrokerObservation, MetadataLagState};
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Step, StepCondition};
 use tanist_model::snapshot::Snapshot;
 
@@ -18,6 +18,9 @@ use tanist_model::snapshot::Snapshot;
 /// A short pause must never end a process. So the time counts from the last answer that any node has got, and not from the
 /// beginning of the incident. A broker that has closed its connections does not hang, however silent it is now: its host may
 /// be booting, or its pod is being replaced, and the command would end the new process.
+///
+/// Silence alone is not enough either, because only Tanist's own packets may be lost. Kafka must miss the broker too: in the
+/// metadata log, or in all ISRs. Unless both hold, the guard leaves the plan to a person.
 pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
     let incident = snapshot.constraints.incidents.get(&finding.broker);
     let (Some(limits), Some(incident)) = (&snapshot.constraints.isolation, incident) else { return false };
@@ -31,7 +34,19 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
         FindingKind::DiskStalled => Some(finding.unreachable_for),
         _ => None,
     };
-    incident.isolation.is_none() && Some(limits.after) <= hangs_for
+    let Some(hangs_for) = hangs_for else { return false };
+
+    let stalls = broker_observations(finding.broker, snapshot, policy).map(|seen| seen.metadata_lag.stalled_for);
+    let stalled_for = stalls.max().unwrap_or_default();
+    let is_in_no_isr = snapshot.loads.get(&finding.broker).is_none_or(|load| load.shared_isrs == 0);
+    // If the broker has just begun to lag, the guard will soon allow the plan without a person.
+    let is_missed_by_kafka = if stalled_for.is_zero() {
+        is_in_no_isr && finding.catch_up.state == MetadataLagState::CaughtUp
+    } else {
+        stalled_for >= limits.after
+    };
+
+    incident.isolation.is_none() && hangs_for >= limits.after && is_missed_by_kafka
 }
 
 /// Returns the plan that isolates a broker.

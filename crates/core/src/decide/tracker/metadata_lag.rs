@@ -16,7 +16,7 @@ use std::time::Duration;
 use crate::decide::policy::METADATA_LAG_AGE_MAX;
 use tanist_model::ids::{BrokerId, ControllerEpoch, ControllerId};
 use tanist_model::observation::{MetadataLag, MetadataLagState, QuorumReading};
-use tanist_model::time::Timestamp;
+use tanist_model::time::{Timestamp, truncate_to_ms};
 
 /// How long a broker may lack a record that another broker has. Healthy brokers on two busy cores were at most 39 ms
 /// behind, apart from about one pause a minute of 44 to 305 ms.
@@ -53,6 +53,12 @@ struct BrokerPosition {
     /// The highest offset of the other brokers with which this broker has been compared.
     judged_offset: u64,
     unreachable: Option<UnreachableSince>,
+    /// The broker's offset in the last reading that named it.
+    offset: u64,
+    /// The number of ISRs that it shared with others in the last metadata.
+    shared_isrs: u32,
+    /// See [`MetadataLag::stalled_for`].
+    stalled_since: Option<Timestamp>,
 }
 
 /// When a broker became unreachable, and the highest offset in the first reading from after that.
@@ -91,7 +97,12 @@ impl MetadataLagTracker {
             let position = reading.log_ends.get(&broker).map(|offset| offset.0);
             tracked.set_baseline(reading.sent_at, &now);
             let others_earlier = earlier.and_then(|earlier| earlier.excluding(broker));
-            if is_settled { tracked.compare(position, now.excluding(broker), others_earlier) } else { tracked.reset() }
+            if is_settled {
+                tracked.compare(position, now.excluding(broker), others_earlier)
+            } else {
+                tracked.reset()
+            }
+            tracked.note_progress(at, position);
         }
     }
 
@@ -124,6 +135,15 @@ impl MetadataLagTracker {
         }
     }
 
+    /// Notes in how many ISRs a broker is. Only a broker that copies can join one.
+    pub(super) fn note_shared_isrs(&mut self, broker: BrokerId, shared_isrs: u32) {
+        let Some(tracked) = self.brokers.get_mut(&broker) else { return };
+        if shared_isrs > tracked.shared_isrs {
+            tracked.stalled_since = None;
+        }
+        tracked.shared_isrs = shared_isrs;
+    }
+
     pub(super) fn reading_count(&self) -> usize {
         self.history.len()
     }
@@ -133,12 +153,26 @@ impl MetadataLagTracker {
         let mut metadata_lag = self.brokers.get(&broker).map(|tracked| tracked.metadata_lag).unwrap_or_default();
         if self.arrived_at.is_none_or(|at| METADATA_LAG_AGE_MAX < now.since(at)) {
             metadata_lag.state = MetadataLagState::Unknown;
+            metadata_lag.stalled_for = Duration::ZERO;
         }
         metadata_lag
     }
 }
 
 impl BrokerPosition {
+    fn note_progress(&mut self, at: Timestamp, offset: Option<u64>) {
+        let has_advanced = offset.is_some_and(|offset| offset > self.offset);
+        self.offset = offset.unwrap_or(self.offset);
+
+        if has_advanced || !self.metadata_lag.state.is_lagging() {
+            self.stalled_since = None;
+        } else {
+            self.stalled_since.get_or_insert(at);
+        }
+        self.metadata_lag.stalled_for =
+            self.stalled_since.map_or(Duration::ZERO, |since| truncate_to_ms(at.since(since)));
+    }
+
     fn reset(&mut self) {
         self.metadata_lag.state = MetadataLagState::Unknown;
         self.metadata_lag.caught_up_records = 0;

@@ -222,6 +222,7 @@ fn observe(fault: BrokerFailure, led: u32, has_other_traffic: bool, observation:
         records_since_unreachable: METADATA_RECORDS,
         lagged_since_unreachable: lags,
         caught_up_records: if lags { 0 } else { METADATA_RECORDS },
+        stalled_for: if lags { LASTED } else { Duration::ZERO },
     };
     if observation.reachability.is_unreachable() {
         // The last answer is older than the failure, so it does not contradict.
