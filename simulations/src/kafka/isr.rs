@@ -19,8 +19,9 @@ impl Partition {
         let Some(leading) = own.leader_state.as_ref() else { return Vec::new() };
         let lags = |member: &BrokerId| match self.replica(*member) {
             Some(follower) => {
+                // A former leader can have as many records as this one, but others.
                 follower.fetch_state != FetchState::CaughtUp
-                    && follower.log.end() != own.log.end()
+                    && (follower.log.end() != own.log.end() || follower.log.common_records(&own.log) < own.log.end())
                     && follower.caught_up_at.is_none_or(|at| lag_max < now.since(at))
             }
             // The broker has not created this replica yet. Its time starts when the leader was elected.
