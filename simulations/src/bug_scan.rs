@@ -122,7 +122,7 @@ impl BugScan {
                 plan.commands(&plan.episodes())
             }
         };
-        let mut player = Player::default();
+        let mut player = Player::for_commands(&commands);
         muted.into_iter().for_each(|number| player.mute(number));
         for mut command in commands {
             if let Command::World(setting) = &mut command {

@@ -14,6 +14,7 @@ mod expected_findings;
 mod fast_failover;
 mod incidents;
 mod kafka_requests;
+mod lasting_faults;
 mod schedule;
 mod trio;
 
@@ -100,6 +101,9 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ),
     ("S12", "Tanist is certain of a gray failure only if the broker has a fault that can cause it"),
     ("S13", "a broker is isolated only after it has been faulty for isolate.after, and at most once for each fault"),
+    ("S14", "no plan elects a broker whose reported fault lasts, if a healthy replica is in sync"),
+    ("S15", "Tanist does not isolate a broker that copies, unless a person has approved that"),
+    ("S16", "writes are not refused for clearly longer than with Kafka alone, and no further records are lost"),
     ("L1", "the Tanist nodes have a leader at most 3 s after a majority of them is healthy"),
     ("L2", "each fault is reported before the deadline for its kind"),
     ("L3", "each incident is closed"),
@@ -109,6 +113,7 @@ pub const INVARIANTS: &[(&str, &str)] = &[
     ("L7", "if a partition has no leader for 30 s, or refuses writes for 60 s, a person is paged"),
     ("L8", "an alert ends when its cause is gone, and does not begin again soon after"),
     ("L9", "each change that runs ends, and leaves no throttle"),
+    ("L10", "no written partition refuses writes for 60 s without a plan or a page"),
 ];
 
 /// How long a past fault can still have effects. A stopped broker may stay in the ISR until its session of 9 s expires
@@ -168,6 +173,15 @@ pub(crate) struct BrokerFault {
     pub(crate) kind: FaultKind,
     pub(crate) began_at: Timestamp,
     pub(crate) ended_at: Option<Timestamp>,
+    /// When a record of Tanist first named this fault.
+    pub(crate) reported_at: Option<Timestamp>,
+}
+
+impl BrokerFault {
+    /// Returns whether the fault had begun at this time, and had not been over for `span`.
+    pub(crate) fn is_recent_at(&self, at: Timestamp, span: Duration) -> bool {
+        self.began_at <= at && self.ended_at.is_none_or(|ended_at| at < ended_at.plus(span))
+    }
 }
 
 impl FaultHistory {
@@ -197,9 +211,7 @@ impl FaultHistory {
         now: Timestamp,
         span: Duration,
     ) -> impl Iterator<Item = &BrokerFault> {
-        self.of_brokers
-            .iter()
-            .filter(move |fault| fault.broker == broker && fault.ended_at.is_none_or(|at| now.since(at) < span))
+        self.of_brokers.iter().filter(move |fault| fault.broker == broker && fault.is_recent_at(now, span))
     }
 
     pub(crate) fn all_quiet_for(&self, now: Timestamp, span: Duration) -> bool {
@@ -265,6 +277,7 @@ pub(crate) struct Checks {
     pending_undos: BTreeMap<PartitionId, (IncidentId, Vec<BrokerId>)>,
     decided_by: BTreeMap<PlanDigest, (NodeId, Term)>,
     alerts: alerts::AlertChecks,
+    lasting_faults: lasting_faults::LastingFaults,
     /// When each node last reported a broker as unreachable (`None`), or with a gray failure.
     failure_reports: BTreeMap<(NodeId, BrokerId, Option<FindingKind>), Timestamp>,
     reviews: BTreeMap<IncidentId, Vec<review::ReviewAnswer>>,

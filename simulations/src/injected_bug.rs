@@ -123,6 +123,12 @@ pub enum InjectedBug {
     ConfusesGrayFailures,
     /// A hung broker is isolated without waiting for `isolate.after`.
     IsolatesAtOnce,
+    /// A broker that does not answer Tanist seems to be in no ISR, and to fetch no metadata.
+    MissesSignsOfLife,
+    /// `isolate.command` kills another broker than the hung one.
+    IsolatesAnotherBroker,
+    /// Pages about failed brokers are sent as tickets.
+    DowngradesPages,
     /// Tanist nodes wait four times as long before they elect a new leader.
     SlowElections,
     /// Alerts of the level page are not sent.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tanist_model::ids::PartitionId;
+use tanist_model::ids::{BrokerId, LeaderEpoch, PartitionId};
 use tanist_model::time::Timestamp;
 
 use super::kafka::Kafka;
@@ -49,6 +49,19 @@ pub(crate) struct OutageMeter {
     recovers_at: Option<Timestamp>,
     leaderless: OutageTimes,
     acks_all_unavailable: OutageTimes,
+    history: PartitionHistory,
+}
+
+/// For each written partition, its states in the order of time.
+pub(crate) type PartitionHistory = BTreeMap<PartitionId, Vec<(Timestamp, PartitionService)>>;
+
+/// How a partition serves its producers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PartitionService {
+    /// Its leader, or the last one if it has none.
+    pub(crate) leader: Option<BrokerId>,
+    pub(crate) leader_epoch: Option<LeaderEpoch>,
+    pub(crate) refuses_writes: bool,
 }
 
 /// Since when partitions are unavailable, and how long they were before.
@@ -68,6 +81,7 @@ impl OutageMeter {
             recovers_at: None,
             leaderless,
             acks_all_unavailable: refusing,
+            history: PartitionHistory::new(),
         };
         meter.sample(kafka, now);
         meter
@@ -102,6 +116,29 @@ impl OutageMeter {
         Some(Timestamp(from.0.div_ceil(step).saturating_mul(step)))
     }
 
+    pub(crate) fn history(&self) -> &PartitionHistory {
+        &self.history
+    }
+
+    fn extend_history(&mut self, kafka: &Kafka, refusing: &BTreeSet<PartitionId>, at: Timestamp) {
+        let truth = kafka.truth();
+        for id in truth.partitions().filter(|id| truth.is_written(*id)) {
+            self.history.entry(id).or_default();
+        }
+
+        for (id, states) in &mut self.history {
+            let last = states.last().map(|(_, service)| *service);
+            let service = PartitionService {
+                leader: truth.leader(*id).or(last.and_then(|last| last.leader)),
+                leader_epoch: truth.leader_epoch(*id),
+                refuses_writes: refusing.contains(id),
+            };
+            if last != Some(service) {
+                states.push((at, service));
+            }
+        }
+    }
+
     fn sample(&mut self, kafka: &Kafka, at: Timestamp) {
         let found: Vec<WriteOutage> = kafka.truth().write_outages(at).collect();
         let refusing: BTreeSet<PartitionId> = found.iter().map(|refusal| refusal.partition).collect();
@@ -112,6 +149,7 @@ impl OutageMeter {
             .collect();
         self.leaderless.update(&leaderless, at);
         self.acks_all_unavailable.update(&refusing, at);
+        self.extend_history(kafka, &refusing, at);
         self.changes_seen = kafka.availability_version();
         self.recovers_at = found.iter().filter_map(|refusal| refusal.until).min().map(|last| last.plus(CLOCK_STEP));
     }
@@ -172,7 +210,7 @@ mod tests {
         Client, ClusterRequest, ConnectionId, Endpoint, ReplicaSelection, ThrottleRates, ThrottledReplicas,
     };
     use crate::kafka::spec::{ClusterSpec, Version, WriteRate};
-    use tanist_model::ids::{BrokerId, TopicId};
+    use tanist_model::ids::TopicId;
 
     fn set(numbers: &[i32]) -> BTreeSet<PartitionId> {
         numbers.iter().map(|&number| PartitionId { topic: TopicId([1; 16]), number }).collect()

@@ -7,11 +7,13 @@
 mod changes;
 mod episodes;
 mod rare_settings;
+mod second_faults;
 mod shrink;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::never_worse::Judgement;
 use tanist_core::decide::policy::Mode;
 use tanist_model::ids::NodeId;
 use tanist_model::record::{Body, DecisionVerdict, OutcomeStatus};
@@ -20,7 +22,7 @@ use tanist_model::time::Timestamp;
 use super::checks::{DetectionStats, Violation};
 use super::injected_bug::InjectedBug;
 use super::kafka::spec::Version;
-use super::scenario::{Command, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of};
+use super::scenario::{Command, Expectation, ExternalChange, OperatorAction, Player, Span, WorldSettings, text_of};
 use super::sim_rng::SimRng;
 use super::trace_hash::TraceHash;
 use super::world::{Statistics, TimelineEvent};
@@ -47,6 +49,8 @@ pub struct RandomRun {
     pub faults: BTreeMap<String, u64>,
     pub records: BTreeMap<String, u64>,
     pub detection: DetectionStats,
+    /// The comparison with Kafka alone. `None` if another check has ended the run before.
+    pub comparison: Option<Judgement>,
     pub check_counts: BTreeMap<&'static str, u64>,
 }
 
@@ -79,6 +83,9 @@ impl RandomWorld {
             failback_after: Duration::from_secs(60),
             writes: changes::draw_writes(self),
             writes_acks_one: rare.writes_acks_one,
+            busy: SimRng::for_purpose(self.seed, "idle partitions")
+                .true_with_permille(200)
+                .then_some(self.partitions.div_ceil(2)),
             combined: rare.combined,
             elr: if version == Version::V3_9 { usual.elr } else { rare.elr },
             operator_interval: rare.operator_interval,
@@ -97,7 +104,11 @@ impl RandomWorld {
     }
 
     pub fn episodes(&self) -> Vec<Episode> {
-        episodes::draw_episodes(self)
+        let mut episodes = episodes::draw_episodes(self);
+        let second_faults = second_faults::draw(self);
+        episodes.retain(|known| !second_faults.iter().any(|episode| known.conflicts_with(episode)));
+        episodes.extend(second_faults);
+        episodes
     }
 
     pub fn play(&self, episodes: &[Episode]) -> RandomRun {
@@ -106,9 +117,10 @@ impl RandomWorld {
 
     /// Plays these episodes. Calls `on_progress` after each command with the simulated time.
     pub fn play_with_progress(&self, episodes: &[Episode], on_progress: &mut dyn FnMut(Duration)) -> RandomRun {
-        let mut player = Player::default();
+        let commands = self.commands(episodes);
+        let mut player = Player::for_commands(&commands);
         let mut run = RandomRun::default();
-        for command in self.commands(episodes) {
+        for command in commands {
             if let Command::Inflict(_) | Command::Node(..) | Command::Link(..) = &command {
                 let kind = command.to_string().split(' ').next().unwrap_or_default().to_owned();
                 count(&mut run.faults, kind);
@@ -130,10 +142,11 @@ impl RandomWorld {
             run.check_counts.clone_from(world.check_counts());
         }
         run.violation = player.violation().cloned();
+        run.comparison = player.judgement().cloned();
         run
     }
 
-    /// Returns all commands of a run, from `world` to `must converge`.
+    /// Returns all commands of a run, from `world` to the comparison with Kafka alone.
     pub fn commands(&self, episodes: &[Episode]) -> Vec<Command> {
         let mut timed_commands: Vec<(Duration, u8, Command)> = Vec::new();
         for episode in episodes {
@@ -171,6 +184,7 @@ impl RandomWorld {
         }
         commands.extend(RareSettings::draw(self).final_node_fault.map(|(node, how)| Command::Node(node, how)));
         commands.push(Command::Converge(CONVERGE_TIMEOUT));
+        commands.push(Command::Expect(Expectation::NeverWorse));
         commands
     }
 

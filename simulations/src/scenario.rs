@@ -25,7 +25,7 @@ pub use parse::{CommandParser, ScenarioError};
 pub use play::Player;
 pub use settings::WorldSettings;
 
-pub(crate) use command::Span;
+pub(crate) use command::{Moment, Span};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScenarioResult {
@@ -42,7 +42,9 @@ pub struct ScenarioResult {
 ///
 /// Errors: [`ScenarioError`] if the text is invalid. Nothing has been played then.
 pub fn replay(text: &str) -> Result<ScenarioResult, ScenarioError> {
-    Ok(play_script(&parse::parse(text)?, &mut Player::default()))
+    let script = parse::parse(text)?;
+    let mut player = Player::for_commands(script.blocks.iter().map(|block| &block.command));
+    Ok(play_script(&script, &mut player))
 }
 
 /// Plays a scenario and measures what producers experience. The output is the same as for [`replay`].

@@ -11,6 +11,7 @@ pub use node_faults::NodeFaultError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::never_worse::{Experience, Interventions};
 use tanist_core::control::Now;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::monitor::SharedMonitor;
@@ -65,7 +66,7 @@ pub struct WorldSetup {
     pub policy: Policy,
     pub reviewer: SimulatedReviewer,
     pub consumers: bool,
-    /// Whether the nodes have an `isolate.command`. It succeeds at once, and does not change the broker.
+    /// Whether the nodes have an `isolate.command`. It kills the broker, which starts again when its faults are over.
     pub isolates: bool,
     pub bug: InjectedBug,
     /// How often an operator approves plans and restarts unregistered brokers. `None` means never.
@@ -102,6 +103,9 @@ pub struct World {
     rngs: WorldRngs,
     checks: Checks,
     fault_history: FaultHistory,
+    /// The isolated brokers, each with the process that the command has killed.
+    isolated: BTreeMap<BrokerId, BrokerId>,
+    interventions: Interventions,
     trace: TraceHash,
     statistics: Statistics,
     timeline: Vec<(Timestamp, TimelineEvent)>,
@@ -198,6 +202,8 @@ impl World {
             },
             checks: Checks::default(),
             fault_history: FaultHistory::default(),
+            isolated: BTreeMap::new(),
+            interventions: Interventions::default(),
             trace: TraceHash::default(),
             statistics: Statistics::default(),
             timeline: Vec::new(),
@@ -349,6 +355,19 @@ impl World {
     /// Measures from now on how long partitions refuse writes.
     pub fn measure_outages(&mut self) {
         self.outage_meter = Some(OutageMeter::new(&self.kafka, self.now));
+    }
+
+    /// Returns what the comparison with Kafka alone needs, or `None` if [`Self::measure_outages`] was not called.
+    pub(crate) fn experience(&self) -> Option<Experience<'_>> {
+        let truth = self.kafka.truth();
+        Some(Experience {
+            history: self.outage_meter.as_ref()?.history(),
+            ended_at: self.now,
+            faults: self.broker_faults(),
+            interventions: &self.interventions,
+            lost_acks_all: truth.lost_records(),
+            lost_acks_one: truth.lost_unreplicated(),
+        })
     }
 
     /// Returns the measured outages, or `None` if [`Self::measure_outages`] was not called.

@@ -107,7 +107,8 @@ impl Checks {
         step_order_violation(permit, step).map_or(Ok(()), |(number, what)| scene.fail(number, Some(node), what))?;
         let again = !permit.applied.insert(step.number);
         permit.confirmed = false;
-        let (record, short) = (permit.record, permit.digest.short());
+        let SendPermit { record, digest, .. } = *permit;
+        let short = digest.short();
         self.operations.insert((node, operation), (record, step.number, scene.now));
         self.count_check("S2");
         if again {
@@ -116,6 +117,7 @@ impl Checks {
         if let Action::Isolate { broker } = step.action {
             self.check_isolation(scene, broker)?;
         }
+        self.check_step_against_faults(scene, digest, step)?;
         self.check_not_paused(scene, node)
     }
 

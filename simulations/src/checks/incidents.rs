@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::node::ISOLATE_AFTER;
+use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{Origin, Plan, PlanDigest};
@@ -124,8 +125,9 @@ impl Checks {
         self.count_check("S13");
         // The last answer can be one ping older than the fault.
         let began_before = scene.now.minus(ISOLATE_AFTER).plus(Duration::from_millis(500));
-        if !scene.fault_history.recent(broker, scene.now, AFTEREFFECTS_MAX).any(|fault| fault.began_at <= began_before)
-        {
+        // It can hang for one fault after another, and can recover while the plan is committed.
+        let is_faulty_at = |at| scene.fault_history.recent(broker, at, PLAN_VALID_FOR).next().is_some();
+        if !is_faulty_at(began_before) || !is_faulty_at(scene.now) {
             return scene.fail("S13", None, format!("{broker} is isolated after less than {ISOLATE_AFTER:?}"));
         }
         let faults = fault_count(scene, broker);
@@ -133,10 +135,6 @@ impl Checks {
             return scene.fail("S13", None, format!("{broker} is isolated twice for one fault"));
         }
         Ok(())
-    }
-
-    pub(crate) fn has_seen_plans(&self) -> bool {
-        !self.plans.is_empty() || !self.changes.is_empty()
     }
 
     pub(super) fn check_expected_findings(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
@@ -158,7 +156,8 @@ impl Checks {
 
     /// Updates the local health scores, and drops findings that have no deadline any more.
     fn update_expected_findings(&mut self, scene: Scene<'_>, local_health: TrioLocalHealth) {
-        let has_seen_plans = self.has_seen_plans();
+        let first_fault_at = self.expected_findings.values().map(|expected| expected.started_at).min();
+        let is_disturbed = first_fault_at.is_some_and(|at| self.is_disturbed_since(at));
         self.expected_findings.retain(|broker, expected| {
             expected.update_local_health(local_health);
             let next =
@@ -172,7 +171,7 @@ impl Checks {
             let is_ignored = self.maintenance.contains_key(broker);
             // New leaders are a harmless reason for the signs of a gray failure.
             let is_gray = expected.deadlines.iter().flat_map(|deadline| deadline.kinds).all(|kind| kind.is_gray());
-            let undisturbed = undisturbed && !(is_gray && has_seen_plans);
+            let undisturbed = undisturbed && !(is_gray && is_disturbed);
             if next(FindingKind::FollowersCutOff) && has_lost_all_followers(scene, *broker) {
                 return false;
             }
@@ -279,7 +278,7 @@ impl Checks {
 /// the cause. No failover is possible then, and people get the page about the partitions.
 fn has_lost_all_followers(scene: Scene<'_>, leader: BrokerId) -> bool {
     let truth = scene.kafka.truth();
-    truth.partitions().any(|id| truth.isr(id) == Some(&[leader]))
+    truth.replica_lag_max() <= Duration::from_secs(5) && truth.partitions().any(|id| truth.isr(id) == Some(&[leader]))
 }
 
 /// Returns whether a partition of this broker has no leader, and only former replicas in its ELR. Kafka then never elects one by

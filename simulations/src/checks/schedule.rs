@@ -80,6 +80,8 @@ impl Checks {
         self.check_replicated_state(scene, &all)?;
         self.check_sizes(scene)?;
         self.check_alerts(scene)?;
+        self.check_refused_writes(scene)?;
+        self.note_leader_changes(scene);
         // These checks run after every event. Count them once per sample.
         self.count_check("S3");
         self.count_check("S10");

@@ -10,7 +10,7 @@ use super::partition_change::PartitionState;
 use super::protocol::{Acks, CallId, Client, RecordId};
 use super::recent_state::KEPT_FOR;
 use super::spec::Version;
-use super::state::{BrokerRegistration, DiskState, Partition, ProcessState};
+use super::state::{BrokerRegistration, DiskState, FetchState, Partition, ProcessState};
 pub use super::state::{LostRange, RemovedReplica};
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerEpoch, BrokerId, ControllerId, LeaderEpoch, Offset, PartitionId, TopicId};
@@ -204,6 +204,23 @@ impl Truth<'_> {
 
     pub fn is_operational(&self, id: BrokerId) -> bool {
         self.kafka.brokers.get(&id).is_some_and(|broker| broker.is_serving() && broker.disk != DiskState::Blocked)
+    }
+
+    /// Returns whether the broker is in an ISR, and keeps up with the leader of that partition.
+    pub fn copies(&self, id: BrokerId) -> bool {
+        self.kafka.partitions.iter().filter(|partition| partition.exists).any(|partition| {
+            let keeps_up = partition.replica(id).is_some_and(|replica| replica.fetch_state == FetchState::CaughtUp);
+            keeps_up && partition.state.isr.contains(&id)
+        })
+    }
+
+    pub fn leader_epoch(&self, id: PartitionId) -> Option<LeaderEpoch> {
+        Some(self.find(id)?.state.leader_epoch)
+    }
+
+    /// Returns `replica.lag.time.max.ms`.
+    pub fn replica_lag_max(&self) -> Duration {
+        self.kafka.settings.replica_lag_max
     }
 
     pub fn has_process(&self, id: BrokerId) -> bool {

@@ -38,6 +38,7 @@ pub(super) struct BugInjector {
     leading_term: Option<Term>,
     events_seen: u64,
     refusing_broker: Option<BrokerId>,
+    silent_broker: Option<BrokerId>,
     injected_operations: u64,
     /// The topic names in the newest metadata, separated by spaces.
     topic_names: String,
@@ -115,6 +116,12 @@ impl BugInjector {
                 }
                 Effect::Notify(Some(mut alerts)) if self.bug == InjectedBug::NeverPages => {
                     alerts.retain(|alert| alert.level != AlertLevel::Page);
+                    altered.push(Effect::Notify(Some(alerts)));
+                }
+                Effect::Notify(Some(mut alerts)) if self.bug == InjectedBug::DowngradesPages => {
+                    for alert in alerts.iter_mut().filter(|alert| alert.incident.is_some()) {
+                        alert.level = alert.level.min(AlertLevel::Ticket);
+                    }
                     altered.push(Effect::Notify(Some(alerts)));
                 }
                 Effect::Notify(Some(alerts)) if self.bug == InjectedBug::RepeatsAlerts => {

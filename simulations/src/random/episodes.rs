@@ -147,7 +147,7 @@ impl Episode {
         self.end.as_ref().map_or(self.at, |(lasts, _)| self.at.saturating_add(*lasts))
     }
 
-    fn conflicts_with(&self, other: &Self) -> bool {
+    pub(super) fn conflicts_with(&self, other: &Self) -> bool {
         let apart = self.ends_at() < other.at || other.ends_at() < self.at;
         if apart {
             return false;

@@ -159,6 +159,8 @@ pub enum Expectation {
     NothingLost,
     /// Tanist has not changed Kafka so far.
     NothingSent,
+    /// Check S16 holds for everything that was played so far.
+    NeverWorse,
     HasLeader,
     /// The highest level of the active alerts. `None` if there is none.
     AlertLevel(Option<AlertLevel>),
@@ -248,6 +250,7 @@ impl fmt::Display for Expectation {
             Self::Blocked(partition) => write!(f, "p{partition} blocked"),
             Self::NothingLost => f.write_str("nothing lost"),
             Self::NothingSent => f.write_str("nothing sent"),
+            Self::NeverWorse => f.write_str("never worse"),
             Self::HasLeader => f.write_str("a leader"),
             Self::AlertLevel(None) => f.write_str("no alert"),
             Self::AlertLevel(Some(AlertLevel::Information)) => f.write_str("only information"),

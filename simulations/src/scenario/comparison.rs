@@ -1,11 +1,9 @@
 //! Compares what producers experience in a scenario with Tanist and with Kafka alone.
 //!
-//! "Kafka alone" is the same simulation with Tanist in observe mode. Its probes use the same random numbers, so both
-//! runs are identical until Tanist's first change.
+//! "Kafka alone" is the same simulation without any Tanist node.
 
-use crate::injected_bug::InjectedBug;
 use crate::outage_meter::OutageSummary;
-use tanist_core::decide::policy::Mode;
+
 use tanist_model::time::Timestamp;
 
 use super::command::Command;
@@ -28,7 +26,7 @@ pub struct Comparison {
     pub operator_requests: u64,
     /// The scenario as it was played.
     pub with_tanist: OutageSummary,
-    /// The same scenario with Tanist in observe mode.
+    /// The same scenario without Tanist.
     pub kafka_alone: OutageSummary,
 }
 
@@ -56,26 +54,10 @@ impl RecordedRun {
         })
     }
 
-    /// Returns a player after a run in which Tanist does not act. Each command takes as long as in the first run.
+    /// Returns a player after a run in which Tanist does not act.
     fn replay_kafka_alone(&self) -> Player {
-        let mut player = Player::with_measurement();
-        for (command, ended_at) in &self.commands {
-            if let Command::World(setting) = command {
-                player.replay_faults(&Command::World(Box::new(observe_only(setting))), *ended_at);
-            } else {
-                player.replay_faults(command, *ended_at);
-            }
-        }
-        player
+        Player::with_kafka_alone(&self.commands)
     }
-}
-
-/// Returns the settings for Kafka alone: observe mode and no operator, who would only approve Tanist's plans or repair
-/// their effects.
-fn observe_only(setting: &WorldSettings) -> WorldSettings {
-    // An injected bug in Tanist could make it act. Only a bug in the simulated Kafka stays.
-    let bug = if setting.bug == InjectedBug::UncleanKafka { setting.bug } else { InjectedBug::None };
-    WorldSettings { mode: Mode::Observe, operator_interval: None, bug, ..setting.clone() }
 }
 
 #[cfg(test)]

@@ -283,6 +283,7 @@ impl CommandParser {
             ["all", "serve"] => Expectation::AllServe,
             ["nothing", "lost"] => Expectation::NothingLost,
             ["nothing", "sent"] => Expectation::NothingSent,
+            ["never", "worse"] => Expectation::NeverWorse,
             ["a", "leader"] => Expectation::HasLeader,
             ["a", "page"] => Expectation::AlertLevel(Some(AlertLevel::Page)),
             ["a", "ticket"] => Expectation::AlertLevel(Some(AlertLevel::Ticket)),

@@ -19,13 +19,14 @@ use super::command::{ChangeAction, Command, NodeAction, OperatorAction};
 use super::parse::{ScenarioError, parse_error};
 
 /// Examples of all conditions for `expect`.
-pub(super) const EXPECTATIONS: [&str; 13] = [
+pub(super) const EXPECTATIONS: [&str; 14] = [
     "b1 leads nothing",
     "p0 led by b2",
     "p0 blocked",
     "all serve",
     "nothing lost",
     "nothing sent",
+    "never worse",
     "a leader",
     "a page",
     "a ticket",

@@ -9,6 +9,7 @@ use crate::kafka::protocol::{
     Acks, ClusterRequest, Reassignment, ReplicaSelection, ReplicationFactorChange, Request, ThrottleRates,
     ThrottledReplicas,
 };
+use crate::never_worse::{Judgement, judge};
 use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_core::control::event::PauseFile;
 use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus, PartitionCount};
@@ -48,12 +49,49 @@ pub struct Player {
     timeline: Timeline,
     /// For questions about the past.
     records: Vec<(RecordIndex, Record)>,
+    judgement: Option<Judgement>,
 }
 
 impl Player {
     /// Returns a player that measures outages and records the commands.
     pub(super) fn with_measurement() -> Self {
         Self { history: Some(Vec::new()), ..Self::default() }
+    }
+
+    /// Returns a player that can play these commands. It measures outages only if they need that.
+    pub fn for_commands<'a>(commands: impl IntoIterator<Item = &'a Command>) -> Self {
+        let compares = commands.into_iter().any(|command| *command == Command::Expect(Expectation::NeverWorse));
+        if compares { Self::with_measurement() } else { Self::default() }
+    }
+
+    /// Returns a player after the same faults without Tanist. Each command takes as long as in the first run.
+    pub(super) fn with_kafka_alone(history: &[(Command, Timestamp)]) -> Self {
+        let mut player = Self::with_measurement();
+        for (command, ended_at) in history {
+            player.replay_faults(command, *ended_at);
+        }
+        player
+    }
+
+    /// Returns the result of the last `expect never worse`.
+    pub fn judgement(&self) -> Option<&Judgement> {
+        self.judgement.as_ref()
+    }
+
+    fn compare_with_kafka_alone(&mut self, world: &World) -> Option<String> {
+        let alone = Self::with_kafka_alone(self.history());
+        let (Some(with_tanist), Some(kafka_alone)) = (world.experience(), alone.world().and_then(World::experience))
+        else {
+            return Some(self.note_failure("outages are not measured in this run".to_owned()));
+        };
+
+        let judgement = self.judgement.insert(judge(with_tanist, kafka_alone));
+        match judgement.harm.clone() {
+            Some(description) if self.muted.as_deref() != Some("S16") => {
+                self.note_violation(Err(Violation { invariant: "S16", at: world.now(), node: None, description }))
+            }
+            _ => Some(format!("yes: {}", judgement.verdict)),
+        }
     }
 
     /// Returns the commands and when they ended. Empty unless outages are measured.
@@ -137,11 +175,14 @@ impl Player {
     /// Plays a command and returns the events. After `must converge`, an open plan or incident is a violation.
     pub fn run(&mut self, command: &Command) -> Vec<(Timestamp, TimelineEvent)> {
         if let Command::World(setting) = command {
-            self.world = Some(self.start_world(setting));
+            let world = self.start_world(setting);
+            self.record_command(command, world.now());
+            self.world = Some(world);
             return Vec::new();
         }
         let Some(mut world) = self.world.take() else { return Vec::new() };
         let _ = self.execute(&mut world, command);
+        self.record_command(command, world.now());
         if let (Command::Converge(_), None, Some(unfinished)) = (command, &self.violation, world.unfinished()) {
             self.violation = Some(unfinished);
         }
@@ -152,18 +193,18 @@ impl Player {
 
     /// Plays faults and changes of other tools, and lets time pass until `until`. Skips operator requests and
     /// expectations.
-    pub(super) fn replay_faults(&mut self, command: &Command, until: Timestamp) {
+    fn replay_faults(&mut self, command: &Command, until: Timestamp) {
         if let Command::World(setting) = command {
-            self.world = Some(self.start_world(setting));
+            let mut world = self.start_world(&WorldSettings { operator_interval: None, ..(**setting).clone() });
+            for node in [1, 2, 3].map(NodeId) {
+                // All nodes of a new world run.
+                let _ = world.crash(node);
+            }
+            self.world = Some(world);
             return;
         }
         let Some(mut world) = self.world.take() else { return };
-        if let Command::Inflict(_)
-        | Command::Heal(_)
-        | Command::Node(..)
-        | Command::Link(..)
-        | Command::ExternalChange(_) = command
-        {
+        if let Command::Inflict(_) | Command::Heal(_) | Command::ExternalChange(_) = command {
             // Impossible commands were reported when the scenario was played first.
             let _ = self.execute(&mut world, command);
         }
@@ -228,7 +269,7 @@ impl Player {
             Command::Operator { by, via, action } => self.operator_action(world, by, *via, action),
             Command::Ask(question) => Some(self.ask(world, &question.request)),
             Command::ExternalChange(what) => self.external_change(world, what),
-            Command::Expect(what) => Some(self.check_expectation(world, what)),
+            Command::Expect(what) => self.check_expectation(world, what),
             Command::Converge(span) => self.converge(world, *span),
         }
     }
@@ -363,7 +404,7 @@ impl Player {
         self.note_violation(world.run_for(REQUEST_TIME))
     }
 
-    fn check_expectation(&mut self, world: &World, what: &Expectation) -> String {
+    fn check_expectation(&mut self, world: &World, what: &Expectation) -> Option<String> {
         let truth = world.kafka().truth();
         let topic = truth.topics().next().map(|(id, _)| id).unwrap_or_default();
         let holds = match what {
@@ -377,6 +418,7 @@ impl Player {
             }
             Expectation::NothingLost => world.nothing_lost(),
             Expectation::NothingSent => world.statistics().change_requests == 0,
+            Expectation::NeverWorse => return self.compare_with_kafka_alone(world),
             Expectation::HasLeader => world.leader().is_some(),
             Expectation::AlertLevel(level) => world.alert_level() == *level,
             Expectation::AlertCount(count) => world.alert_count() == *count,
@@ -384,7 +426,7 @@ impl Player {
                 self.violation.as_ref().is_some_and(|violation| violation.invariant == number.as_str())
             }
         };
-        if holds { "yes".to_owned() } else { self.note_failure(format!("expected {what}")) }
+        Some(if holds { "yes".to_owned() } else { self.note_failure(format!("expected {what}")) })
     }
 
     fn converge(&mut self, world: &mut World, within: Duration) -> Option<String> {

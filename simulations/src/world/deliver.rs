@@ -10,6 +10,8 @@ use crate::process_io::{CheckEvent, Frame, ProcessContext, ProcessInput, Process
 use crate::reviewer::{OpenReview, SimulatedReviewer};
 use tanist_core::control::event::{NodeRole, PeerMessage};
 use tanist_model::ids::NodeId;
+use tanist_model::operator::incident::finding_of;
+use tanist_model::plan::Action;
 use tanist_model::review::Review;
 use tanist_model::time::Timestamp;
 
@@ -168,16 +170,24 @@ impl World {
     fn on_check_event(&mut self, node: NodeId, note: CheckEvent) -> Result<(), Violation> {
         self.checks.on_event(scene!(self), node, &note)?;
         match note {
+            CheckEvent::StepStarted { step, .. } => {
+                if let Action::Isolate { broker } = step.action {
+                    self.isolate(broker);
+                }
+            }
             CheckEvent::RoleChanged(NodeRole::Leader(term)) => {
                 self.timeline.push((self.now, TimelineEvent::BecameLeader(node, term)))
             }
             CheckEvent::RoleChanged(NodeRole::Follower { .. } | NodeRole::Leaderless(_))
-            | CheckEvent::StepStarted { .. }
             | CheckEvent::StepFinished(..) => {}
             CheckEvent::RecordCommitted(kept) => {
                 self.trace.fold_bytes(&kept.head.hash.0);
                 if self.last_record < kept.head.index {
                     self.last_record = kept.head.index;
+                    self.interventions.note(&kept.record, self.now);
+                    if let Some(finding) = finding_of(&kept.record.body) {
+                        self.fault_history.note_finding(finding, self.now);
+                    }
                     self.timeline
                         .push((self.now, TimelineEvent::RecordCommitted(kept.head.index, Box::new(kept.record))));
                 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::checks::{AFTEREFFECTS_MAX, BrokerFault, ExpectedFinding, finding_deadlines, gray_deadlines};
+use crate::injected_bug::InjectedBug;
 use crate::kafka::fault::{Fault, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
 use crate::node::Machine;
@@ -19,6 +20,9 @@ const LOCAL_HEALTH_SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// How long the nodes need to see that clients write steadily.
 const STEADY_TRAFFIC_AFTER: Duration = Duration::from_secs(30);
+
+/// How long after an earlier fault a gray failure must be found again. Tanist gives a broker a minute after its start.
+const SETTLED_AFTER: Duration = AFTEREFFECTS_MAX.saturating_add(Duration::from_secs(60));
 
 impl World {
     /// Starts a fault.
@@ -47,6 +51,7 @@ impl World {
                 kind: fault.kind,
                 began_at: self.now,
                 ended_at: None,
+                reported_at: None,
             }));
         }
         if let Some((broker, expected)) = expected {
@@ -78,8 +83,37 @@ impl World {
             let own =
                 self.fault_history.of_brokers.iter_mut().filter(|own| (own.broker, own.kind) == (broker, fault.kind));
             own.filter(|own| own.ended_at.is_none()).take(1).for_each(|own| own.ended_at = Some(self.now));
+            if !self.fault_history.is_active(Some(broker)) {
+                self.restart_isolated(broker);
+            }
         }
         Ok(())
+    }
+
+    /// Does what `isolate.command` does: it ends the broker's process. The process starts again when its faults are over.
+    pub(super) fn isolate(&mut self, broker: BrokerId) {
+        let victim =
+            if self.setup.injected == InjectedBug::IsolatesAnotherBroker { BrokerId(broker.0 + 1) } else { broker };
+        if self.kafka.inject(self.now, &Fault::kill(victim)).is_ok() {
+            self.isolated.insert(broker, victim);
+            self.deliver_kafka_events();
+        }
+        if !self.fault_history.is_active(Some(broker)) {
+            self.restart_isolated(broker);
+        }
+    }
+
+    fn restart_isolated(&mut self, broker: BrokerId) {
+        if let Some(victim) = self.isolated.remove(&broker)
+            && self.kafka.heal(self.now, &Fault::kill(victim)).is_ok()
+        {
+            self.deliver_kafka_events();
+        }
+    }
+
+    /// Returns all faults that brokers have had.
+    pub(crate) fn broker_faults(&self) -> &[BrokerFault] {
+        &self.fault_history.of_brokers
     }
 
     /// Sends requests of another tool to a controller, one after the other. Each call uses a new connection, as a new
@@ -151,8 +185,9 @@ impl World {
         let own =
             || truth.partitions().filter(|id| truth.replicas(*id).is_some_and(|replicas| replicas.contains(&broker)));
         let leaders: BTreeSet<_> = own().map(|id| truth.leader(id)).collect();
-        let is_undisturbed =
-            self.fault_history.counts.is_empty() && self.external_clients == 0 && !self.checks.has_seen_plans();
+        let is_undisturbed = self.fault_history.all_quiet_for(self.now, SETTLED_AFTER)
+            && self.external_clients == 0
+            && !self.checks.is_disturbed_since(self.now.minus(STEADY_TRAFFIC_AFTER));
         is_undisturbed
             && STEADY_TRAFFIC_AFTER <= self.now.since(self.fault_history.trio_changed_at)
             && truth.partitions().all(is_usual)

@@ -1,10 +1,12 @@
 //! Changes the events that the controller receives.
 
+use std::sync::Arc;
+
 use crate::injected_bug::InjectedBug;
 use tanist_core::control::event::{Event, NodeRole};
 use tanist_model::finding::{FindingKind, GrayFailure};
 use tanist_model::ids::NodeId;
-use tanist_model::observation::{ConnectionEvent, Fact, Observation};
+use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome};
 use tanist_model::record::StepStatus;
 use tanist_model::review::{ModelReply, Review, ReviewAnswer, ReviewVerdict};
 use tanist_model::topology::PartitionSet;
@@ -61,6 +63,10 @@ impl BugInjector {
                 }
                 vec![Event::Observed(observation)]
             }
+            (InjectedBug::MissesSignsOfLife, Event::Observed(mut observation)) => {
+                self.hide_signs_of_life(&mut observation.fact);
+                vec![Event::Observed(observation)]
+            }
             (InjectedBug::MissingReviewApproves, Event::Reviewed { incident, plan, review }) => {
                 vec![Event::Reviewed { incident, plan, review: Box::new(approve_if_missing(*review)) }]
             }
@@ -84,6 +90,23 @@ impl BugInjector {
                 self.track_event(&event);
                 vec![event]
             }
+        }
+    }
+
+    fn hide_signs_of_life(&mut self, fact: &mut Fact) {
+        match (fact, self.silent_broker) {
+            (Fact::Ping { broker, outcome: PingOutcome::TimedOut { .. }, .. }, _) => self.silent_broker = Some(*broker),
+            (Fact::Quorum(reading), Some(silent)) => {
+                reading.log_ends.remove(&silent);
+            }
+            (Fact::Topology(reading), Some(silent)) => {
+                for partition in Arc::make_mut(&mut reading.topology).partitions.values_mut() {
+                    if partition.leader != Some(silent) {
+                        partition.isr.remove(&silent);
+                    }
+                }
+            }
+            _ => {}
         }
     }
 
