@@ -110,7 +110,7 @@ fn report(count: i32, dead: Option<i32>) -> Report {
     let observation = |broker: i32| BrokerObservation {
         was_closed: false,
         gray_failure: None,
-        gray_failure_ago: None,
+        healthy_for: None,
         is_catching_up: false,
         listener: Listener("CLIENTS".into()),
         reachability: if Some(broker) == dead { Reachability::Refused } else { Reachability::Reachable },

@@ -273,7 +273,7 @@ pub(crate) struct Checks {
     paused: Option<LogTime>,
     /// When the maintenance of each broker began and ends.
     maintenance: BTreeMap<BrokerId, (LogTime, LogTime)>,
-    cool_downs: BTreeMap<BrokerId, (IncidentId, LogTime)>,
+    cool_downs: BTreeMap<BrokerId, LogTime>,
     pending_undos: BTreeMap<PartitionId, (IncidentId, Vec<BrokerId>)>,
     decided_by: BTreeMap<PlanDigest, (NodeId, Term)>,
     alerts: alerts::AlertChecks,

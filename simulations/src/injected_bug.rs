@@ -29,6 +29,8 @@ pub enum InjectedBug {
     IgnoresLocalHealth,
     /// All nodes forget the cool-downs when the leader changes.
     ForgetsCoolDowns,
+    /// All nodes forget which brokers are suspected when the leader changes.
+    ForgetsSuspicions,
     /// All nodes forget the running plans when the leader changes.
     ForgetsIntents,
     /// All nodes forget an operator's pause when the leader changes.

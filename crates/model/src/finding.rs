@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use strum::VariantArray;
 
 use super::ids::{BrokerId, Listener, NodeId};
+use super::json::is_default;
 use super::observation::{ClientTraffic, MetadataLagState, ProbeError, Reachability};
 use super::time::Millis;
 
@@ -102,6 +103,9 @@ pub struct GrayFailure {
     pub partitions: u32,
     /// `false` if the same signs can have a harmless cause. A person then decides.
     pub is_certain: bool,
+    /// The records that producers with acks=1 keep adding, and that no follower has. Another leader would delete them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub acks_one_records: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -134,6 +138,11 @@ pub struct CatchUpResult {
 }
 
 impl Finding {
+    /// See [`GrayFailure::acks_one_records`]. The node that has seen most counts.
+    pub fn acks_one_records(&self) -> u64 {
+        self.votes.values().filter_map(|vote| vote.gray_failure).map(|seen| seen.acks_one_records).max().unwrap_or(0)
+    }
+
     /// Returns how many partitions need a new leader because of this failure.
     pub fn leaders_to_replace(&self) -> u32 {
         if self.kind == FindingKind::SlowFollower { 0 } else { self.partitions_led }

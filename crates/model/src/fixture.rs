@@ -275,11 +275,7 @@ fn acted() -> Decision {
         plan_digest: Some(PLAN),
         ruling: Some(Ruling::Allowed),
         review: Some(ReviewOutcome::Proceed(ProceedReason::NoReviewer)),
-        verdict: DecisionVerdict::Act {
-            valid_for: Duration::from_millis(800),
-            cool_down_until: LogTime(427_041),
-            deprioritized_until: LogTime(427_041),
-        },
+        verdict: DecisionVerdict::Act { valid_for: Duration::from_millis(800), cool_down_until: LogTime(427_041) },
     }
 }
 

@@ -4,6 +4,8 @@
 //!
 //! - **finding**: a failure kind, with its evidence and each node's vote.
 //! - **incident**: everything recorded about one failure, from detection to recovery (`inc-17`).
+//! - **suspicion**: a failure of a broker that may last although nothing shows it.
+//! - **trial**: a recovered broker leads one partition, before it gets the others back.
 //! - **plan**: ordered steps with preconditions, an undo, a risk and a digest.
 //! - **guard**, **objection**: the independent check of a plan; one reason why it stops the plan.
 //! - **approval**: a named person lets a plan run.
@@ -14,6 +16,7 @@
 
 pub mod acl;
 pub mod action;
+pub mod broker_record;
 pub mod broker_setting;
 pub mod canonical_json;
 pub mod chain;

@@ -18,6 +18,9 @@ use crate::json::{is_default, schema_as};
 /// Time between two pings of a broker.
 pub const PING_INTERVAL: Duration = Duration::from_millis(250);
 
+/// Time between two regular readings of a broker's log ends.
+pub const LOG_END_INTERVAL: Duration = Duration::from_secs(5);
+
 /// One observation of this node. It never leaves the node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Observation {
@@ -363,9 +366,9 @@ pub struct BrokerObservation {
     pub was_closed: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gray_failure: Option<GrayFailure>,
-    /// Time since this node last saw a gray failure of the broker. Zero while it does.
-    #[serde(with = "OptionalMillis", rename = "gray_failure_ago_ms", default, skip_serializing_if = "Option::is_none")]
-    pub gray_failure_ago: Option<Duration>,
+    /// For how long the broker has answered without a failure or a long pause. `None` if it does not now.
+    #[serde(with = "OptionalMillis", rename = "healthy_for_ms", default, skip_serializing_if = "Option::is_none")]
+    pub healthy_for: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

@@ -10,6 +10,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::broker_record::Transition;
 use super::change::ChangeRecord;
 use super::fast_failover::{OpenRequest, RequestEnd};
 use super::finding::{Finding, FindingKind};
@@ -25,10 +26,10 @@ pub use outcome::{
     FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
 };
 
-/// The version of the record format. Readers refuse newer ones.
-pub const RECORD_VERSION: u16 = 7;
+/// The version of the record format. A node stops at a record that it cannot read.
+pub const RECORD_VERSION: u16 = 8;
 
-/// The oldest version that this build can still write. The leader needs it until all nodes can read the newest one.
+/// The oldest version that this build can still read and write. The leader needs it until all nodes can read the newest one.
 pub const OLDEST_RECORD_VERSION: u16 = RECORD_VERSION;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -74,6 +75,10 @@ pub enum Body {
         to: Finding,
     },
     Decided(Box<Decision>),
+    BrokerChanged {
+        broker: BrokerId,
+        transition: Transition,
+    },
     /// Tanist decided several times in a row not to act, always for the same reason.
     InactionRepeated {
         why: Inaction,
@@ -223,6 +228,7 @@ impl Body {
             Self::FailedAgain(_) => "failed again",
             Self::IncidentReclassified { .. } => "reclassified",
             Self::Decided(_) => "decided",
+            Self::BrokerChanged { .. } => "broker",
             Self::InactionRepeated { .. } => "still no action",
             Self::IntentExtended { .. } => "intent extended",
             Self::Outcome(_) => "outcome",

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ids::{BrokerId, IncidentId, PartitionId, Rack};
 use super::plan::Risk;
-use super::time::{LogTime, Millis};
+use super::time::Millis;
 use super::topology::PartitionSet;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -49,13 +49,8 @@ pub enum Objection {
     ReassignmentInProgress(PartitionSet),
     Maintenance(BrokerId),
     Paused,
-    /// Only in records before version 5: an earlier incident had changed the broker.
-    CoolDown {
-        broker: BrokerId,
-        /// The incident that caused the cool-down.
-        incident: IncidentId,
-        until: LogTime,
-    },
+    /// The plan gives leadership to a suspected broker, without a trial and without need.
+    Suspected(BrokerId),
     /// Too many brokers are unreachable, or brokers in several racks. Tanist's own network may be at fault.
     BlastRadius {
         unreachable: u32,
@@ -65,6 +60,8 @@ pub enum Objection {
     ClientTraffic {
         active_partitions: u32,
     },
+    /// No node has seen yet whether clients still write to the broker.
+    ClientTrafficUnknown,
     /// The new leader is not in sync, is unreachable, or lags in the metadata log.
     TargetNotInSync {
         partition: PartitionId,
@@ -118,7 +115,7 @@ impl Objection {
     pub fn is_temporary(&self) -> bool {
         matches!(
             self,
-            Self::CoolDown { .. }
+            Self::ClientTrafficUnknown
                 | Self::PlanInFlight(_)
                 | Self::ClusterStateChanged
                 | Self::StaleSnapshot { .. }

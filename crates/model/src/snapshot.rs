@@ -9,8 +9,8 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::fast_failover::{KafkaRelease, OpenRequest};
-use super::finding::FindingKind;
+use super::broker_record::{BrokerOutage, BrokerRecord, Eligibility};
+use super::fast_failover::KafkaRelease;
 use super::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId};
 use super::json::is_default;
 use super::observation::{LogEnd, ProbeError, ProbeKind, Report};
@@ -37,7 +37,7 @@ pub struct Snapshot {
     /// affects.
     pub loads: BTreeMap<BrokerId, BrokerLoad>,
     pub log_ends: PerReplica<LogEnd>,
-    /// How fast each replica's log grew in the newest interval in which it grew.
+    /// How fast each replica's log grew in the newest interval in which it grew. Idle logs are missing.
     #[serde(default, skip_serializing_if = "PerReplica::is_empty")]
     pub records_in_per_sec: PerReplica<u64>,
     /// How fast each replica grew between the last two readings of its broker's log directories. Replicas that did not
@@ -66,6 +66,21 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    pub fn outage(&self, broker: BrokerId) -> Option<&BrokerOutage> {
+        self.constraints.brokers.get(&broker)?.outage.as_ref()
+    }
+
+    /// See [`BrokerRecord::may_lead`].
+    pub fn may_lead(&self, broker: BrokerId) -> Eligibility {
+        self.constraints.brokers.get(&broker).map_or(Eligibility::Yes, |record| record.may_lead(self.taken_at))
+    }
+
+    /// Returns the broker whose outage an open incident is about.
+    pub fn broker_of(&self, incident: IncidentId) -> Option<BrokerId> {
+        let mut brokers = self.constraints.brokers.keys().copied();
+        brokers.find(|broker| self.outage(*broker).is_some_and(|outage| outage.incident == incident))
+    }
+
     /// Returns `true` if Kafka's metadata certainly names the log directories of all replicas, or of all but one.
     /// Otherwise, a request that names the partition several times can halt Kafka's controllers.
     pub fn knows_directories(&self, id: &PartitionId, partition: &Partition) -> bool {
@@ -91,23 +106,19 @@ pub struct BrokerLoad {
     pub bytes_in_per_sec: Option<u64>,
 }
 
-/// Pauses, cool-downs, maintenance and open incidents from Tanist's replicated state.
+/// Pauses, maintenance and the past of brokers, from Tanist's replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ActiveConstraints {
     /// Also `true` if a node cannot read its pause file.
     pub paused: bool,
-    /// Empty, except in records before version 5.
-    pub cool_downs: BTreeMap<BrokerId, CoolDown>,
-    /// Brokers that lost leadership through Tanist recently. They are the last choice as new leaders.
-    pub deprioritized: BTreeMap<BrokerId, CoolDown>,
     pub maintenance: BTreeSet<BrokerId>,
-    /// Brokers that people have demoted. They are the last choice as new leaders too.
+    /// Brokers that people have demoted. They are the last choice as new leaders.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub demoted: BTreeSet<BrokerId>,
     /// The incident whose plan is running. Only one disruptive plan runs at a time.
     pub in_flight: Option<IncidentId>,
-    /// Open incidents by broker. An incident stays open until the broker is healthy.
-    pub incidents: BTreeMap<BrokerId, OpenIncident>,
+    /// What Tanist remembers about brokers that have failed.
+    pub brokers: BTreeMap<BrokerId, BrokerRecord>,
     /// `None` if the Raft leader has no `isolate.command`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub isolation: Option<IsolationLimits>,
@@ -121,44 +132,6 @@ pub struct IsolationLimits {
     pub after: Duration,
     /// The brokers without whose process Kafka's controllers are known to keep their majority.
     pub dispensable: BTreeSet<BrokerId>,
-}
-
-/// What has become of the attempt to isolate a broker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Isolation {
-    /// The command runs, or its result is not known.
-    Started,
-    Done,
-    Failed,
-}
-
-/// The fields of an open incident that decisions depend on.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct OpenIncident {
-    pub id: IncidentId,
-    pub kind: FindingKind,
-    pub acted: bool,
-    /// The partitions that the plans for the broker's last failure have covered.
-    pub planned: PartitionSet,
-    /// Whether Kafka has neither answered nor carried out a fast failover since the broker last failed.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub unanswered: bool,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub open_requests: Vec<OpenRequest>,
-    /// `None` if `isolate.command` has not run since the broker last failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub isolation: Option<Isolation>,
-    /// When the broker last failed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failed_at: Option<LogTime>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct CoolDown {
-    /// The incident that caused the cool-down.
-    pub incident: IncidentId,
-    pub until: LogTime,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
 use tanist_model::chain::ChainHead;
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, PartitionId, Person};
+use tanist_model::ids::{BrokerId, NodeId, PartitionId, Person};
 use tanist_model::plan::{ExpectedState, Origin, Plan};
 use tanist_model::record::{
     Body, DecisionVerdict, FailoverStage, Outcome, OutcomeStatus, Record, Resolution, StepStatus,
@@ -109,18 +109,22 @@ impl Checks {
             Body::MaintenanceEnded { brokers, .. } => self.maintenance.retain(|broker, _| !brokers.contains(broker)),
             Body::IncidentClosed { resolution } => {
                 if *resolution == Resolution::FailedBack {
-                    self.cool_downs.retain(|_, (incident, _)| Some(*incident) != record.incident);
+                    let broker =
+                        record.incident.and_then(|id| self.incident_faults.get(&id)).map(|(broker, _)| *broker);
+                    self.cool_downs.retain(|cooling, _| Some(*cooling) != broker);
                 }
                 self.pending_undos.retain(|_, (incident, _)| Some(*incident) != record.incident)
             }
             Body::Decided(decision) => {
-                let (DecisionVerdict::Act { deprioritized_until, .. }, Some(plan), Some(incident_id)) =
+                let (DecisionVerdict::Act { cool_down_until, .. }, Some(plan), Some(incident_id)) =
                     (&decision.verdict, &decision.plan, record.incident)
                 else {
                     return;
                 };
-                if let Origin::Finding { broker, .. } = &plan.origin {
-                    self.cool_downs.insert(*broker, (incident_id, *deprioritized_until));
+                if let Origin::Finding { broker, .. } = &plan.origin
+                    && plan.isolated_broker().is_none()
+                {
+                    self.cool_downs.insert(*broker, *cool_down_until);
                     for order in &plan.undo {
                         for id in order.partitions.iter() {
                             let fresh = || (incident_id, order.replicas.clone());
@@ -201,8 +205,12 @@ impl Checks {
         if let Some(digest) = lost {
             return Some(format!("the intent {} is forgotten", digest.short()));
         }
-        let runs = |(_, (_, until)): &(&BrokerId, &(IncidentId, LogTime))| state.last_record_at < *until;
-        let missing = self.cool_downs.iter().filter(runs).find(|(broker, _)| !state.deprioritized.contains_key(broker));
+        let runs = |(_, until): &(&BrokerId, &LogTime)| state.last_record_at < **until;
+        let missing = self
+            .cool_downs
+            .iter()
+            .filter(runs)
+            .find(|(broker, _)| state.brokers.get(broker).is_none_or(|record| record.cool_down.is_none()));
         if let Some((broker, _)) = missing {
             return Some(format!("the cool-down of {broker} is forgotten"));
         }

@@ -205,7 +205,7 @@ fn sizes(process: &Process, brokers: usize) -> Vec<(&'static str, usize, usize)>
         ("remembered operator requests", state.recent_requests.len(), REQUESTS_MAX),
         ("unread alerts", state.alerts.len(), ALERTS_MAX),
         ("open intents", state.intents.len(), 1),
-        ("cool-downs", state.deprioritized.len(), brokers),
+        ("records of brokers", state.brokers.len(), brokers),
         ("records waiting for a batch", backlog.records, each(RECORDS_MAX_PER_BROKER)),
         ("waiting operators", backlog.operators, REQUESTS_MAX),
         ("requests to the reviewer", backlog.reviews, REVIEW_REQUESTS_MAX),

@@ -87,7 +87,8 @@ impl BugInjector {
         }
         let mut state = state.clone();
         match self.bug {
-            InjectedBug::ForgetsCoolDowns => state.deprioritized.clear(),
+            InjectedBug::ForgetsCoolDowns => state.brokers.values_mut().for_each(|record| record.cool_down = None),
+            InjectedBug::ForgetsSuspicions => state.brokers.values_mut().for_each(|record| record.suspicions.clear()),
             InjectedBug::ForgetsIntents => state.intents.clear(),
             InjectedBug::ForgetsPause => state.operator_pause = None,
             _ => return None,

@@ -370,7 +370,9 @@ impl Player {
             if let Some(broker) = question.only_broker()
                 && let Some(view) = monitor.and_then(|monitor| monitor.with(|monitor| monitor.leadership(broker)))
             {
-                add_leadership(&mut explanation, &view);
+                let state = world.leader().and_then(|leader| world.state_of(leader));
+                let incidents = state.into_iter().flat_map(|state| state.incidents.values());
+                add_leadership(&mut explanation, &view, &incidents.map(|incident| incident.finding.broker).collect());
             }
             return shown(&OperatorResponse::Explained(explanation));
         }
@@ -501,12 +503,15 @@ fn change_command(world: &World, action: ChangeAction, reason: Reason) -> Option
     Some(ChangeCommand::propose(request))
 }
 
-/// Runs `tanist undo` for a failback that has failed or was rejected, as its ticket asks people to.
+/// Runs `tanist undo` for a broker that is suspected or whose failback was rejected, as its ticket asks people to.
 fn repeat_failed_failback(world: &mut World) {
     let Some(leader) = world.leader() else { return };
-    let incidents = world.state_of(leader).into_iter().flat_map(|state| &state.incidents);
-    let failed = incidents
-        .filter(|(_, incident)| incident.failed_failback.is_some() || !incident.rejected_plans.is_empty())
+    let Some(state) = world.state_of(leader) else { return };
+    let is_suspected = |broker| state.brokers.get(&broker).is_some_and(|record| !record.suspicions.is_empty());
+    let failed = state
+        .incidents
+        .iter()
+        .filter(|(_, incident)| is_suspected(incident.finding.broker) || !incident.rejected_plans.is_empty())
         .map(|(id, _)| *id)
         .min();
     if let Some(incident) = failed {

@@ -259,8 +259,10 @@ impl RequestHandler {
         };
         if let Some(broker) = question.only_broker()
             && let Some(view) = self.monitor.with(|monitor| monitor.leadership(broker))
+            && let Ok(status) = self.status(request).await
         {
-            add_leadership(explanation, &view);
+            let failed = status.incidents.iter().map(|incident| incident.broker).collect();
+            add_leadership(explanation, &view, &failed);
         }
         if let Some(incident) = question.incident
             && explanation.found == AnswerFound::Yes

@@ -46,12 +46,12 @@ pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
 }
 
 fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
-    let incident = snapshot.constraints.incidents.get(&broker.id);
-    let lasts = incident.and_then(|incident| incident.failed_at).map(|at| snapshot.taken_at.since(at));
+    let outage = snapshot.outage(broker.id);
+    let lasts = outage.map(|outage| snapshot.taken_at.since(outage.failed_at)).unwrap_or_default();
     // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut off from the controllers,
     // Kafka would have fenced it by now.
-    let hangs = Some(FENCED_AFTER) < lasts && broker.state == BrokerState::Active && broker.is_lagging();
-    match incident.map(|incident| incident.kind) {
+    let hangs = lasts > FENCED_AFTER && broker.state == BrokerState::Active && broker.is_lagging();
+    match outage.map(|outage| outage.cause) {
         Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
         Some(FindingKind::DiskStalled) if broker.state == BrokerState::Active && broker.is_lagging() => {
             Some(BrokerTrouble::DiskHangs)

@@ -12,10 +12,11 @@ use super::planning::{Planned, RequestSender};
 use super::requests::changes::{answer_question, answer_with_advice, answer_with_preview, order_preview};
 use super::requests::dry_run::order_dry_run;
 use super::requests::status::{maintenance, plans, show_plan, status};
-use super::state::{SkippedEntry, State};
+use super::state::{State, UnappliedEntry};
 use crate::decide::policy::{Mode, Policy};
 use crate::decide::tanist_settings::with_changed_settings;
 use crate::decide::tracker::{BrokerTracker, TrackerUpdate};
+use tanist_model::chain::chunk::ChunkError;
 use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{Digest, NodeId, RaftIndex, Term};
 use tanist_model::observation::{Fact, Observation, ProbeRequest};
@@ -312,15 +313,20 @@ impl Controller {
                 self.lead(now, |leader, context| leader.record_committed(context, head, &record))
             }
             Ok(None) => Changed::Nothing,
-            Err(error @ SkippedEntry::UnsupportedVersion(..)) => {
-                // A newer version of Tanist has written this record, and nodes of that version apply it. If this node
-                // skipped the record, its state would differ from theirs, and as the leader it could decide differently
-                // (invariant 1). So it stops.
-                self.effects.push(Effect::Stop(error.to_string()));
+            // A repeated chunk, or the rest of a record whose leader was replaced. No node gets a record from it.
+            Err(
+                error @ UnappliedEntry::UnexpectedChunk(
+                    _,
+                    ChunkError::OutOfOrder { .. } | ChunkError::AnotherRecord { .. },
+                ),
+            ) => {
+                self.effects.push(Effect::Warn(format!("a committed entry was skipped on every node: {error}")));
                 Changed::Nothing
             }
-            Err(error @ (SkippedEntry::UnexpectedChunk(..) | SkippedEntry::Unreadable(..))) => {
-                self.effects.push(Effect::Warn(format!("a committed entry was skipped on every node: {error}")));
+            // Nodes of another release may apply this record. If this node skipped it, its state would differ from theirs, and as
+            // the leader it could decide differently (invariant 1). So it stops.
+            Err(error) => {
+                self.effects.push(Effect::Stop(error.to_string()));
                 Changed::Nothing
             }
         }

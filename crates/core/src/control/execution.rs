@@ -10,17 +10,16 @@ use std::time::Duration;
 
 use super::context::StepContext;
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
-use super::state::Incident;
+use super::state::returns_leadership;
 use crate::decide::guard::recheck;
-use crate::decide::plan::IDLE_AFTER;
+use tanist_model::broker_record::Phase;
+
 use tanist_model::fast_failover::OpenRequest;
-use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId, Person, Term};
+use tanist_model::ids::{BrokerId, IncidentId, Term};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::{Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition};
 use tanist_model::record::{
-    Body, FailoverStage, Inaction, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
-    TimelineEntry,
+    Body, FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
 };
 use tanist_model::ruling::Objection;
 use tanist_model::time::Timestamp;
@@ -43,7 +42,7 @@ const LATE_METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long the followers of a new leader may take to copy a record from it. If they contact it too early, they wait for a
 /// second (`replica.fetch.backoff.ms`).
-const COPY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TRIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long after the removal of a broker the first read-back starts, for each changed partition. Before that, hardly any
 /// has its new leader, and a read-back costs the brokers time that they need for the failover.
@@ -79,6 +78,8 @@ pub(super) struct PlanExecution {
     timeline: Vec<TimelineEntry>,
     /// When a node first suspected the broker. The timeline starts here.
     suspected_at: Timestamp,
+    /// Whether Tanist cannot replace a failed broker until this plan has ended.
+    delays_a_failover: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,14 +95,8 @@ enum ExecutionPhase {
         since: Timestamp,
         due_at: Timestamp,
     },
-    /// After the first partition of a failback has moved, its followers must copy from the new leader.
-    AwaitingCopies {
-        since: Timestamp,
-        /// When the ends of the logs were requested last.
-        requested_at: Option<Timestamp>,
-        /// The first log end of the new leader.
-        leader_end: Option<u64>,
-    },
+    /// The first partition of a failback has moved at this time. `failover/trial.rs` judges its new leader.
+    AwaitingTrial(Timestamp),
     /// The record that extends the intent is being committed.
     AwaitingExtension,
     Extended,
@@ -142,6 +137,7 @@ impl PlanExecution {
             phase: ExecutionPhase::Next,
             timeline: Vec::new(),
             suspected_at,
+            delays_a_failover: false,
         };
         execution.mark(suspected_at, FailoverStage::Suspected);
         execution.mark(now.minus(commit_time), FailoverStage::Confirmed);
@@ -158,16 +154,14 @@ impl PlanExecution {
                 self.read_back(context, since);
                 None
             }
-            ExecutionPhase::AwaitingCopies { .. } => self.check_copies(context),
+            ExecutionPhase::AwaitingTrial(since) => self.continue_after_trial(context, since),
             // The time limit of the intent has passed by now, so the next step needs one of its own (decision 2). The steps
             // before are not read back, because the brokers are busy. Kafka has answered them, and the next step changes
             // other partitions. The read-back at the end covers them all.
             ExecutionPhase::HeadStart(until) if until <= now => Some(self.extend()),
             // The command can take many seconds, and no other plan runs meanwhile (invariant 9). It does not change Kafka's
             // metadata, so it can go on beside the failover of another broker.
-            ExecutionPhase::AwaitingStep(_)
-                if self.plan.isolated_broker().is_some() && self.delays_a_failover(context) =>
-            {
+            ExecutionPhase::AwaitingStep(_) if self.plan.isolated_broker().is_some() && self.delays_a_failover => {
                 self.finish_step(self.next_step()?.number, StepStatus::Unanswered);
                 Some(self.finish(None))
             }
@@ -227,7 +221,7 @@ impl PlanExecution {
     /// Compares what the brokers show with what the sent steps should have changed.
     pub(super) fn receive_read_back(
         &mut self,
-        context: &StepContext<'_>,
+        context: &mut StepContext<'_>,
         operation: OperationId,
         result: &ReadBackResult,
     ) -> Option<Body> {
@@ -244,8 +238,7 @@ impl PlanExecution {
         let is_verified = result.is_complete() && missing.as_ref().is_some_and(MissingEffects::is_complete);
         let is_confirmed = self.unverified().all(|outcome| matches!(outcome.status, StepStatus::Done { .. }));
         let shows_old_state = missing.as_ref().is_some_and(|missing| !missing.is_complete());
-        let is_late =
-            is_confirmed && shows_old_state && !self.delays_a_failover(context) && !self.has_lost_a_leader(context);
+        let is_late = is_confirmed && shows_old_state && !self.delays_a_failover && !self.has_lost_a_leader(context);
         let timeout = match self.plan.origin {
             _ if is_late => LATE_METADATA_TIMEOUT,
             Origin::Change { .. } if !is_confirmed => UNANSWERED_CHANGE_TIMEOUT,
@@ -265,7 +258,7 @@ impl PlanExecution {
                 let by_one_broker = result.topologies.len() < 2;
                 let stage = if by_one_broker { FailoverStage::VerifiedByOne } else { FailoverStage::Verified };
                 self.mark(now, stage);
-                self.verified(now, &missing)
+                self.verified(context, &missing)
             }
             Some(missing) => Some(self.finish_without(&missing)),
             None => Some(self.finish(Some(OutcomeStatus::Unknown))),
@@ -346,11 +339,17 @@ impl PlanExecution {
         context.effects.push(Effect::ReadBack { operation, excluded });
     }
 
-    fn verified(&mut self, now: Timestamp, missing: &MissingEffects) -> Option<Body> {
+    fn verified(&mut self, context: &mut StepContext<'_>, missing: &MissingEffects) -> Option<Body> {
         self.mark_verified();
         self.retract_refused(missing);
-        if self.step_outcomes.len() == 1 && self.returns_leadership() {
-            self.phase = ExecutionPhase::AwaitingCopies { since: now, requested_at: None, leader_end: None };
+        if let Some(Phase::OnTrial(_) | Phase::TrialFailed(_)) = self.recovery_phase(context) {
+            let has_moved = |outcome: &StepOutcome| matches!(&outcome.status, StepStatus::Done { applied, .. } if !applied.is_empty());
+            if !self.step_outcomes.iter().any(has_moved) {
+                return Some(self.give_way());
+            }
+            // The trial begins when this node's metadata shows the new leader.
+            context.effects.push(Effect::Probe(ProbeRequest::Topology { excluded: BTreeSet::new(), attempt: 0 }));
+            self.phase = ExecutionPhase::AwaitingTrial(context.now.at);
             return None;
         }
         Some(self.continue_or_finish())
@@ -360,87 +359,54 @@ impl PlanExecution {
         let has_succeeded =
             |outcome: &StepOutcome| matches!(outcome.status, StepStatus::Done { .. } | StepStatus::DryRun);
         let can_continue = self.next_step().is_some() && self.step_outcomes.iter().all(has_succeeded);
-        if can_continue { self.extend() } else { self.finish(None) }
-    }
-
-    /// Returns whether a recovered broker leads again. The other brokers may be unable to copy from it, for example
-    /// because it has a new address.
-    fn returns_leadership(&self) -> bool {
-        match &self.plan.origin {
-            Origin::Failback { .. } => true,
-            Origin::Undo { by, .. } => *by != Person::tanist(),
-            Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
+        if !can_continue {
+            self.finish(None)
+        } else if self.delays_a_failover && returns_leadership(&self.plan.origin) {
+            self.give_way()
+        } else {
+            self.extend()
         }
     }
 
-    /// Returns whether Tanist itself returns leadership to a broker from which followers could not copy.
-    ///
-    /// That failure stalls producers too: their new requests wait behind an old one for up to 30 s. So a log that stops growing now
-    /// does not show that the broker is repaired.
-    fn needs_proof_of_copies(&self, context: &StepContext<'_>) -> bool {
-        let Origin::Failback { incident, .. } = &self.plan.origin else { return false };
-        context.state.incidents.get(incident).is_some_and(|open| open.finding.kind == FindingKind::FollowersCutOff)
+    /// Returns the phase of the broker that gets its leadership back through this plan.
+    fn recovery_phase<'a>(&self, context: &StepContext<'a>) -> Option<&'a Phase> {
+        if !returns_leadership(&self.plan.origin) {
+            return None;
+        }
+        context.state.brokers.get(&context.state.broker_of(self.incident)?)?.phase()
     }
 
-    /// Waits until all in-sync followers of the first moved partition have copied a new record from its new leader. If
-    /// one stays behind, stops the plan.
-    fn check_copies(&mut self, context: &mut StepContext<'_>) -> Option<Body> {
-        let ExecutionPhase::AwaitingCopies { since, requested_at, leader_end } = self.phase else { return None };
-        if self.delays_a_failover(context) {
-            if let Some(number) = self.next_step().map(|step| step.number) {
-                self.finish_step(number, StepStatus::NotSent(NotSentReason::PreconditionFailed));
+    /// Continues only if the broker has passed its trial. If the plan has to end before, the trial goes on without it.
+    fn continue_after_trial(&mut self, context: &StepContext<'_>, since: Timestamp) -> Option<Body> {
+        match self.recovery_phase(context) {
+            Some(Phase::OnTrial(_)) => {
+                let is_overdue = context.now.at.since(since) >= TRIAL_TIMEOUT + VERIFY_TIMEOUT;
+                (self.delays_a_failover || is_overdue).then(|| self.give_way())
             }
-            return Some(self.finish(None));
+            Some(Phase::TrialFailed(trial)) => {
+                self.retract(
+                    self.plan.steps.first()?.number,
+                    &[trial.partition].into_iter().collect(),
+                    StepRefusal::NotCopied,
+                );
+                Some(self.finish(None))
+            }
+            _ => Some(self.continue_or_finish()),
         }
-        let first = self.plan.steps.first().and_then(|step| Some((step.number, step.action.moves().first()?)));
-        let Some((step, id, old_leader, leader)) = first
-            .and_then(|(step, moved)| Some((step, moved.partitions.iter().next()?, moved.leader, moved.new_leader)))
-        else {
-            return Some(self.continue_or_finish());
-        };
-        let (now, readings) = (context.now.at, context.observations.tracker.readings());
-        let still_for = old_leader.and_then(|old| readings.log_ends.get(&old)?.still_for(&id));
-        if requested_at.is_none() && Some(IDLE_AFTER) <= still_for {
-            return Some(self.continue_or_finish());
-        }
-        let log_end = |broker: BrokerId| {
-            let (end, requested_at) = readings.log_ends.get(&broker)?.get(&id)?;
-            (since <= requested_at).then_some(end.offset.0)
-        };
-        let leader_end = leader_end.or_else(|| log_end(leader));
-        let has_grown = |broker: BrokerId| leader_end.zip(log_end(broker)).is_some_and(|(first, end)| first < end);
-        let is_behind = |broker: BrokerId| {
-            !has_grown(broker) && log_end(broker).zip(log_end(leader)).is_some_and(|(own, leaders)| own < leaders)
-        };
-        let partition = readings.topology.as_ref().and_then(|current| current.topology.partitions.get(&id));
-        let mut isr = partition.into_iter().flat_map(|partition| partition.isr.iter().copied());
-        let has_timed_out = COPY_TIMEOUT <= now.since(since);
-        let lacks_proof = self.needs_proof_of_copies(context) && !isr.clone().all(has_grown);
-        if has_timed_out && (lacks_proof || isr.clone().any(is_behind)) {
-            self.retract(step, &[id].into_iter().collect(), StepRefusal::NotCopied);
-            return Some(self.finish(None));
-        }
-        // If clients have stopped writing, there is nothing to copy.
-        if has_timed_out || isr.all(has_grown) {
-            return Some(self.continue_or_finish());
-        }
-        if requested_at.is_none_or(|at| VERIFY_INTERVAL <= now.since(at)) {
-            let request = ProbeRequest::Offsets { excluded: BTreeSet::new(), partitions: [id].into() };
-            context.effects.push(Effect::Probe(request));
-            self.phase = ExecutionPhase::AwaitingCopies { since, requested_at: Some(now), leader_end };
-        }
-        None
     }
 
-    /// Returns whether Tanist cannot replace a failed broker until this plan has ended.
-    fn delays_a_failover(&self, context: &StepContext<'_>) -> bool {
-        let waits = |incident: &&Incident| match &incident.inaction {
-            Some(Inaction::Held(why)) => why.contains(&Objection::PlanInFlight(self.incident)),
-            _ => false,
-        };
-        let waiting = context.state.incidents.values().filter(waits);
-        let waiting: BTreeSet<BrokerId> = waiting.map(|incident| incident.finding.broker).collect();
-        context.observations.tracker.unreachable_brokers().any(|broker| waiting.contains(&broker))
+    /// Ends the plan without its remaining steps. A later plan takes them up.
+    fn give_way(&mut self) -> Body {
+        if let Some(number) = self.next_step().map(|step| step.number) {
+            self.finish_step(number, StepStatus::NotSent(NotSentReason::PreconditionFailed));
+        }
+        self.finish(None)
+    }
+
+    /// Notes the failed brokers whose plans wait for this one.
+    pub(super) fn note_waiting_failovers(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
+        let own = self.broker.or(self.plan.isolated_broker());
+        self.delays_a_failover = brokers.any(|broker| Some(broker) != own);
     }
 
     /// Returns whether a new leader of this plan has stopped since. The brokers will then never show the result.

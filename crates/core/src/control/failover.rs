@@ -6,3 +6,4 @@ pub(super) mod incident;
 pub(super) mod open_requests;
 pub(super) mod probe_requests;
 pub(super) mod review;
+pub(super) mod trial;

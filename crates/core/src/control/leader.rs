@@ -13,12 +13,13 @@ use super::context::StepContext;
 use super::event::{Changed, Effect, OperationId, ReadBackResult, StepResult};
 use super::execution::PlanExecution;
 use super::execution::verification::reconciled_outcome;
-use super::failover::decision::{DecisionContext, TransientFindings, awaits_log_ends};
+use super::failover::decision::{DecisionContext, TransientFindings, awaits_log_ends, waits_for_running_plan};
 use super::failover::failback::fail_back;
 use super::failover::incident::IncidentMemories;
 use super::failover::open_requests::OpenRequests;
 use super::failover::probe_requests::ProbeRequests;
 use super::failover::review::{PlanContext, request_review_once};
+use super::failover::trial::judge_brokers;
 use super::leadership_transfer::LeadershipTransfer;
 use super::planning::{NewPlan, RequestSender};
 use super::records::{IncidentRef, RecordWriter};
@@ -315,10 +316,10 @@ impl Leader {
         {
             let mut outcome = reconciled_outcome(&intent.plan, digest, &topology);
             // A broker that was down already cannot have got the request, and may never return.
-            let failed_at = context.state.incidents.get(&intent.incident).map(|incident| incident.failed_at);
+            let state = context.state;
+            let failed_at = state.broker_of(intent.incident).map(|broker| state.failed_at(broker)).unwrap_or_default();
             let was_down = |broker: &BrokerId| {
-                let own = context.state.incident_of(*broker);
-                !topology.is_active(*broker) && own.is_some_and(|(_, own)| Some(own.failed_at) < failed_at)
+                !topology.is_active(*broker) && state.outage(*broker).is_some_and(|own| own.failed_at < failed_at)
             };
             outcome.open_requests.iter_mut().for_each(|request| request.held_by.retain(|broker| !was_down(broker)));
             self.records.write(IncidentRef::Open(intent.incident), Body::Outcome(outcome));
@@ -396,6 +397,11 @@ impl Leader {
             self.pause_after_planning(context.now.at, snapshot.topology.partitions.len());
         }
         let found: Vec<BrokerId> = evaluations.iter().map(|evaluation| evaluation.finding.broker).collect();
+        if let Some(execution) = &mut self.execution {
+            let waiting = evaluations.iter().filter(|evaluation| waits_for_running_plan(evaluation, context.state));
+            execution.note_waiting_failovers(waiting.map(|evaluation| evaluation.finding.broker));
+        }
+
         let mut round = DecisionContext {
             step: context,
             snapshot,
@@ -404,10 +410,13 @@ impl Leader {
             transient_findings: &mut self.transient_findings,
             plan_ended_at: self.plan_ended_at,
         };
+        // This order chooses the next plan, because only the first intent of a round is recorded (`records.rs`): failovers,
+        // cancels of removals, failed trials, failbacks, and then requested changes. All of them wait for the same metadata.
         for evaluation in evaluations.iter().filter(|evaluation| !awaits_log_ends(evaluation, snapshot)) {
             round.handle_finding(evaluation);
         }
         self.open_requests.watch(&mut round);
+        judge_brokers(&mut round, &found);
         fail_back(&mut round, &found);
         run_changes(&mut round);
         promote_due_brokers(&mut round);

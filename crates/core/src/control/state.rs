@@ -2,6 +2,7 @@
 //!
 //! It uses neither a clock nor settings: everything that a rule needs, such as an expiry, is in the record.
 
+mod brokers;
 mod changes;
 mod demotions;
 mod parts;
@@ -12,33 +13,35 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::decide::partition_health::{has_only_some_of, lost_replicas_by_broker};
+use crate::decide::partition_health::lost_replicas_by_broker;
+use tanist_model::broker_record::{BrokerRecord, Proof, Transition};
 use tanist_model::canonical_json::{CanonicalError, from_canonical_bytes, to_canonical_bytes};
 use tanist_model::chain::ChainHead;
 use tanist_model::chain::chunk::Assembler;
-use tanist_model::change::{Change, ChangeId, ChangeStep};
+use tanist_model::change::{Change, ChangeId};
 use tanist_model::demotion::{Demotions, ReplicaOrders};
-use tanist_model::exact::Minus;
+
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex, RequestId};
 use tanist_model::maintenance::{Maintenance, Maintenances};
 use tanist_model::notification::Notification;
 use tanist_model::operator::view::Mode;
-use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, PlanDigest};
+use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
-    Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, PauseFile, RECORD_VERSION, Record, Resolution,
-    StepRefusal, StepStatus, Withdrawal,
+    Body, Decision, DecisionVerdict, OLDEST_RECORD_VERSION, Outcome, PauseFile, RECORD_VERSION, Record, Resolution,
+    Withdrawal,
 };
 use tanist_model::restart::Restart;
 use tanist_model::review::{CheckedPlan, Review};
-use tanist_model::snapshot::{ActiveConstraints, CoolDown, Isolation, OpenIncident};
+use tanist_model::snapshot::{ActiveConstraints, Snapshot};
 use tanist_model::tanist_setting::ChangedSettings;
 use tanist_model::time::LogTime;
 use tanist_model::topology::{PartitionSet, Topology};
 
 use super::event::CommittedRecord;
+pub(super) use brokers::returns_leadership;
 pub use parts::{
-    ClosedIncident, Incident, Intent, OperatorPause, OriginalPartitionOrder, PendingApproval, Restored, SkippedEntry,
+    ClosedIncident, Incident, Intent, OperatorPause, OriginalPartitionOrder, PendingApproval, Restored, UnappliedEntry,
     WithdrawnPlan,
 };
 
@@ -62,7 +65,6 @@ pub struct State {
     /// The log time of the newest record.
     pub last_record_at: LogTime,
     /// The newest version of a record so far.
-    #[serde(default)]
     pub record_version: u16,
     /// The Kafka cluster that the trio watches.
     pub cluster_id: Option<ClusterId>,
@@ -71,20 +73,16 @@ pub struct State {
     /// The leader's mode.
     pub mode: Option<Mode>,
     /// The settings of Tanist that people have changed.
-    #[serde(default)]
     pub settings: ChangedSettings,
     /// The pause that an operator requested.
     pub operator_pause: Option<OperatorPause>,
     /// Brokers in maintenance, also those whose maintenance has ended since the last record.
     pub maintenance: Maintenances,
     /// The demoted brokers, until they are promoted.
-    #[serde(default)]
     pub demotions: Demotions,
     /// The replica orders that a promotion restores.
-    #[serde(default)]
     pub orders_before_demotion: ReplicaOrders,
     /// The newest rolling restart.
-    #[serde(default)]
     pub restart: Option<Restart>,
     /// The nodes with a pause file, according to their last reports.
     pub pause_files: BTreeMap<NodeId, PauseFile>,
@@ -98,9 +96,8 @@ pub struct State {
     pub intents: BTreeMap<PlanDigest, Intent>,
     /// The replica orders from before Tanist changed them, until they are restored.
     pub original_orders: BTreeMap<PartitionId, OriginalPartitionOrder>,
-    /// Brokers that lost leadership through a plan. Until then, they are the last choice as leaders.
-    #[serde(alias = "demoted")]
-    pub deprioritized: BTreeMap<BrokerId, CoolDown>,
+    /// What Tanist remembers about brokers that have failed.
+    pub brokers: BTreeMap<BrokerId, BrokerRecord>,
     /// The active alerts by their keys.
     pub alerts: BTreeMap<String, Notification>,
     /// By broker, the last incident if it is closed and people still have its alert.
@@ -110,7 +107,6 @@ pub struct State {
     /// The requested changes. Only the newest that have ended are kept.
     pub changes: BTreeMap<ChangeId, Change>,
     /// When assistants have suggested changes, oldest first.
-    #[serde(default)]
     pub suggested_at: VecDeque<LogTime>,
     /// The latest operator requests, oldest first.
     pub recent_requests: VecDeque<(Person, RequestId)>,
@@ -135,9 +131,8 @@ pub struct SnapshotError(String);
 impl State {
     /// Applies a committed entry. Returns the record that it completes.
     ///
-    /// If the entry is not a valid record, every node skips it. But a node that meets a record of a newer version must
-    /// stop: the other nodes may have applied it.
-    pub fn apply(&mut self, index: RaftIndex, entry: &[u8]) -> Result<Option<CommittedRecord>, SkippedEntry> {
+    /// A node that cannot read a record must stop, because the other nodes may have applied it.
+    pub fn apply(&mut self, index: RaftIndex, entry: &[u8]) -> Result<Option<CommittedRecord>, UnappliedEntry> {
         self.apply_predecoded(index, entry, |_| None)
     }
 
@@ -147,21 +142,24 @@ impl State {
         index: RaftIndex,
         entry: &[u8],
         decoded: impl FnOnce(&[u8]) -> Option<Record>,
-    ) -> Result<Option<CommittedRecord>, SkippedEntry> {
+    ) -> Result<Option<CommittedRecord>, UnappliedEntry> {
         self.applied = index;
         if entry.is_empty() {
             return Ok(None);
         }
         let complete = self.partial_record.push_entry(entry);
-        let Some(bytes) = complete.map_err(|error| SkippedEntry::UnexpectedChunk(index, error))? else {
+        let Some(bytes) = complete.map_err(|error| UnappliedEntry::UnexpectedChunk(index, error))? else {
             return Ok(None);
         };
         let record = decoded(&bytes).map_or_else(|| from_canonical_bytes::<Record>(&bytes), Ok);
         let version = record.as_ref().map_or_else(|_| version_of(&bytes), |record| record.version);
         if RECORD_VERSION < version {
-            return Err(SkippedEntry::UnsupportedVersion(index, version));
+            return Err(UnappliedEntry::UnsupportedVersion(index, version));
         }
-        let record = record.map_err(|error| SkippedEntry::Unreadable(index, error))?;
+        if (1..OLDEST_RECORD_VERSION).contains(&version) {
+            return Err(UnappliedEntry::OutdatedVersion(index, version));
+        }
+        let record = record.map_err(|error| UnappliedEntry::Unreadable(index, error))?;
         self.record_version = self.record_version.max(version);
         self.head = self.head.extend(&bytes);
         // Log time never goes back.
@@ -189,8 +187,8 @@ impl State {
 
     /// Decodes a state from the bytes of [`State::encode_snapshot`].
     ///
-    /// During an upgrade, another version of Tanist may have written it. Fields may then be missing or unknown. This does
-    /// no harm, because only records of a newer version change new fields.
+    /// During an upgrade, a newer version of Tanist may have written it. Unknown fields do no harm, because only records of a
+    /// newer version change them.
     pub fn decode_snapshot(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let snapshot: StateSnapshot =
             serde_json::from_slice(bytes).map_err(|error| SnapshotError(error.to_string()))?;
@@ -205,29 +203,15 @@ impl State {
         Ok(state)
     }
 
-    /// Returns the pauses, cool-downs and open incidents that limit decisions.
+    /// Returns the pauses and the records of brokers, which limit decisions.
     pub(super) fn active_constraints(&self, is_paused_by_file: bool, now: LogTime) -> ActiveConstraints {
-        let incidents = self.incidents.iter().map(|(id, incident)| {
-            let open = OpenIncident {
-                id: *id,
-                kind: incident.finding.kind,
-                acted: incident.last_plan.is_some(),
-                planned: incident.planned.clone(),
-                unanswered: incident.unanswered,
-                open_requests: incident.open_requests.clone(),
-                isolation: incident.isolation,
-                failed_at: Some(incident.failed_at),
-            };
-            (incident.finding.broker, open)
-        });
         ActiveConstraints {
             paused: self.operator_pause.is_some() || is_paused_by_file,
-            cool_downs: BTreeMap::new(),
-            deprioritized: self.deprioritized.clone(),
+
             maintenance: self.active_maintenance(now),
             demoted: self.demotions.keys().copied().collect(),
             in_flight: self.intents.values().map(|intent| intent.incident).next(),
-            incidents: incidents.collect(),
+            brokers: self.brokers.clone(),
             isolation: None,
         }
     }
@@ -235,20 +219,6 @@ impl State {
     /// Returns the brokers in maintenance.
     pub fn active_maintenance(&self, now: LogTime) -> BTreeSet<BrokerId> {
         self.maintenance.iter().filter(|(_, work)| now < work.until).map(|(id, _)| *id).collect()
-    }
-
-    /// Returns the replica orders from before an incident, with the partitions that share them.
-    pub fn original_orders_of(&self, incident: IncidentId) -> Vec<OriginalAssignment> {
-        let mut groups: BTreeMap<(Vec<BrokerId>, Option<BrokerId>), Vec<PartitionId>> = BTreeMap::new();
-        for (partition, order) in self.original_orders.iter().filter(|(_, order)| order.incident == incident) {
-            groups.entry((order.replicas.clone(), order.leader)).or_default().push(*partition);
-        }
-        let group = |((replicas, leader), partitions): (_, Vec<PartitionId>)| OriginalAssignment {
-            partitions: partitions.into_iter().collect(),
-            replicas,
-            leader,
-        };
-        groups.into_iter().map(group).collect()
     }
 
     /// Returns for each broker the partitions that had a replica on it before an open incident, and have lost it.
@@ -276,21 +246,6 @@ impl State {
             .map(|(id, incident)| (*id, incident))
     }
 
-    /// Returns whether partitions lack replicas that they had before an incident.
-    pub(super) fn has_lost_replicas_in(&self, incident: IncidentId, topology: &Topology) -> bool {
-        let mut orders = self.original_orders.iter().filter(|(_, order)| order.incident == incident);
-        orders.any(|(partition, order)| has_only_some_of(&order.replicas, partition, topology))
-    }
-
-    /// Returns whether a late request can still cost replicas that only this incident remembers. It may be the request of
-    /// another incident.
-    pub(super) fn awaits_open_request(&self, id: IncidentId) -> bool {
-        let is_own = |partition| self.original_orders.get(&partition).is_some_and(|order| order.incident == id);
-        self.incidents.iter().any(|(other, incident)| {
-            incident.open_requests.iter().any(|request| *other == id || request.partitions.iter().any(is_own))
-        })
-    }
-
     /// Returns whether a plan of this incident runs, or has no recorded outcome yet.
     pub(super) fn has_intent(&self, incident: IncidentId) -> bool {
         self.intents.values().any(|intent| intent.incident == incident)
@@ -309,33 +264,24 @@ impl State {
                 (self.policy, self.mode) = (Some(record.policy), mode);
             }
             Body::IncidentOpened(finding) => self.open_incident(record, finding),
-            Body::FailedAgain(finding) => self.update_incident(record.incident, |incident| {
-                // A broker whose disk hangs may be silent because it was isolated.
-                if !(incident.finding.kind.is_gray() && finding.kind.has_stopped()) {
-                    incident.isolation = None;
+            Body::FailedAgain(finding) => {
+                if let Some(id) = record.incident.filter(|id| self.incidents.contains_key(id)) {
+                    self.update_incident(Some(id), |incident| incident.fail_again(record, finding));
+                    self.begin_outage(id, finding, record.at);
                 }
-                incident.failures = incident.failures.saturating_add(1);
-                incident.note_finding(finding);
-                (incident.failed_at, incident.attempts) = (record.at, 0);
-                incident.began_wall_ms = began_wall_ms(record, finding);
-                (incident.last_plan, incident.inaction, incident.failed_over_after) = (None, None, None);
-                (incident.failed_failback, incident.doubted, incident.planned) = (None, false, PartitionSet::default());
-                (incident.unanswered, incident.has_plan_failed, incident.broken_rule) = (false, false, None);
-            }),
-            Body::IncidentReclassified { from, to } => self.update_incident(record.incident, |incident| {
-                incident.note_finding(to);
-                // A broker that only lagged, for example, has answered until now.
-                if !from.has_stopped() && to.kind.has_stopped() {
-                    incident.failed_at = record.at;
-                }
-            }),
+            }
+            Body::IncidentReclassified { to, .. } => {
+                self.update_incident(record.incident, |incident| incident.reclassify(to));
+                self.reclassify_outage(to, record.at);
+            }
+            Body::BrokerChanged { broker, transition } => self.apply_transition(*broker, transition, record.at),
             Body::Decided(decision) => self.apply_decision(record, decision),
             Body::Outcome(outcome) => self.close_intent(record.at, outcome),
-            Body::RequestEnded { request, .. } => self.update_incident(record.incident, |incident| {
-                if let Some(position) = incident.open_requests.iter().position(|open| open == request) {
-                    incident.open_requests.remove(position);
+            Body::RequestEnded { request, .. } => {
+                if let Some(broker) = record.incident.and_then(|id| self.broker_of(id)) {
+                    self.end_request(broker, request);
                 }
-            }),
+            }
             Body::Approved { plan, by, request } => {
                 if let Some(pending) = self.pending_approvals.get_mut(plan) {
                     pending.approvals.insert(by.clone());
@@ -343,10 +289,7 @@ impl State {
                 self.remember_request(by, *request);
             }
             Body::Rejected { plan, by, request, .. } => {
-                self.pending_approvals.remove(plan);
-                self.update_incident(record.incident, |incident| {
-                    incident.rejected_plans.insert(*plan);
-                });
+                self.reject_plan(record, *plan, by);
                 self.remember_request(by, *request);
             }
             Body::Withdrawn { plan, why } => self.withdraw_plan(plan, why),
@@ -400,7 +343,7 @@ impl State {
     fn drop_expired(&mut self) {
         let now = self.last_record_at;
         self.maintenance.retain(|_, maintenance| now < maintenance.until);
-        self.deprioritized.retain(|_, cool_down| now < cool_down.until);
+        self.drop_empty_broker_records(now);
     }
 
     fn apply_review(&mut self, incident: Option<IncidentId>, review: &Review) {
@@ -424,34 +367,18 @@ impl State {
         // The index of this record is the incident ID.
         let id = IncidentId(self.head.index.0);
         let previous = self.incidents.values().next_back();
-        let previous = previous.filter(|previous| record.at.since(previous.opened_at) < SAME_ALERT_WITHIN);
+        let previous = previous.filter(|previous| {
+            let answers_again =
+                previous.finding.kind.is_failure() && finding.kind.is_failure() && finding.unreachable_brokers <= 1;
+            !answers_again && record.at.since(previous.opened_at) < SAME_ALERT_WITHIN
+        });
         let last = self.closed_incidents.remove(&finding.broker);
-        let incident = Incident {
-            finding: finding.clone(),
-            // Failures that begin together share an alert, even if the broker still has one from an earlier failure.
-            alert: previous.map(|previous| previous.alert).or(last.map(|last| last.alert)).unwrap_or(id),
-            opened_at: record.at,
-            began_wall_ms: began_wall_ms(record, finding),
-            failures: last.map_or(0, |last| last.failures).saturating_add(1),
-            failed_at: record.at,
-            failed_over_after: None,
-            last_plan: None,
-            has_plan_failed: false,
-            planned: PartitionSet::default(),
-            unanswered: false,
-            open_requests: Vec::new(),
-            removed_replicas_at_once: false,
-            restored: Restored::No,
-            attempts: 0,
-            rejected_plans: BTreeSet::new(),
-            would_act: None,
-            inaction: None,
-            failed_failback: None,
-            isolation: None,
-            doubted: false,
-            broken_rule: None,
-        };
-        self.incidents.insert(id, incident);
+
+        // Failures that begin together share an alert, even if the broker still has one from an earlier failure.
+        let alert = previous.map(|previous| previous.alert).or(last.as_ref().map(|last| last.alert)).unwrap_or(id);
+        let earlier_failures = last.map(|last| last.failures).unwrap_or_default();
+        self.incidents.insert(id, Incident::new(record, finding, alert, earlier_failures));
+        self.begin_outage(id, finding, record.at);
     }
 
     fn update_incident(&mut self, id: Option<IncidentId>, change: impl FnOnce(&mut Incident)) {
@@ -461,14 +388,15 @@ impl State {
     }
 
     fn apply_decision(&mut self, record: &Record, decision: &Decision) {
+        self.note_finding_of(decision, record.at);
         if matches!(decision.verdict, DecisionVerdict::Act { .. } | DecisionVerdict::AwaitApproval { .. }) {
             self.withdrawn_plans.retain(|withdrawn| Some(withdrawn.digest) != decision.plan_digest);
         }
         match (&decision.verdict, decision.plan.as_ref().zip(decision.plan_digest), record.incident) {
-            (DecisionVerdict::Act { deprioritized_until, .. }, Some((plan, digest)), Some(incident)) => {
+            (DecisionVerdict::Act { cool_down_until, .. }, Some((plan, digest)), Some(incident)) => {
                 let (term, node) = (record.term, record.written_by);
                 let intent = Intent { incident, plan: plan.clone(), term, node, record: self.head.index };
-                self.apply_intent(intent, digest, *deprioritized_until);
+                self.apply_intent(intent, digest, &decision.snapshot, *cool_down_until);
             }
             (DecisionVerdict::AwaitApproval { expires_at, approvals_needed }, Some((plan, digest)), Some(incident)) => {
                 let pending = PendingApproval {
@@ -493,115 +421,58 @@ impl State {
         }
     }
 
-    fn apply_intent(&mut self, intent: Intent, digest: PlanDigest, deprioritized_until: LogTime) {
-        let incident = intent.incident;
-        self.hold_change(Some(incident), None);
+    fn apply_intent(&mut self, intent: Intent, digest: PlanDigest, snapshot: &Snapshot, cool_down_until: LogTime) {
+        self.hold_change(Some(intent.incident), None);
         self.pending_approvals.remove(&digest);
-        if let Origin::Finding { broker, .. } = &intent.plan.origin {
-            self.deprioritized.insert(*broker, CoolDown { incident, until: deprioritized_until });
+
+        if let Some(broker) = self.broker_of(intent.incident) {
+            self.begin_plan(broker, &intent.plan, snapshot, cool_down_until);
         }
-        // An isolation is no attempt to replace the broker. It counts from its intent on, so that a new Raft leader does not
-        // run the command a second time.
-        if intent.plan.isolated_broker().is_some() {
-            self.update_incident(Some(incident), |incident| incident.isolation = Some(Isolation::Started));
-            self.intents.insert(digest, intent);
-            return;
-        }
-        if matches!(intent.plan.origin, Origin::Finding { .. }) {
-            for order in &intent.plan.undo {
-                let original =
-                    OriginalPartitionOrder { incident, replicas: order.replicas.clone(), leader: order.leader };
-                for partition in order.partitions.iter() {
-                    let known = self.original_orders.entry(partition).or_insert_with(|| original.clone());
-                    // Somebody has moved the partition to other brokers since its last failover. If it has only lost
-                    // replicas, they are added again.
-                    if !original.replicas.iter().all(|broker| known.replicas.contains(broker)) {
-                        known.clone_from(&original);
-                    }
-                }
-            }
-            self.update_incident(Some(incident), |incident| {
-                let planned = intent.plan.partitions_in_undo();
-                incident.planned = incident.planned.iter().chain(planned).collect();
+        if intent.plan.isolated_broker().is_none() {
+            self.update_incident(Some(intent.incident), |incident| {
+                incident.last_plan = Some((digest, None));
+                incident.has_plan_failed = false;
+                incident.inaction = None;
             });
         }
-        self.update_incident(Some(incident), |incident| {
-            (incident.last_plan, incident.has_plan_failed) = (Some((digest, None)), false);
-            incident.attempts = incident.attempts.saturating_add(1);
-            incident.inaction = None;
-        });
         self.intents.insert(digest, intent);
     }
 
     fn close_intent(&mut self, at: LogTime, outcome: &Outcome) {
-        let Some(intent) = self.intents.remove(&outcome.plan) else { return };
-        if intent.plan.isolated_broker().is_some() {
-            return self.update_incident(Some(intent.incident), |incident| incident.note_isolation(outcome));
+        let Some(Intent { incident, plan, .. }) = self.intents.remove(&outcome.plan) else { return };
+        if let Origin::Change { change, stage, .. } = plan.origin {
+            return self.finish_change_step(at, change, stage, &plan, outcome);
         }
-        // A failback that restored something is not a failed attempt, even if it needs another plan.
-        let has_failed_back = matches!(intent.plan.origin, Origin::Failback { .. }) && outcome.changed_something();
-        // Nor is the cancel of a removal, which must not use up the attempts of the failover.
-        let only_cancels = intent
-            .plan
-            .steps
-            .iter()
-            .all(|step| matches!(step.action, Action::Change(ChangeStep::CancelReassignments { .. })));
-        let is_uncounted = outcome.changed_nothing() || has_failed_back || only_cancels && outcome.has_worked();
-        self.update_incident(Some(intent.incident), |incident| {
-            incident.last_plan = Some((outcome.plan, Some(outcome.status)));
-            incident.has_plan_failed = outcome.status != OutcomeStatus::Done && !outcome.was_only_outdated();
-            incident.note_fast_failovers(&intent.plan, outcome);
-            incident.attempts = incident.attempts.minus(u16::from(is_uncounted));
-            let answers_failure = match intent.plan.origin {
-                // Otherwise, Kafka has given it partitions long after the failure began.
-                Origin::Finding { kind: FindingKind::ClientListenerUnreachable, .. } => {
-                    0 < incident.finding.partitions_led
-                }
-                Origin::Finding { .. } => true,
-                Origin::Failback { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {
-                    false
-                }
-            };
-            if outcome.status == OutcomeStatus::Done && answers_failure && !outcome.was_all_left_out() {
-                incident.failed_over_after = incident.failed_over_after.or_else(|| outcome.verified_after());
-            }
-        });
-        // If the outcome is unknown, the original orders stay. The next failback finds out which are restored.
-        let restored = match &intent.plan.origin {
-            Origin::Finding { .. } | Origin::Isolation { .. } => return,
-            Origin::Change { change, stage, .. } => {
-                return self.finish_change_step(at, *change, *stage, &intent.plan, outcome);
-            }
-            // The original orders are still to be restored.
-            Origin::Undo { by, .. } if *by == Person::tanist() => return,
-            Origin::Failback { .. } => Restored::ByFailback,
-            Origin::Undo { .. } => Restored::ByOperator,
-        };
-        let failed_failback = uncopied_partition(&intent.plan, outcome);
-        self.update_incident(Some(intent.incident), |incident| incident.failed_failback = failed_failback);
-        if matches!(outcome.status, OutcomeStatus::Done | OutcomeStatus::Partial) {
-            for step in &outcome.steps {
-                if let StepStatus::Done { applied, .. } = &step.status {
-                    self.original_orders.retain(|partition, _| !applied.contains(partition));
-                }
-            }
-            self.update_incident(Some(intent.incident), |incident| incident.restored = restored);
+
+        if let Some(broker) = self.broker_of(incident) {
+            self.end_plan(broker, &plan, outcome);
+        }
+        if plan.isolated_broker().is_none() {
+            self.update_incident(Some(incident), |incident| incident.note_outcome(&plan, outcome));
         }
     }
 
     fn close_incident(&mut self, id: Option<IncidentId>, resolution: Resolution) {
-        let Some(id) = id else { return };
-        if resolution == Resolution::FailedBack {
-            // The broker has recovered, and may be the only one left when the next one fails.
-            self.deprioritized.retain(|_, cool_down| cool_down.incident != id);
-        }
-        if let Some(Incident { finding, alert, failures, .. }) = self.incidents.remove(&id)
-            && self.alerts.contains_key(&alert.to_string())
-        {
-            self.closed_incidents.insert(finding.broker, ClosedIncident { alert, failures });
+        let Some((id, incident)) = id.and_then(|id| self.incidents.remove_entry(&id)) else { return };
+        let broker = incident.finding.broker;
+
+        if self.alerts.contains_key(&incident.alert.to_string()) {
+            self.closed_incidents
+                .insert(broker, ClosedIncident { alert: incident.alert, failures: incident.failures() });
         }
         self.pending_approvals.retain(|_, pending| pending.incident != id);
-        self.original_orders.retain(|_, order| order.incident != id);
+        self.end_outage(broker, resolution);
+    }
+
+    fn reject_plan(&mut self, record: &Record, digest: PlanDigest, by: &Person) {
+        let origin = self.pending_approvals.remove(&digest).map(|pending| pending.plan.origin);
+        // The person was asked whether the producers have just stopped.
+        if let Some(Origin::Finding { kind: FindingKind::ClientWritesStopped, broker }) = origin {
+            self.apply_transition(broker, &Transition::Cleared(Proof::PersonAgrees(by.clone())), record.at);
+        }
+        self.update_incident(record.incident, |incident| {
+            incident.rejected_plans.insert(digest);
+        });
     }
 
     fn withdraw_plan(&mut self, digest: &PlanDigest, why: &Withdrawal) {
@@ -633,28 +504,4 @@ fn version_of(record: &[u8]) -> u16 {
         version: u16,
     }
     serde_json::from_slice(record).map_or(0, |Versioned { version }| version)
-}
-
-/// Returns the partition whose followers did not copy from its new leader, with the replicas and the leader from before
-/// the plan.
-fn uncopied_partition(plan: &Plan, outcome: &Outcome) -> Option<OriginalAssignment> {
-    let mut refused = outcome.steps.iter().filter_map(|step| match &step.status {
-        StepStatus::Done { refused, .. } => refused.iter().find(|(why, _)| *why == StepRefusal::NotCopied),
-        _ => None,
-    });
-    let (_, partitions) = refused.next_back()?;
-    let moves = || plan.steps.iter().flat_map(|step| step.action.moves());
-    let moved = moves().find(|moved| partitions.iter().any(|id| moved.partitions.contains(&id)))?;
-    // After a failover by Kafka, the leader is not the first replica.
-    let others = moved.old_replicas.iter().copied().filter(|replica| Some(*replica) != moved.leader);
-    Some(OriginalAssignment {
-        partitions: partitions.clone(),
-        replicas: moved.leader.into_iter().chain(others).collect(),
-        leader: moved.leader,
-    })
-}
-
-/// Returns when clients noticed a failure, as wall-clock time.
-fn began_wall_ms(record: &Record, finding: &Finding) -> u64 {
-    record.wall_ms.saturating_sub(u64::try_from(finding.unreachable_for.as_millis()).unwrap_or_default())
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::policy::{METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{BrokerLogEnds, Readings, per_replica};
 use tanist_model::fast_failover::KafkaRelease;
+use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, NodeId};
 use tanist_model::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
 use tanist_model::snapshot::{ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot};
@@ -61,7 +62,25 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         missing: BTreeSet::new(),
     };
     snapshot.missing = missing(&snapshot, inputs, policy);
+    drop_accepted_stops(&mut snapshot);
     snapshot
+}
+
+/// Removes the votes about writes that have stopped on purpose, according to a person.
+fn drop_accepted_stops(snapshot: &mut Snapshot) {
+    for (broker, record) in &snapshot.constraints.brokers {
+        let Some(accepted_at) = record.stopped_writes_accepted_at else { continue };
+        let accepted_for = snapshot.taken_at.since(accepted_at);
+
+        for seen in snapshot.reports.values_mut().filter_map(|received| received.report.brokers.get_mut(broker)) {
+            let accepted = seen
+                .gray_failure
+                .take_if(|gray| gray.kind == FindingKind::ClientWritesStopped && gray.lasts >= accepted_for);
+            if accepted.is_some() {
+                seen.healthy_for = Some(accepted_for);
+            }
+        }
+    }
 }
 
 fn received_report(node: NodeId, age: Duration, report: &Report) -> ReceivedReport {

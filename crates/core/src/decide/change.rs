@@ -57,13 +57,15 @@ const MOVED_PARTITIONS_MAX: usize = 20_000;
 /// This much may still be copied to a disk that is too full, if it has ten times as much free space.
 const SMALL_COPY_BYTES: u64 = 100_000_000;
 
-/// The brokers that people have taken out of service for a while.
+/// The brokers that are out of service for a while.
 #[derive(Debug, Clone, Default)]
 pub struct PlannedWork {
     /// They get no replicas unless the request names them.
     pub maintenance: BTreeSet<BrokerId>,
     /// They get no leadership unless the request names them.
     pub demoted: BTreeSet<BrokerId>,
+    /// They get none either, because they have failed (`BrokerRecord::may_lead`).
+    pub recovering: BTreeSet<BrokerId>,
     /// What a promotion restores.
     pub orders_before_demotion: ReplicaOrders,
     /// For each broker, the partitions that have lost their replica on it during an open incident.

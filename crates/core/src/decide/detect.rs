@@ -13,11 +13,12 @@ use std::time::Duration;
 use super::policy::Policy;
 pub use super::votes::slow_answers;
 use super::votes::{self, VoteCount};
+use tanist_model::broker_record::BrokerOutage;
 use tanist_model::finding::{CatchUpResult, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::login::LoginFailure;
 use tanist_model::observation::{MetadataLagState, ProbeError, Reachability};
-use tanist_model::snapshot::{BrokerLoad, OpenIncident, Snapshot};
+use tanist_model::snapshot::{BrokerLoad, Snapshot};
 use tanist_model::topology::{BrokerState, Partition, Topology};
 
 struct BrokerEvidence {
@@ -201,6 +202,15 @@ impl BrokerEvidence {
             && KAFKA_FENCE_DELAY_MAX <= self.votes.unreachable_for
     }
 
+    /// Whether Kafka has unfenced a follower while it refused connections.
+    fn has_just_restarted(&self) -> bool {
+        self.confirmed_refused()
+            && self.is_just_unfenced
+            && self.load.partitions_led == 0
+            && self.load.shared_isrs > 0
+            && self.votes.unreachable_for >= KAFKA_FENCE_DELAY_MIN
+    }
+
     /// Each node has judged the evidence of a gray failure itself (`tracker/gray_failures`). A broker that Kafka has fenced
     /// leads nothing and is in no ISR, so it needs no failover.
     fn shows(&self, kind: FindingKind) -> bool {
@@ -290,20 +300,20 @@ pub fn answers(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
 /// old failure counted as new, these limits would never stop Tanist. So an answer counts only if its request was sent
 /// more than `WORKED_AGAIN_MIN` after the failure.
 pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let Some(incident) = snapshot.constraints.incidents.get(&broker) else { return false };
-    let Some(failed_at) = incident.failed_at else { return false };
+    let Some(outage) = snapshot.outage(broker) else { return false };
+    let failed_at = outage.failed_at;
     let evidence = broker_evidence(broker, snapshot, policy);
     // Before the first plan, the incident just gets another name.
     if let Some((kind, lasts)) = evidence.gray_failure {
         let is_new = lasts.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at);
-        return incident.acted && is_new && evidence.shows(kind);
+        return outage.has_had_plan() && is_new && evidence.shows(kind);
     }
     // A broker whose disk hangs soon stops answering, too. That is the same failure, unless partitions wait for it again.
-    if incident.kind.is_gray() {
+    if outage.cause.is_gray() {
         let is_needed = 0 < evidence.load.partitions_led || 0 < evidence.load.shared_isrs;
-        return incident.acted && is_needed && evidence.confirmed_unreachable();
+        return outage.has_had_plan() && is_needed && evidence.confirmed_unreachable();
     }
-    if !incident.kind.has_stopped() {
+    if !outage.cause.has_stopped() {
         return false;
     }
     let answers = votes::broker_observations(broker, snapshot, policy);
@@ -311,7 +321,7 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
     let has_answered =
         last_answer.is_some_and(|ago| ago.saturating_add(WORKED_AGAIN_MIN) < snapshot.taken_at.since(failed_at));
     let runs_without_clients = evidence.has_started() && is_client_listener_unreachable(&evidence);
-    let has_changed = match incident.kind {
+    let has_changed = match outage.cause {
         FindingKind::BrokerCrashed | FindingKind::BrokerShutDown | FindingKind::BrokerRecovering => {
             runs_without_clients
         }
@@ -325,7 +335,11 @@ pub fn has_failed_again(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) 
 
 /// Returns what is wrong with the broker of an incident now. The incident itself keeps the name of the failure that began it.
 pub fn current_kind(broker: BrokerId, recorded: FindingKind, snapshot: &Snapshot, policy: &Policy) -> FindingKind {
-    let Some(finding) = detect_broker(broker, snapshot, policy) else { return recorded };
+    let Some(finding) = detect_broker(broker, snapshot, policy) else {
+        let suspicion =
+            snapshot.constraints.brokers.get(&broker).and_then(|record| record.suspicions.keys().next_back());
+        return suspicion.map_or(recorded, |suspicion| suspicion.kind());
+    };
     let is_seen = |seen| finding.votes.values().any(|vote| vote.reachability == Some(seen));
     match finding.kind {
         FindingKind::MetadataLagging | FindingKind::UnregisteredButRunning => finding.kind,
@@ -382,14 +396,15 @@ pub fn awaiting_topology(snapshot: &Snapshot, policy: &Policy) -> BTreeSet<Broke
 }
 
 fn known_brokers(snapshot: &Snapshot) -> BTreeSet<BrokerId> {
-    snapshot.topology.brokers.keys().chain(snapshot.constraints.incidents.keys()).copied().collect()
+    let failed = snapshot.constraints.brokers.keys().filter(|broker| snapshot.outage(**broker).is_some());
+    snapshot.topology.brokers.keys().chain(failed).copied().collect()
 }
 
 fn classify(broker: BrokerId, unreachable_brokers: u32, snapshot: &Snapshot, policy: &Policy) -> Option<Finding> {
     let evidence = broker_evidence(broker, snapshot, policy);
     // What an earlier failure looked like says nothing about a new one.
-    let incident = snapshot.constraints.incidents.get(&broker).filter(|_| !has_failed_again(broker, snapshot, policy));
-    let kind = incident_kind(incident, &evidence)?;
+    let outage = if has_failed_again(broker, snapshot, policy) { None } else { snapshot.outage(broker) };
+    let kind = finding_kind(outage, &evidence)?;
     let unreachable = votes::broker_observations(broker, snapshot, policy)
         .find(|observation| observation.reachability.is_unreachable());
     Some(Finding {
@@ -433,47 +448,54 @@ fn broker_evidence(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Br
 ///
 /// A failure keeps its name until the broker is healthy or [fails again](has_failed_again), unless more becomes known. After
 /// Tanist has taken a broker out of every ISR, this must not look like a controlled shutdown.
-fn incident_kind(incident: Option<&OpenIncident>, evidence: &BrokerEvidence) -> Option<FindingKind> {
+fn finding_kind(outage: Option<&BrokerOutage>, evidence: &BrokerEvidence) -> Option<FindingKind> {
     // Kafka fences a dead broker after a while, which removes it from all ISRs too.
-    let had_led = |incident: &OpenIncident| {
-        incident.kind == FindingKind::LeaderUnreachable && KAFKA_FENCE_DELAY_MIN <= evidence.votes.unreachable_for
+    let had_led = |outage: &BrokerOutage| {
+        outage.cause == FindingKind::LeaderUnreachable && KAFKA_FENCE_DELAY_MIN <= evidence.votes.unreachable_for
     };
-    let can_be_shut_down = incident.is_none_or(|incident| !incident.acted && !had_led(incident));
+    let can_be_shut_down = outage.is_none_or(|outage| !outage.has_had_plan() && !had_led(outage));
     let mut rules = FINDING_RULES.iter().filter(|rule| can_be_shut_down || rule.kind != FindingKind::BrokerShutDown);
     let found = rules.find(|rule| (rule.matches)(evidence)).map(|rule| rule.kind);
     // A lagging broker that Kafka has fenced is not healthy until Kafka has unfenced it, even if it no longer lags.
-    let still_fenced = |incident: &OpenIncident| {
-        incident.kind == FindingKind::MetadataLagging && evidence.broker_state == BrokerState::Fenced
+    let still_fenced = |outage: &BrokerOutage| {
+        outage.cause == FindingKind::MetadataLagging && evidence.broker_state == BrokerState::Fenced
     };
     // Its logs stand still after the failover in any case, and a node that has restarted has never seen them grow.
-    if found == Some(FindingKind::MetadataLagging) && incident.is_some_and(|open| open.kind == FindingKind::DiskStalled)
+    if found == Some(FindingKind::MetadataLagging) && outage.is_some_and(|open| open.cause == FindingKind::DiskStalled)
     {
         return Some(FindingKind::DiskStalled);
     }
-    let Some(incident) =
-        incident.filter(|incident| !evidence.votes.is_reachable_for_majority() || still_fenced(incident))
+    let Some(outage) = outage.filter(|outage| !evidence.votes.is_reachable_for_majority() || still_fenced(outage))
     else {
         return found;
     };
-    match (incident.kind, found) {
+    match (outage.cause, found) {
         (_, Some(FindingKind::BrokerRecovering)) => found,
         // Older metadata may still list the broker in ISRs. After a controlled shutdown, it cannot rejoin one before it
         // restarts.
-        (FindingKind::BrokerShutDown, Some(FindingKind::BrokerCrashed)) => Some(incident.kind),
+        (FindingKind::BrokerShutDown, Some(FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive)) => {
+            Some(outage.cause)
+        }
         (FindingKind::BrokerCrashed, Some(FindingKind::BrokerShutDown))
             if evidence.votes.unreachable_for < KAFKA_FENCE_DELAY_MIN =>
         {
             found
         }
-        (FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive, _) => Some(incident.kind),
+        // A new process can be back in the ISRs before a node has tried to connect again.
+        (FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive, _)
+            if outage.has_had_plan() && evidence.has_just_restarted() =>
+        {
+            Some(FindingKind::BrokerRecovering)
+        }
+        (FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive, _) => Some(outage.cause),
         // A short pause also makes a broker miss a metadata record.
         (
             FindingKind::ClientListenerUnreachable,
             Some(FindingKind::BrokerCrashed | FindingKind::BrokerUnresponsive),
         ) if evidence.is_far_behind() => found,
-        (FindingKind::ClientListenerUnreachable, _) => Some(incident.kind),
+        (FindingKind::ClientListenerUnreachable, _) => Some(outage.cause),
         // Less is known than before, which says nothing new about the broker.
-        (_, Some(FindingKind::ConflictingViews | FindingKind::Unknown) | None) => Some(incident.kind),
+        (_, Some(FindingKind::ConflictingViews | FindingKind::Unknown) | None) => Some(outage.cause),
         (_, Some(_)) => found,
     }
 }

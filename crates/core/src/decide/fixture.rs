@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use super::policy::{Mode, Policy, PromotionRule};
 use super::readings::broker_loads;
+use tanist_model::broker_record::{BrokerOutage, CoolDown, Phase, Suspicion};
 use tanist_model::fast_failover::{KafkaRelease, OpenRequest};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{
@@ -32,9 +33,7 @@ use tanist_model::observation::{
     OffsetsReading, ProbeError, ProbeKind, Reachability, Report, TopologyReading,
 };
 use tanist_model::per_replica::PerReplica;
-use tanist_model::snapshot::{
-    ActiveConstraints, CoolDown, IsolationLimits, MissingData, OpenIncident, ReceivedReport, Snapshot,
-};
+use tanist_model::snapshot::{ActiveConstraints, IsolationLimits, MissingData, ReceivedReport, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
 
@@ -255,14 +254,20 @@ impl SnapshotBuilder {
 
     fn constraints(&mut self, words: &[&str]) -> Option<()> {
         let constraints = &mut self.snapshot.constraints;
-        let cool_down = |incident: &str, until: &str| CoolDown {
-            incident: incident.parse().unwrap(),
-            until: LogTime(1_000_000 + ms(until)),
-        };
+        let now = self.snapshot.taken_at;
         match *words {
             ["paused"] => constraints.paused = true,
-            ["demoted", broker, incident, until] => {
-                constraints.deprioritized.insert(broker.parse().ok()?, cool_down(incident, until));
+            ["demoted", broker, _incident, until] => {
+                let cool_down = CoolDown { cause: FindingKind::BrokerCrashed, until: now.plus(span(until)) };
+                constraints.brokers.entry(broker.parse().ok()?).or_default().cool_down = Some(cool_down);
+            }
+            ["suspected", broker] => {
+                constraints
+                    .brokers
+                    .entry(broker.parse().ok()?)
+                    .or_default()
+                    .suspicions
+                    .insert(Suspicion::FollowersCutOff, now);
             }
             ["maintenance", broker] => {
                 constraints.maintenance.insert(broker.parse().ok()?);
@@ -271,7 +276,7 @@ impl SnapshotBuilder {
             ["open-request", broker, range, holder] => {
                 let partitions = numbers(range).map(partition).collect();
                 let request = OpenRequest { partitions, held_by: brokers(holder).collect() };
-                constraints.incidents.get_mut(&broker.parse().ok()?)?.open_requests.push(request);
+                constraints.brokers.get_mut(&broker.parse().ok()?)?.open_requests.push(request);
             }
             // The brokers that the controllers do not need.
             ["isolate", after, dispensable] => {
@@ -280,17 +285,13 @@ impl SnapshotBuilder {
             }
             ["in-flight", incident] => constraints.in_flight = Some(incident.parse().ok()?),
             ["incident", broker, id, kind, acted] => {
-                let open_incident = OpenIncident {
-                    isolation: None,
-                    id: id.parse::<IncidentId>().ok()?,
-                    kind: kind_named(kind)?,
-                    acted: ["acted", "unanswered"].contains(&acted),
-                    planned: (0..if acted == "idle" { 0 } else { 6 }).map(partition).collect(),
-                    unanswered: acted == "unanswered",
-                    open_requests: Vec::new(),
-                    failed_at: None,
+                let outage = BrokerOutage {
+                    phase: if ["acted", "unanswered"].contains(&acted) { Phase::Evacuated } else { Phase::Confirmed },
+                    removed_from_isr: (0..if acted == "idle" { 0 } else { 6 }).map(partition).collect(),
+                    has_unanswered_failover: acted == "unanswered",
+                    ..BrokerOutage::new(id.parse::<IncidentId>().ok()?, kind_named(kind)?, now)
                 };
-                constraints.incidents.insert(broker.parse().ok()?, open_incident);
+                constraints.brokers.entry(broker.parse().ok()?).or_default().outage = Some(outage);
             }
             _ => return None,
         }
@@ -391,6 +392,7 @@ impl SnapshotBuilder {
         self.observation(node, broker, |observation| {
             observation.reachability = parsed;
             observation.unchanged_for = unchanged_for;
+            observation.healthy_for = (parsed == Reachability::Reachable).then_some(unchanged_for);
             observation.last_success_sent_ago = Some(sent);
             observation.silent_for = Some(sent);
         })
@@ -452,7 +454,7 @@ fn healthy_observation() -> BrokerObservation {
     BrokerObservation {
         was_closed: false,
         gray_failure: None,
-        gray_failure_ago: None,
+        healthy_for: Some(span("60s")),
         listener: Listener("CLIENTS".into()),
         reachability: Reachability::Reachable,
         unchanged_for: span("60s"),

@@ -14,10 +14,12 @@ use std::collections::BTreeSet;
 
 use self::context::{GuardContext, blast_radius_objection, reported_unreachable, unreachable_brokers};
 use super::policy::{Mode, Policy};
+use tanist_model::broker_record::Suspicion;
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId, Person};
+use tanist_model::observation::ClientTraffic;
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Risk, Step};
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::Snapshot;
@@ -137,32 +139,68 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
         && limits.dispensable.contains(&broker)
 }
 
-/// Returns whether a person must decide about the plan for a gray failure, also in mode `auto`.
-///
-/// The broker works in part, so a wrong plan takes away something that clients use. That is more likely if the evidence is
-/// not certain, and if another broker has failed too: healthy brokers then have to catch up, and look slow. A follower that
-/// falls behind again and again would pause writes with each removal. And if clients may not reach a broker, Tanist cannot see
-/// when they do again, so a person also decides when it gets its leadership back.
+/// Returns whether a person must decide about a plan, also in mode `auto`.
 fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
-    let constraints = &context.snapshot.constraints;
     match plan.origin {
-        Origin::Finding { kind, broker } if kind.is_gray() => {
-            let is_first_plan = constraints.incidents.get(&broker).is_none_or(|incident| !incident.acted);
-            let is_cooling_down = constraints
-                .deprioritized
-                .get(&broker)
-                .is_some_and(|cool_down| context.snapshot.taken_at < cool_down.until);
-            let mut others = context.snapshot.topology.brokers.keys().filter(|other| **other != broker);
-            context.gray_votes(broker, |seen| seen.kind == kind && seen.is_certain) < context.votes_needed()
-                || !unreachable_brokers(context).is_empty()
-                || others.any(|other| context.votes_needed() <= context.gray_votes(*other, |_| true))
-                || kind == FindingKind::SlowFollower && is_first_plan && is_cooling_down
-        }
-        Origin::Failback { broker, .. } => {
-            constraints.incidents.get(&broker).is_some_and(|incident| incident.kind == FindingKind::ClientWritesStopped)
-        }
+        Origin::Finding { kind, broker } if kind.is_gray() => is_gray_failover_doubtful(kind, broker, context),
+        Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
         Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }
+}
+
+/// A broker with a gray failure works in part, so a wrong plan takes away something that clients use.
+///
+/// That is more likely if the evidence is not certain, and if another broker has failed too: healthy brokers then have to catch
+/// up, and look slow. A follower that falls behind again and again would pause writes with each removal. And producers with
+/// acks=1 do not wait for followers, so a new leader would delete their records without helping them.
+fn is_gray_failover_doubtful(kind: FindingKind, broker: BrokerId, context: &GuardContext<'_>) -> bool {
+    let snapshot = context.snapshot;
+    let is_certain = context.gray_votes(broker, |seen| seen.kind == kind && seen.is_certain) >= context.votes_needed();
+    let deletes_records = context.gray_votes(broker, |seen| seen.acks_one_records > 0) > 0;
+
+    let cool_down = snapshot.constraints.brokers.get(&broker).and_then(|record| record.cool_down);
+    let is_slow_again = kind == FindingKind::SlowFollower
+        && snapshot.outage(broker).is_none_or(|outage| !outage.has_had_plan())
+        && cool_down.is_some_and(|cool_down| cool_down.cause == kind && snapshot.taken_at < cool_down.until);
+
+    !is_certain || deletes_records || is_slow_again || has_other_failure(kind, broker, context)
+}
+
+/// Returns whether partitions wait for another failed broker. Brokers that have been replaced do not count, and a rack whose
+/// brokers all have the same gray failure is one failure.
+fn has_other_failure(kind: FindingKind, broker: BrokerId, context: &GuardContext<'_>) -> bool {
+    let unreachable = unreachable_brokers(context);
+    let mut same_failure = BTreeSet::from([broker]);
+
+    for (other, load) in context.snapshot.loads.iter().filter(|(other, _)| **other != broker) {
+        let holds_back_writes = load.partitions_led > 0 || load.shared_isrs > 0 && context.is_lagging(*other);
+        if !holds_back_writes {
+            continue;
+        }
+        if context.gray_votes(*other, |seen| seen.kind == kind) >= context.votes_needed() {
+            same_failure.insert(*other);
+        } else if unreachable.contains(other) || context.gray_votes(*other, |_| true) >= context.votes_needed() {
+            return true;
+        }
+    }
+
+    let has_rack = context.snapshot.topology.brokers.get(&broker).is_some_and(|known| known.rack.is_some());
+    same_failure.len() > 1 && (!has_rack || blast_radius_objection(&same_failure, context).is_some())
+}
+
+/// A trial with a suspected broker is left to a person if it could prove nothing, or if its failure would cost more than a pause.
+fn is_trial_doubtful(plan: &Plan, broker: BrokerId, context: &GuardContext<'_>) -> bool {
+    let snapshot = context.snapshot;
+    let mut first_moves = plan.steps.iter().take(1).flat_map(|step| step.action.moves());
+    let Some(trial) = first_moves.find(|moved| moved.new_leader == broker && moved.leader != Some(broker)) else {
+        return false;
+    };
+
+    let is_written = trial
+        .partitions
+        .iter()
+        .all(|id| trial.leader.and_then(|leader| snapshot.records_in_per_sec.get(&id, leader)).is_some());
+    context.suspicions(broker).any(|suspicion| suspicion != Suspicion::FollowersCutOff || !is_written)
 }
 
 fn check_readiness(context: &GuardContext<'_>, objections: &mut Objections) {
@@ -218,7 +256,7 @@ fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut
         }
         action => can_wait && action.moves().iter().any(|moved| moved.partitions.iter().any(|id| open.contains(&id))),
     };
-    let requests = context.snapshot.constraints.incidents.values().flat_map(|incident| &incident.open_requests);
+    let requests = context.snapshot.constraints.brokers.values().flat_map(|record| &record.open_requests);
     for request in requests.filter(|request| plan.steps.iter().any(|step| conflicts(step, &request.partitions))) {
         let OpenRequest { partitions, held_by } = request.clone();
         objections.insert(Objection::OpenRequest { partitions, held_by });
@@ -242,8 +280,10 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
             // dead: it lags in the metadata log, or it refuses connections and the cause is not known yet. If it is
             // alive after all, it is back in the ISRs within 2 s (decision 4).
             let refused_and_unclassified = *kind == FindingKind::LeaderUnreachable && context.mostly_refused(*broker);
-            if !refused_and_unclassified && !context.is_unreachable_and_lagging(*broker) {
-                check_client_traffic(*broker, context, objections);
+            let seems_dead =
+                *kind != FindingKind::ClientListenerUnreachable && context.is_unreachable_and_lagging(*broker);
+            if !refused_and_unclassified && !seems_dead {
+                check_client_traffic(plan, *broker, context, objections);
             }
         }
         Origin::Failback { broker, .. } => {
@@ -295,11 +335,18 @@ fn object_to(partitions: Vec<PartitionId>, objection: fn(PartitionSet) -> Object
     }
 }
 
-fn check_client_traffic(broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
-    let active_partitions = context.growing_partitions(broker);
-    if 0 < active_partitions {
-        objections.insert(Objection::ClientTraffic { active_partitions });
-    }
+fn check_client_traffic(plan: &Plan, broker: BrokerId, context: &GuardContext<'_>, objections: &mut Objections) {
+    // The nodes watch only the topics of users.
+    let topics = &context.snapshot.topology.topics;
+    let moves = plan.steps.iter().flat_map(|step| step.action.moves());
+    let mut taken = moves.filter(|moved| moved.leader == Some(broker)).flat_map(|moved| moved.partitions.iter());
+    let takes_user_partitions = taken.any(|id| topics.get(&id.topic).is_none_or(|topic| !topic.internal));
+
+    objections.extend(match context.client_traffic(broker) {
+        ClientTraffic::Active(active_partitions) => Some(Objection::ClientTraffic { active_partitions }),
+        ClientTraffic::Unknown if takes_user_partitions => Some(Objection::ClientTrafficUnknown),
+        ClientTraffic::Unknown | ClientTraffic::None => None,
+    });
 }
 
 /// Checks a precondition about a broker. `moves` checks those about partitions.

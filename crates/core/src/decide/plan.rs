@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 use self::choose::{LeaderChoices, Target, choose_leaders, kafka_accepts, led_by, records_at_risk};
 pub use self::isolate::plan_isolation;
 use self::remove::Removals;
-pub use self::restore::{IDLE_AFTER, healthy_for, is_all_restored, is_stable, is_written};
 use self::restore::{RestoreCondition, restore};
+pub use self::restore::{healthy_for, is_all_restored, is_stable, write_rate};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::{Policy, digest_of};
 use tanist_model::finding::{Finding, FindingKind};
@@ -59,12 +59,12 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
         | FindingKind::SlowFollower
             if 0 < load.partitions_led || 0 < load.shared_isrs =>
         {
-            let incident = snapshot.constraints.incidents.get(&finding.broker);
+            let outage = snapshot.outage(finding.broker);
             let removal = draft.remove_from_isr();
             // A broker that returns to an ISR still replicates. Each further removal would pause writes again, so
             // Tanist takes it out only once for each failure (decision 3). Only partitions of earlier plans show a
             // return: the broker has never left the ISR of a partition that these plans had to leave out.
-            let was_planned = |id: PartitionId| incident.is_some_and(|incident| incident.planned.contains(&id));
+            let was_planned = |id: PartitionId| outage.is_some_and(|outage| outage.removed_from_isr.contains(&id));
             let repeats = |plan: &Plan| plan.partitions_in_undo().any(was_planned);
             // After a gray failure, the broker may still lead partitions for which it is the right leader, or the only one.
             let elects = |plan: &Plan| plan.choices.iter().any(|choice| choice.chosen.is_some());
@@ -127,7 +127,7 @@ impl<'a> PlanBuilder<'a> {
         let elections: Vec<PartitionMove<'_>> = others.filter_map(|target| self.partition_move(target)).collect();
         if changes.is_empty() && elections.is_empty() {
             return Err(if !keeps_leadership && led_by(broker, snapshot).next().is_some() {
-                no_eligible_replica(&chosen)
+                no_eligible_replica(&chosen, self.snapshot)
             } else {
                 remove::why_writes_wait(broker, left_in_isr, snapshot)
             });
@@ -161,7 +161,11 @@ impl<'a> PlanBuilder<'a> {
             chosen.targets.iter().filter_map(|target| self.partition_move(target)).collect();
         if changes.is_empty() {
             let may_unregister = !self.finding.kind.is_gray() && self.has_live_elr_member();
-            return if may_unregister { Ok(self.unregister()) } else { Err(no_eligible_replica(&chosen)) };
+            return if may_unregister {
+                Ok(self.unregister())
+            } else {
+                Err(no_eligible_replica(&chosen, self.snapshot))
+            };
         }
         let mut steps = self.steps();
         steps.push_elections(StepCondition::Immediately, changes.iter(), &self.move_preconditions());
@@ -239,7 +243,16 @@ impl<'a> PlanBuilder<'a> {
     }
 }
 
-fn no_eligible_replica(chosen: &LeaderChoices<'_>) -> NoPlan {
+fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPlan {
+    let mut replicas = chosen.targets.iter().flat_map(|target| &target.partition.replicas);
+    let unregistered = replicas.find(|broker| {
+        snapshot.topology.brokers.get(broker).is_none_or(|known| known.state == BrokerState::Unregistered)
+    });
+    if let Some(broker) = unregistered {
+        let blocked = chosen.targets.iter().filter(|target| target.partition.replicas.contains(broker));
+        return NoPlan::ReplicaUnregistered(*broker, blocked.map(|target| target.id).collect());
+    }
+
     let unmoved = chosen.targets.iter().map(|target| target.id);
     NoPlan::NoEligibleReplica(chosen.no_eligible_replica.iter().copied().chain(unmoved).collect::<PartitionSet>())
 }

@@ -17,12 +17,12 @@ use std::time::Duration;
 pub use self::daily_traffic::DailyTraffic;
 pub use self::disks::{Disks, Volume};
 pub use self::log_dirs::BrokerLogDirs;
-pub use self::log_ends::BrokerLogEnds;
 pub(super) use self::log_ends::ReplicaLogEnd;
+pub use self::log_ends::{BrokerLogEnds, IDLE_AFTER};
 use self::lost_records::Acknowledged;
-pub(super) use self::waiting_writes::UncopiedRecords;
 pub use self::waiting_writes::WaitingPartition;
 use self::waiting_writes::WaitingWrites;
+pub(super) use self::waiting_writes::{STOPPED_AFTER, UncopiedRecords};
 use tanist_model::change::advice::KafkaTimeout;
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::fast_failover::KafkaRelease;
@@ -292,6 +292,15 @@ impl Readings {
     /// Returns the newest reading of each replica of a broker.
     pub(super) fn replicas_of(&self, broker: BrokerId) -> impl Iterator<Item = ReplicaLogEnd> {
         self.log_ends.get(&broker).into_iter().flat_map(BrokerLogEnds::replicas)
+    }
+
+    /// Returns the partitions that a broker has copied from their present leader after this time, each with that leader.
+    pub fn copied_by(&self, follower: BrokerId, after: Timestamp) -> impl Iterator<Item = (PartitionId, BrokerId)> {
+        self.replicas_of(follower).filter(move |replica| replica.has_grown_after(after)).filter_map(move |replica| {
+            let partition = self.topology()?.partitions.get(&replica.id)?;
+            let leader = partition.leader.filter(|leader| *leader != follower)?;
+            replica.has_copied_after(after, partition).then_some((replica.id, leader))
+        })
     }
 
     fn note_stuck_followers(&mut self) {

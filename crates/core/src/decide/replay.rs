@@ -32,9 +32,6 @@ const TRIABLE: [&str; 6] = [
     "score.promotion.BROKER",
 ];
 
-/// Records of this version and later ones contain all the evidence that decisions use today.
-const FULL_EVIDENCE_SINCE: u16 = 6;
-
 /// Whether a recorded decision gives the same result when it is computed again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplayResult {
@@ -97,9 +94,6 @@ fn replayed(entry: &AuditEntry, decision: &Decision, policy: &Policy, tried: &Po
     let (again, plan) = conclude_again(decision, tried);
     let cause = match replay(decision, policy) {
         ReplayResult::Same => (again != recorded).then_some(DifferenceCause::TriedSettings),
-        ReplayResult::Differs { .. } if entry.record.version < FULL_EVIDENCE_SINCE => {
-            Some(DifferenceCause::OlderRecord(entry.record.version))
-        }
         ReplayResult::Differs { .. } => Some(DifferenceCause::OtherRules),
     };
     let leaders = || other_leaders(decision.plan.as_ref(), plan.as_ref());

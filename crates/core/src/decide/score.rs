@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use super::policy::{Policy, PromotionRule};
 use super::votes;
+use tanist_model::broker_record::Eligibility;
 use tanist_model::exact::Minus;
-use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId, Rack};
 use tanist_model::observation::{LogEnd, Reachability};
 use tanist_model::plan::{Candidate, CandidateResult, FailedRack, Ineligible, Promotion, Score};
@@ -303,25 +303,19 @@ fn broker_candidate(
     let rack = snapshot.topology.brokers.get(&broker).and_then(|registration| registration.rack.clone());
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
     let failed_rack = snapshot.topology.brokers.get(&failed_broker).and_then(|registration| registration.rack.clone());
-    // A broker that is demoted or lost leadership recently is the last choice, but still eligible.
-    let deprioritized =
-        snapshot.constraints.deprioritized.get(&broker).is_some_and(|cool_down| snapshot.taken_at < cool_down.until);
     let configured = policy.score.promotion.get(&broker).copied().unwrap_or(PromotionRule::Neutral);
-    let is_last_choice = deprioritized || snapshot.constraints.demoted.contains(&broker);
-    let rule = if is_last_choice { PromotionRule::PreferNot } else { configured };
-    // These failures show only while the broker leads, so its failover has removed their signs.
-    let incident = snapshot.constraints.incidents.get(&broker);
-    let is_suspected = incident.is_some_and(|incident| {
-        matches!(incident.kind, FindingKind::FollowersCutOff | FindingKind::ClientWritesStopped)
-    });
+    // Even a suspected broker stays eligible, because it may be the only one left.
+    let promotion = match (snapshot.may_lead(broker), configured) {
+        (Eligibility::AfterTrial | Eligibility::AfterApproval, _) => Promotion::LastResort,
+        _ if snapshot.constraints.demoted.contains(&broker) => Promotion::PreferNot,
+        (Eligibility::NotPreferred, _) | (_, PromotionRule::PreferNot | PromotionRule::Never) => Promotion::PreferNot,
+        (Eligibility::Yes, PromotionRule::Prefer) => Promotion::Prefer,
+        (Eligibility::Yes, PromotionRule::Neutral) => Promotion::Neutral,
+    };
+
     BrokerCandidate {
         ineligible: ineligible_broker(broker, failed_broker, snapshot, policy),
-        promotion: match rule {
-            _ if is_suspected => Promotion::LastResort,
-            PromotionRule::Prefer => Promotion::Prefer,
-            PromotionRule::Neutral => Promotion::Neutral,
-            PromotionRule::PreferNot | PromotionRule::Never => Promotion::PreferNot,
-        },
+        promotion,
         failed_rack: if rack.is_some() && rack == failed_rack { FailedRack::Yes } else { FailedRack::No },
         rack,
         health_permille: health_permille(broker, snapshot, policy),

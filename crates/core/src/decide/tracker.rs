@@ -196,7 +196,7 @@ impl BrokerTracker {
             topology.brokers.contains_key(broker) || connection.reachability() == Reachability::Reachable
         });
         for (broker, check) in &mut self.traffic_checks {
-            check.retain_led(*broker, topology);
+            check.update_led(*broker, topology);
         }
     }
 
@@ -251,10 +251,12 @@ impl BrokerTracker {
             let (lag, traffic) = (self.metadata_lags.lag_of(*broker, now), self.client_traffic(*broker));
             let seen = connection.observation(now, &self.policy, self.listener.clone(), lag, traffic);
             let gray_failure = self.gray_failures.of(*broker, now);
-            (
-                *broker,
-                BrokerObservation { gray_failure, gray_failure_ago: self.gray_failures.ago(*broker, now), ..seen },
-            )
+            let healthy_for = match (gray_failure, self.gray_failures.ago(*broker, now)) {
+                (Some(_), _) => None,
+                (None, Some(ago)) => seen.healthy_for.map(|healthy_for| healthy_for.min(ago)),
+                (None, None) => seen.healthy_for,
+            };
+            (*broker, BrokerObservation { gray_failure, healthy_for, ..seen })
         };
         Report {
             local_health: self.local_health.score(),
@@ -340,7 +342,7 @@ impl BrokerTracker {
         Some(self.connections.get(&broker)?.detection(now, &self.policy))
     }
 
-    /// Returns whether the last irregularity of a broker was a late answer, and not a failure.
+    /// Returns whether the last irregularity of a broker was a long pause, and not a failure.
     pub fn was_late(&self, broker: BrokerId) -> bool {
         self.connections.get(&broker).is_some_and(BrokerConnection::was_late)
     }

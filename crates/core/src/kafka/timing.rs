@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist_model::observation::{PING_INTERVAL, ProbeError};
+use tanist_model::observation::{LOG_END_INTERVAL, PING_INTERVAL, ProbeError};
 use tanist_model::time::Timestamp;
 
 /// How often each probe runs, and how long it waits for an answer.
@@ -44,7 +44,7 @@ impl Default for PollIntervals {
             reconnect: Duration::from_millis(20),
             metadata: Duration::from_secs(1),
             quorum: Duration::from_millis(250),
-            offsets: Duration::from_secs(5),
+            offsets: LOG_END_INTERVAL,
             background: Duration::from_secs(30),
             new_connection: Duration::from_secs(30),
             request_timeout: Duration::from_secs(2),

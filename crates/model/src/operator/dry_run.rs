@@ -234,8 +234,6 @@ pub struct ReplayDifference {
 #[serde(rename_all = "snake_case")]
 pub enum DifferenceCause {
     TriedSettings,
-    /// The record has this older version. It lacks evidence that decisions use today.
-    OlderRecord(u16),
     /// The same evidence and settings give another result. The rules have changed, or Tanist has a bug.
     OtherRules,
 }

@@ -226,10 +226,14 @@ pub struct FailbackView {
 pub enum FailbackDelay {
     /// The broker must first get back the replicas that it has lost.
     LostReplicas,
-    /// The time began again, because the broker answered late.
+    /// The time began again, because the broker paused for seconds.
     AnsweredLate,
     /// The broker has paused several times in the last minutes. The time does not count until that is over.
     KeepsPausing,
+    /// The broker is suspected. It first gets one partition as a trial.
+    NeedsTrial,
+    /// The broker is suspected, and only a person can end that.
+    NeedsPerson,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

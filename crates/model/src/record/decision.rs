@@ -37,10 +37,8 @@ pub enum DecisionVerdict {
         /// How long after the commit the first step may be sent.
         #[serde(with = "Millis", rename = "valid_for_ms")]
         valid_for: Duration,
-        /// The same as `deprioritized_until`. Nodes that write records before version 5 need it.
+        /// After a failover, other brokers are preferred as new leaders until then.
         cool_down_until: LogTime,
-        /// Until then, the broker is the last choice as a new leader, because it lost its leadership.
-        deprioritized_until: LogTime,
     },
     /// The mode is `observe`. The plan would have been sent.
     WouldAct,
@@ -96,6 +94,8 @@ impl Inaction {
                 | NoPlan::TopologyUnknown
                 | NoPlan::BrokerNeeded(_)
                 | NoPlan::LeftInIsr(_)
+                | NoPlan::ReplicaUnregistered(..)
+                | NoPlan::NotProven
                 | NoPlan::NotCopied,
             )
             | Self::RetriesExhausted => true,
@@ -109,6 +109,8 @@ pub enum NoPlan {
     /// The broker leads nothing and shares no ISR with other brokers.
     NothingAffected,
     NoEligibleReplica(PartitionSet),
+    /// Kafka refuses every new order of these partitions, because they have a replica on this unregistered broker.
+    ReplicaUnregistered(BrokerId, PartitionSet),
     TopologyUnknown,
     /// The broker leads nothing, but writes with `acks=all` to these partitions wait until it returns or Kafka fences it.
     BrokerNeeded(PartitionSet),
@@ -118,5 +120,7 @@ pub enum NoPlan {
     NotStableYet,
     /// When the broker led one partition again, the followers did not copy from it.
     NotCopied,
+    /// The broker is suspected, and no trial can show whether it is repaired.
+    NotProven,
     NothingToRestore,
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::risks;
+use tanist_model::broker_record::Isolation;
 use tanist_model::change::effect::ChangeEffect;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
 use tanist_model::demotion::DemotionEnd;
@@ -22,7 +23,6 @@ use tanist_model::plan::PlanDigest;
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::restart::RestartStop;
 use tanist_model::review::Review;
-use tanist_model::snapshot::Isolation;
 use tanist_model::throttle::{THROTTLE_RATES, ThrottledCopies};
 use tanist_model::topology::{PartitionSet, Topology};
 
@@ -47,6 +47,9 @@ const NAMED_PARTITIONS_MAX: usize = 3;
 /// An alert contains commands for at most this many topics.
 const NAMED_TOPICS_MAX: usize = 3;
 
+/// An alert refers to at most this many incidents.
+const NAMED_INCIDENTS_MAX: usize = 3;
+
 const ENDS_SOON: &str = "This alert ends in a minute unless the problem returns.";
 
 const PAUSE_CAUSES: &str = "Frequent causes are garbage collection with too small a heap, and a disk that hangs. Check the \
@@ -68,26 +71,29 @@ pub struct AlertText {
 /// Failures that began together, and what follows from them.
 #[derive(Debug)]
 pub struct Outage<'a> {
-    pub incident: IncidentId,
-    pub brokers: Vec<FailedBroker>,
+    pub brokers: Vec<FailedBroker<'a>>,
     pub partitions: AffectedPartitions,
-    pub response: Response<'a>,
+
     /// Why nodes cannot judge a broker.
     pub errors: BTreeSet<ProbeError>,
     pub topology: &'a Topology,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FailedBroker {
+pub struct FailedBroker<'a> {
     pub broker: BrokerId,
+    pub incident: IncidentId,
+    pub response: Response<'a>,
     pub kind: FindingKind,
-    /// How often it has failed since the incident began.
+    /// How often it has failed in this way since its alert began.
     pub failures: u16,
     pub recovery: Recovery,
     pub isolation: Option<Isolation>,
     /// If Kafka has shrunk ISRs to this broker: how many records only it has, at least.
     pub unreplicated_records: Option<u64>,
     pub data: BrokerData,
+    /// Whether only a proof or a person can end its failure, which shows no signs now.
+    pub awaits_proof: bool,
 }
 
 /// Whether records would be lost with the disks of a failed broker.
@@ -142,11 +148,12 @@ pub enum Response<'a> {
         partitions: u32,
         after: Duration,
     },
-    AwaitsApproval(PlanDigest),
+    /// With the number of acks=1 records that the plan is known to delete.
+    AwaitsApproval(PlanDigest, u64),
     DoesNotAct(&'a Inaction),
     PlanFailed,
     /// The other brokers did not copy from the recovered broker, so others lead its partitions.
-    FailbackFailed(BrokerId),
+    FailbackFailed,
     /// Tanist returns the leadership when the broker has been healthy for this long.
     WillFailBack {
         stable_time: Duration,
@@ -253,22 +260,22 @@ pub fn slow_copies(copies: &ThrottledCopies, topology: &Topology) -> AlertText {
 /// Describes failed brokers: first what clients notice, then the cause.
 pub fn outage(outage: &Outage<'_>) -> AlertText {
     let down: Vec<&FailedBroker> = outage.brokers.iter().filter(|broker| broker.recovery == Recovery::Down).collect();
-    let has_failed_over = matches!(outage.response, Response::FailedOver { .. });
+    let has_failed_over = down.iter().all(|failed| matches!(failed.response, Response::FailedOver { .. }));
     let effect = effect(&outage.partitions, outage.topology);
     let hung = down.iter().filter(|failed| failed.kind == FindingKind::BrokerUnresponsive);
     let hung: BTreeSet<BrokerId> = hung.map(|failed| failed.broker).collect();
     let mut details = partition_details(&outage.partitions, &hung);
-    if !has_failed_over || effect.is_none() && !down.is_empty() {
-        details.extend(response(outage));
-    }
+    details.extend(responses(outage, effect.is_some()));
+    let failed_trial = outage.brokers.iter().find(|failed| failed.response == Response::FailbackFailed);
+    let awaits_approval = outage.brokers.iter().any(|failed| matches!(failed.response, Response::AwaitsApproval(..)));
     let pausing: Vec<&FailedBroker> =
         outage.brokers.iter().filter(|broker| broker.recovery == Recovery::Pausing).collect();
     let cause = match (down.as_slice(), pausing.as_slice()) {
-        ([], []) => match outage.response {
-            Response::FailbackFailed(broker) => {
+        ([], []) => match failed_trial {
+            Some(FailedBroker { broker, .. }) => {
                 format!("{broker} cannot lead its partitions again, because other brokers do not copy from it")
             }
-            Response::AwaitsApproval(_) if effect.is_none() => {
+            _ if awaits_approval && effect.is_none() => {
                 format!("{}, and a plan waits for approval", recovery_title(&outage.brokers))
             }
             _ if effect.is_some() && outage.brokers.iter().all(|broker| broker.recovery == Recovery::InSync) => {
@@ -299,7 +306,9 @@ pub fn outage(outage: &Outage<'_>) -> AlertText {
     };
     details.extend(outage.errors.iter().map(|error| error_text(*error).into()));
     details.extend(next_step(&down, &hung, outage));
-    details.push(text!("Details: {}", actions::why(outage.incident)));
+    let subjects = if down.is_empty() { outage.brokers.iter().collect() } else { down };
+    let links = subjects.iter().take(NAMED_INCIDENTS_MAX).map(|failed| text!("{}", actions::why(failed.incident)));
+    details.push(text!("Details: {}", Text::join(links, "; ")));
     AlertText { is_about_partitions, ..AlertText::new(title, details) }
 }
 
@@ -349,6 +358,12 @@ fn cause(failed: &[&FailedBroker], brokers_total: usize) -> String {
     let down = failed.iter().filter(|broker| is_down(broker.kind)).count();
     match failed.first() {
         _ if down == brokers_total => format!("all {brokers_total} brokers are down"),
+        // "Down" would be wrong for a broker that runs, and "problems" says too little.
+        _ if failed.len() == 2 && failed.iter().any(|broker| broker.kind.is_gray()) => {
+            let problems: Vec<String> =
+                failed.iter().map(|broker| sentences::problem(broker.kind, broker.broker)).collect();
+            problems.join(", and ")
+        }
         _ if 1 < down => format!("{} are down", names(&is_down)),
         _ if 0 < down => format!("{} is down", names(&is_down)),
         Some(first) if first.kind == FindingKind::Unknown => {
@@ -418,8 +433,34 @@ fn partition_details(partitions: &AffectedPartitions, hung: &BTreeSet<BrokerId>)
     details
 }
 
-fn response(outage: &Outage<'_>) -> Option<Text> {
-    Some(match &outage.response {
+/// Says for each broker what Tanist does about it. If there are several, each sentence begins with those that it is about.
+fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
+    let mut sentences: Vec<(Text, Vec<BrokerId>)> = Vec::new();
+    for failed in &outage.brokers {
+        let is_old_news = matches!(failed.response, Response::FailedOver { .. })
+            && (clients_suffer || failed.recovery != Recovery::Down);
+        if is_old_news {
+            continue;
+        }
+        let Some(sentence) = response(failed, outage.topology) else { continue };
+        match sentences.iter_mut().find(|(known, _)| *known == sentence) {
+            Some((_, brokers)) => brokers.push(failed.broker),
+            None => sentences.push((sentence, vec![failed.broker])),
+        }
+    }
+
+    sentences
+        .into_iter()
+        .map(
+            |(sentence, brokers)| {
+                if outage.brokers.len() == 1 { sentence } else { text!("{}: {}", join_and(brokers), sentence) }
+            },
+        )
+        .collect()
+}
+
+fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
+    Some(match &failed.response {
         Response::None => return None,
         Response::FailedOver { partitions: 0, after } => {
             text!("The failover took {}.", duration_text(*after))
@@ -427,12 +468,21 @@ fn response(outage: &Outage<'_>) -> Option<Text> {
         Response::FailedOver { partitions, after } => {
             text!("Its {} had new leaders after {}.", count_text(*partitions, "partition"), duration_text(*after))
         }
-        Response::AwaitsApproval(plan) => {
+        Response::AwaitsApproval(plan, records @ 1..) => text!(
+            "Producers with acks=1 still write to {}. Another leader would delete at least {}, and more every second. A plan \
+             waits for your approval: {}",
+            failed.broker,
+            count_text(*records, "acknowledged record"),
+            actions::show_plan(plan)
+        ),
+        Response::AwaitsApproval(plan, _) => {
             text!("A plan waits for your approval: {}", actions::show_plan(plan))
         }
         Response::DoesNotAct(why) => {
             let names = match why {
-                Inaction::NoPlan(NoPlan::NoEligibleReplica(set)) => names_of(set, outage.topology),
+                Inaction::NoPlan(NoPlan::NoEligibleReplica(set) | NoPlan::ReplicaUnregistered(_, set)) => {
+                    names_of(set, topology)
+                }
                 _ => TopicNames::default(),
             };
             let why_text = sentences::inaction(why, &names);
@@ -442,21 +492,24 @@ fn response(outage: &Outage<'_>) -> Option<Text> {
             }
         }
         // The undo would return the leadership to brokers that are down.
-        Response::PlanFailed if outage.brokers.iter().any(|broker| broker.recovery == Recovery::Down) => {
-            text!("Tanist's last plan failed in part, or its result is unknown: {}", actions::why(outage.incident))
+        Response::PlanFailed if failed.recovery == Recovery::Down => {
+            text!("Tanist's last plan failed in part, or its result is unknown: {}", actions::why(failed.incident))
         }
         Response::PlanFailed => text!(
             "Tanist's last plan failed, or its result is unknown. To restore the replica order: {}",
-            actions::undo(outage.incident)
+            actions::undo(failed.incident)
         ),
-        Response::FailbackFailed(_) => text!(
+        Response::FailbackFailed if failed.recovery == Recovery::Down => {
+            "Tanist returned one partition and took it back.".into()
+        }
+        Response::FailbackFailed => text!(
             "Tanist returned one partition and took it back. {NOT_COPYING_CAUSES} Then run: {}",
-            actions::undo(outage.incident)
+            actions::undo(failed.incident)
         ),
         Response::WillFailBack { stable_time } => text!(
             "It leads its partitions again when it has been healthy for {}. To do this now: {}",
             duration_text(*stable_time),
-            actions::undo(outage.incident)
+            actions::undo(failed.incident)
         ),
     })
 }
@@ -529,6 +582,12 @@ fn next_step(down: &[&FailedBroker], hung: &BTreeSet<BrokerId>, outage: &Outage<
     steps.extend(down.iter().filter(|failed| !is_named(failed)).filter_map(|failed| keep_disks_text(failed)));
     let remedies = down.iter().filter_map(|failed| sentences::gray_remedy(failed.kind, failed.broker));
     steps.extend(remedies.map(|remedy| text!("{remedy}.")));
+    for FailedBroker { broker, incident, .. } in down.iter().filter(|failed| failed.awaits_proof) {
+        steps.push(text!(
+            "Tanist has seen no proof that {broker} can lead again. When it is repaired, run: {}",
+            actions::undo(*incident)
+        ));
+    }
     steps.extend(down.iter().filter_map(|failed| unreplicated_text(failed)));
     steps.extend(down.iter().filter_map(|failed| isolation_text(failed)));
     let keeps_pausing = |broker: &FailedBroker| {

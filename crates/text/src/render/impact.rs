@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tanist_model::change::BalanceGoal;
+use tanist_model::ids::BrokerId;
 use tanist_model::operator::impact::{Availability, BrokerTrouble, Impact};
 use tanist_model::operator::leadership::LeadershipView;
 use tanist_model::operator::{AnswerFound, Explanation};
@@ -153,8 +154,21 @@ pub fn leadership_text(view: &LeadershipView) -> Text {
 }
 
 /// Begins an answer about a broker with why it leads more or fewer partitions than the others.
-pub fn add_leadership(explanation: &mut Explanation, view: &LeadershipView) {
-    let mut lines = vec![leadership_text(view)];
+///
+/// `failed` are the brokers with an open incident. They explain uneven leaders, and a balance could give them partitions.
+pub fn add_leadership(explanation: &mut Explanation, view: &LeadershipView, failed: &BTreeSet<BrokerId>) {
+    let LeadershipView { broker, led, mean, .. } = view;
+    let first = if failed.is_empty() {
+        leadership_text(view)
+    } else {
+        text!(
+            "{broker} leads {}, and the mean is {mean}. Leaders stay uneven until the failure of {} is over.",
+            count_text(*led, "partition"),
+            join_and(failed)
+        )
+    };
+
+    let mut lines = vec![first];
     if explanation.found == AnswerFound::Yes {
         lines.extend(Text::from_lines(&explanation.lines, &explanation.actions));
     }

@@ -3,7 +3,6 @@
 use tanist_model::operator::dry_run::{
     DifferenceCause, ReplayDifference, ReplayRefusal, ReplayView, ReplayedDecision, Silence, SilenceEnd,
 };
-use tanist_model::record::RECORD_VERSION;
 
 use super::Style;
 use super::formatting::{TopicNames, count_text, duration_text, escape, join_and, utc_seconds, wrap};
@@ -99,10 +98,6 @@ fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> 
     }));
     lines.extend(match cause {
         DifferenceCause::TriedSettings => None,
-        DifferenceCause::OlderRecord(version) => Some(text!(
-            "  The record has version {version}, and this Tanist decides by the rules of version {RECORD_VERSION}. {}",
-            missing_evidence(*version)
-        )),
         DifferenceCause::OtherRules => Some(text!(
             "  Evidence and settings are the recorded ones. If the same release of Tanist has written the record, report this as \
              a bug, with the output of `{}`.",
@@ -110,16 +105,6 @@ fn decision_lines(decision: &ReplayedDecision, names: &TopicNames) -> Vec<Text> 
         )),
     });
     lines
-}
-
-/// Says which evidence the records of an older version lack.
-fn missing_evidence(version: u16) -> &'static str {
-    match version {
-        ..5 => {
-            "It lacks the signs of gray failures, the release of Kafka, and the requests that brokers may still hold."
-        }
-        _ => "It lacks the signs of gray failures.",
-    }
 }
 
 pub(super) fn replay_refusal(why: &ReplayRefusal) -> Text {

@@ -6,6 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;
 
+use tanist_model::broker_record::{Proof, Transition};
+use tanist_model::change::ChangeRequest;
 use tanist_model::change::ChangeStep;
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
 use tanist_model::ids::{BrokerId, NodeId, PartitionId, Person};
@@ -123,9 +125,10 @@ pub(super) fn objection(objection: &Objection, names: &TopicNames) -> String {
         }
         Objection::Maintenance(broker) => format!("{broker} is in maintenance"),
         Objection::Paused => "Tanist is paused".to_owned(),
-        Objection::CoolDown { broker, incident, .. } => {
-            format!("Tanist has just changed {broker} in {incident}, and waits up to 5 minutes before it does so again")
+        Objection::Suspected(broker) => {
+            format!("{broker} has failed as a leader, and nothing has shown that it is repaired")
         }
+        Objection::ClientTrafficUnknown => "it is not known yet whether clients still write to the broker".to_owned(),
         Objection::BlastRadius { unreachable, limit, racks } => {
             let what = count_text(*unreachable, "broker");
             let why = if *limit < *unreachable {
@@ -209,6 +212,14 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         Inaction::NoPlan(NoPlan::NoEligibleReplica(set)) => {
             text!("no other replica can lead {}: repair the broker", names.partitions(set))
         }
+        Inaction::NoPlan(NoPlan::ReplicaUnregistered(broker, set)) => text!(
+            "Kafka accepts no other leader for {}, because their replica {broker} is not registered: start {broker}, or run `{}`",
+            names.partitions(set),
+            actions::change(&ChangeRequest::Drain { broker: *broker })
+        ),
+        Inaction::NoPlan(NoPlan::NotProven) => {
+            "nothing has shown yet that the broker is repaired: see the alert".into()
+        }
         Inaction::NoPlan(NoPlan::TopologyUnknown) => "Tanist does not have enough cluster metadata".into(),
         Inaction::NoPlan(NoPlan::NothingToRestore) => "there is nothing to restore".into(),
         Inaction::NoPlan(NoPlan::NotStableYet) => "the broker has not been stable for long enough to lead again".into(),
@@ -227,6 +238,24 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
         }
         Inaction::RetriesExhausted => {
             "Tanist has used all attempts for this incident, and the failure remains: repair the broker".into()
+        }
+    }
+}
+
+/// Says how Tanist's record of a broker has changed.
+pub fn transition_text(broker: BrokerId, transition: &Transition) -> String {
+    match transition {
+        Transition::Recovered => format!("{broker} shows no failure now"),
+        Transition::TrialAbandoned => {
+            format!("the trial of {broker} has no result, because it does not lead that partition")
+        }
+        Transition::TrialFailed => {
+            format!("{broker} has failed its trial: its followers did not all copy a new record")
+        }
+        Transition::Cleared(Proof::FollowersCopied) => format!("{broker} may lead: its followers copy new records"),
+        Transition::Cleared(Proof::NothingToCopy) => format!("{broker} may lead: its trial had no records to copy"),
+        Transition::Cleared(Proof::PersonAgrees(by)) => {
+            format!("{broker} may lead: {} says that it works", escape(&by.0))
         }
     }
 }

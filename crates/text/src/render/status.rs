@@ -233,6 +233,14 @@ fn incident_text(incident: &IncidentView, view: &StatusView) -> Text {
             text!("{broker} answers again; this incident ends when it has been healthy for a while")
         }
         (Some(IncidentState::InFlight(_)), Some(_)) => text!("{broker} is back; Tanist is returning its leadership"),
+        (
+            Some(IncidentState::PendingApproval(plan)),
+            Some(FailbackView { delay: Some(FailbackDelay::NeedsPerson), .. }),
+        ) => text!(
+            "{}; if that is repaired, approve the plan that returns its leadership: {}",
+            sentences::past_problem(*kind, *broker),
+            actions::show_plan(plan)
+        ),
         // A plan that waits for people, or that the guard stops, says more than the time that is left.
         (Some(IncidentState::PendingApproval(plan)), Some(_)) => text!(
             "{broker} is back; the plan that returns its leadership waits for your approval: {}",
@@ -259,6 +267,10 @@ pub(super) fn failback_time(failback: &FailbackView) -> String {
     match failback.delay {
         Some(FailbackDelay::KeepsPausing) => "when it no longer pauses for seconds".to_owned(),
         Some(FailbackDelay::LostReplicas) => "when its lost replicas are back".to_owned(),
+        Some(FailbackDelay::NeedsPerson) => "when a person says that it is repaired: see the alert".to_owned(),
+        Some(FailbackDelay::NeedsTrial) => {
+            format!("if it passes a trial with one partition, which is due in {remaining}")
+        }
         _ if failback.remaining.is_zero() => "as soon as its replicas are in sync".to_owned(),
         Some(FailbackDelay::AnsweredLate) => {
             format!("in {remaining}: it answered late, so the {stable_time} for which it must be healthy began again")

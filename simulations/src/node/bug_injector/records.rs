@@ -69,8 +69,7 @@ fn force_act(record: &mut Record, from: fn(&DecisionVerdict) -> bool) {
     let Body::Decided(decision) = &mut record.body else { return };
     if from(&decision.verdict) && decision.plan.is_some() {
         let until = decision.snapshot.taken_at.plus(COOL_DOWN);
-        decision.verdict =
-            DecisionVerdict::Act { valid_for: INJECTED_LEASE, cool_down_until: until, deprioritized_until: until };
+        decision.verdict = DecisionVerdict::Act { valid_for: INJECTED_LEASE, cool_down_until: until };
     }
 }
 

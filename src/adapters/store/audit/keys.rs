@@ -42,6 +42,7 @@ impl MentionedIds {
             | Body::FailedAgain(finding)
             | Body::IncidentReclassified { to: finding, .. } => self.brokers.extend([finding.broker]),
             Body::Decided(decision) => self.add_decision(decision),
+            Body::BrokerChanged { broker, .. } => self.brokers.extend([*broker]),
             Body::MaintenanceBegan { brokers, .. } | Body::MaintenanceEnded { brokers, .. } => {
                 self.brokers.extend(brokers);
             }

@@ -8,12 +8,14 @@ use super::problem::{
     AlertProblem, KAFKA_CONTROLLERS, KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX,
     REPORTED_AFTER, Situation,
 };
-use crate::control::state::{Incident, Restored, State};
+use crate::control::state::{Incident, State};
 use crate::decide::detect::{
     answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable, keeps_pausing, led_alone,
     new_connection_error, slow_answers,
 };
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
+use crate::decide::plan::is_all_restored;
+use tanist_model::broker_record::Suspicion;
 use tanist_model::exact::Minus;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, ControllerId, IncidentId, PartitionId};
@@ -21,7 +23,7 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::observation::ProbeError;
 use tanist_model::plan::Origin;
 use tanist_model::record::{Inaction, NoPlan};
-use tanist_model::snapshot::{ActiveConstraints, Snapshot};
+use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{OngoingReassignment, Partition, PartitionSet, Topology};
 use tanist_text::render::alerts::{
     AffectedPartitions, BrokerData, FailedBroker, Outage, Recovery, Response, controllers_down, new_connections_fail,
@@ -84,28 +86,28 @@ pub(super) fn outage_problem(
     let mut incidents = incidents.to_vec();
     incidents.sort_by_key(|(id, incident)| (incident.finding.broker, *id));
     let incidents = incidents.as_slice();
-    let brokers: Vec<FailedBroker> = incidents.iter().map(|(_, incident)| failed_broker(incident, situation)).collect();
+    let mut brokers: Vec<FailedBroker> =
+        incidents.iter().map(|(id, incident)| failed_broker(*id, incident, situation)).collect();
+    for failed in &mut brokers {
+        // The brokers that had taken over have failed since.
+        if matches!(failed.response, Response::FailedOver { .. }) && without_leaders.contains(&failed.broker) {
+            failed.response = Response::None;
+        }
+    }
     let partitions =
         AffectedPartitions { reassigning: stuck_reassignments(&brokers, situation), ..affected_partitions(unhealthy) };
-    let response = match response(situation, incidents, &brokers) {
-        // The brokers that had taken over have failed since.
-        Response::FailedOver { .. } if brokers.iter().any(|failed| without_leaders.contains(&failed.broker)) => {
-            Response::None
-        }
-        response => response,
-    };
-    let levels = outage_levels(situation, incidents, &brokers, &partitions, response);
+    let levels = outage_levels(situation, incidents, &brokers, &partitions);
     // What is over does not make a new failure older.
     let is_open = |failed: &FailedBroker| failed.recovery == Recovery::Down;
     let lasting = incidents.iter().zip(&brokers).filter(|(_, failed)| is_open(failed));
     let since_wall_ms = lasting.map(|((_, incident), _)| incident.began_wall_ms).min();
     let errors = incidents.iter().flat_map(|(_, incident)| probe_errors(incident)).collect();
-    let report = Outage { incident: alert, brokers, partitions, response, errors, topology: &snapshot.topology };
+    let report = Outage { brokers, partitions, errors, topology: &snapshot.topology };
     AlertProblem { key: alert.to_string(), incident: Some(alert), text: outage(&report), since_wall_ms, levels }
 }
 
 /// Returns how the broker of an incident has failed, and how far it has recovered.
-fn failed_broker(incident: &Incident, situation: Situation<'_>) -> FailedBroker {
+fn failed_broker<'a>(id: IncidentId, incident: &'a Incident, situation: Situation<'a>) -> FailedBroker<'a> {
     let Situation { snapshot, state, policy, .. } = situation;
     let broker = incident.finding.broker;
     let keeps_pausing = keeps_pausing(broker, snapshot, policy);
@@ -119,11 +121,18 @@ fn failed_broker(incident: &Incident, situation: Situation<'_>) -> FailedBroker 
     let kind = current_kind(broker, incident.finding.kind, snapshot, policy);
     let unreplicated_records =
         has_lost_followers(&incident.finding, snapshot).then(|| unreplicated_records(broker, situation));
+    // What is not known must not count as repaired. A trial that has failed after a crash has a text of its own.
+    let record = state.brokers.get(&broker);
+    let has_only_failed_trial =
+        !incident.finding.kind.is_gray() && record.is_some_and(|record| record.failed_trial().is_some());
+    let awaits_proof = found.is_none() && snapshot.may_lead(broker).is_suspected() && !has_only_failed_trial;
+    let still_lags = incident.finding.kind == FindingKind::SlowFollower && !is_in_sync(broker, &snapshot.topology);
+
     let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
         // If it has paused again, it will answer soon.
         Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
         _ if keeps_pausing => Recovery::Pausing,
-        _ if hides_gray_failure(incident, snapshot) || unreplicated_records.is_some() => Recovery::Down,
+        _ if awaits_proof || still_lags || unreplicated_records.is_some() => Recovery::Down,
         _ if is_in_sync(broker, &snapshot.topology) && !state.lacks_replicas(broker, &snapshot.topology) => {
             Recovery::InSync
         }
@@ -132,9 +141,12 @@ fn failed_broker(incident: &Incident, situation: Situation<'_>) -> FailedBroker 
     FailedBroker {
         broker,
         kind,
-        failures: incident.failures,
+        incident: id,
+        response: response(id, incident, recovery, situation),
+        failures: incident.failures().get(&kind).copied().unwrap_or(1),
+        awaits_proof: awaits_proof && unreplicated_records.is_none(),
         recovery,
-        isolation: incident.isolation,
+        isolation: record.and_then(|record| record.isolation),
         unreplicated_records,
         data: if kind.has_stopped() || kind.hangs() { broker_data(broker, situation) } else { BrokerData::Copied },
     }
@@ -171,18 +183,6 @@ fn unreplicated_records(leader: BrokerId, Situation { snapshot, readings, .. }: 
     led_alone(leader, &snapshot.topology).filter_map(of_partition).fold(0, u64::saturating_add)
 }
 
-/// Returns whether a gray failure shows no signs only because of the failover. What is not known must not count as repaired.
-fn hides_gray_failure(incident: &Incident, snapshot: &Snapshot) -> bool {
-    let (broker, has_acted) = (incident.finding.broker, incident.last_plan.is_some());
-    match incident.finding.kind {
-        FindingKind::FollowersCutOff | FindingKind::ClientWritesStopped => {
-            has_acted && incident.restored == Restored::No
-        }
-        FindingKind::SlowFollower => !is_in_sync(broker, &snapshot.topology),
-        _ => false,
-    }
-}
-
 /// Returns the partitions whose move cannot end until a broker that is down returns. A move that replaces the replica on
 /// that broker repairs the partition.
 fn stuck_reassignments(brokers: &[FailedBroker], situation: Situation<'_>) -> PartitionSet {
@@ -209,47 +209,63 @@ pub(super) fn probe_errors(incident: &Incident) -> impl Iterator<Item = ProbeErr
     })
 }
 
-/// Returns what Tanist does about an outage. What needs a person comes first.
-fn response<'a>(
-    situation: Situation<'a>,
-    incidents: &[(IncidentId, &'a Incident)],
-    brokers: &[FailedBroker],
-) -> Response<'a> {
-    let state = situation.state;
-    let is_covered = |incident: &IncidentId| incidents.iter().any(|(id, _)| id == incident);
-    if let Some((plan, _)) = state.pending_approvals.iter().find(|(_, pending)| is_covered(&pending.incident)) {
-        return Response::AwaitsApproval(*plan);
+/// Returns what Tanist does about one broker. What needs a person comes first.
+fn response<'a>(id: IncidentId, incident: &'a Incident, recovery: Recovery, situation: Situation<'a>) -> Response<'a> {
+    let Situation { state, snapshot, policy, .. } = situation;
+    let broker = incident.finding.broker;
+    let is_down = recovery == Recovery::Down;
+
+    if let Some((plan, pending)) = state.pending_approvals.iter().find(|(_, pending)| pending.incident == id) {
+        let is_failover = matches!(pending.plan.origin, Origin::Finding { kind: FindingKind::FollowersCutOff, .. });
+        return Response::AwaitsApproval(*plan, if is_failover { incident.finding.acks_one_records() } else { 0 });
     }
-    let down = incidents.iter().zip(brokers).filter(|(_, broker)| broker.recovery == Recovery::Down);
-    let mut inactions = down.filter_map(|((_, incident), _)| incident.inaction.as_ref());
-    if let Some(why) = inactions.find(|why| why.needs_alert()) {
+    if let Some(why) = &incident.inaction
+        && is_down
+        && why.needs_alert()
+    {
         return Response::DoesNotAct(why);
     }
-    if let Some((_, incident)) = incidents.iter().find(|(_, incident)| incident.failed_failback.is_some()) {
-        return Response::FailbackFailed(incident.finding.broker);
+    if state.brokers.get(&broker).is_some_and(|record| record.failed_trial().is_some()) {
+        return Response::FailbackFailed;
     }
     // Once the broker is back, only a failback that has just failed matters. Every later decision sets `inaction`.
-    let has_failed = |((_, incident), broker): (&(IncidentId, &Incident), &FailedBroker)| {
-        incident.has_plan_failed && (broker.recovery == Recovery::Down || incident.inaction.is_none())
-    };
-    if incidents.iter().zip(brokers).any(has_failed) {
+    if incident.has_plan_failed && (is_down || incident.inaction.is_none()) {
         return Response::PlanFailed;
     }
     // If partitions have lost replicas, the failback waits for those, and they have an alert of their own.
-    let waits_for_failback = |id: &IncidentId| {
-        state.original_orders.values().any(|order| order.incident == *id)
-            && !state.has_lost_replicas_in(*id, &situation.snapshot.topology)
-    };
-    if brokers.iter().all(|broker| broker.recovery != Recovery::Down)
-        && incidents.iter().any(|(id, _)| waits_for_failback(id))
+    if !is_down
+        && !is_all_restored(&state.original_orders_of(broker), snapshot)
+        && !state.has_lost_replicas_with(broker, &snapshot.topology)
     {
-        return Response::WillFailBack { stable_time: situation.policy.act.failback_after };
+        return Response::WillFailBack { stable_time: policy.act.failback_after };
     }
-    let took = incidents.iter().filter_map(|(_, incident)| incident.failed_over_after).max();
-    took.map_or(Response::None, |after| Response::FailedOver {
-        partitions: incidents.iter().map(|(_, incident)| incident.finding.leaders_to_replace()).sum(),
-        after,
+
+    let partitions = incident.finding.leaders_to_replace();
+    incident.failed_over_after.map_or(Response::None, |after| Response::FailedOver { partitions, after })
+}
+
+/// Returns when people must know what Tanist does about a broker.
+fn response_level(response: Response<'_>, state: &State) -> Option<(AlertLevel, Duration)> {
+    Some(match response {
+        Response::AwaitsApproval(plan, _) => {
+            let origin = state.pending_approvals.get(&plan).map(|pending| &pending.plan.origin);
+            let is_urgent = matches!(origin, Some(Origin::Finding { .. }));
+            (if is_urgent { AlertLevel::Page } else { AlertLevel::Ticket }, Duration::ZERO)
+        }
+        Response::FailbackFailed => (AlertLevel::Ticket, Duration::ZERO),
+        Response::DoesNotAct(_) | Response::PlanFailed => (AlertLevel::Ticket, PERSISTENT_AFTER),
+        Response::WillFailBack { stable_time } => {
+            (AlertLevel::Ticket, stable_time.saturating_mul(FAILBACK_PERIODS_MAX))
+        }
+        Response::None | Response::FailedOver { .. } => return None,
     })
+}
+
+/// Returns whether a broker leads partitions although its clients may be cut off. No reading shows that they refuse writes.
+fn leads_without_clients(broker: BrokerId, snapshot: &Snapshot) -> bool {
+    let record = snapshot.constraints.brokers.get(&broker);
+    record.is_some_and(|record| record.suspicions.contains_key(&Suspicion::ClientsCutOff))
+        && snapshot.loads.get(&broker).is_some_and(|load| load.partitions_led > 0)
 }
 
 fn outage_levels(
@@ -257,7 +273,6 @@ fn outage_levels(
     incidents: &[(IncidentId, &Incident)],
     brokers: &[FailedBroker],
     partitions: &AffectedPartitions,
-    response: Response<'_>,
 ) -> Vec<(AlertLevel, Duration)> {
     let Situation { snapshot, state, .. } = situation;
     let was_shut_down =
@@ -276,26 +291,26 @@ fn outage_levels(
         }
     }
     if 0 < partitions.leader_unreachable {
-        let no_other_can_lead =
-            matches!(response, Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_))));
+        let no_other_can_lead = brokers.iter().any(|failed| {
+            matches!(failed.response, Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_))))
+        });
         let kafka_may_help = if no_other_can_lead { FAILOVER_TIME } else { KAFKA_FENCE_TIME };
         levels.push((AlertLevel::Page, by_plan(PLANNED_OFFLINE_MAX, kafka_may_help)));
     }
-    match response {
-        Response::AwaitsApproval(plan) => {
-            let origin = state.pending_approvals.get(&plan).map(|pending| &pending.plan.origin);
-            let is_urgent = matches!(origin, Some(Origin::Finding { .. }));
-            levels.push((if is_urgent { AlertLevel::Page } else { AlertLevel::Ticket }, Duration::ZERO));
+    let is_any_down = brokers.iter().any(|failed| failed.recovery == Recovery::Down);
+    for failed in brokers {
+        // A failback may wait for the replicas of the broker that is down.
+        if !(is_any_down && matches!(failed.response, Response::WillFailBack { .. })) {
+            levels.extend(response_level(failed.response, state));
         }
-        Response::FailbackFailed(_) => levels.push((AlertLevel::Ticket, Duration::ZERO)),
-        Response::DoesNotAct(_) | Response::PlanFailed => levels.push((AlertLevel::Ticket, PERSISTENT_AFTER)),
-        Response::WillFailBack { stable_time } => {
-            levels.push((AlertLevel::Ticket, stable_time.saturating_mul(FAILBACK_PERIODS_MAX)));
-        }
-        Response::None | Response::FailedOver { .. } => {}
+    }
+    if brokers.iter().any(|failed| leads_without_clients(failed.broker, snapshot)) {
+        levels.push((AlertLevel::Page, PERSISTENT_AFTER));
     }
     let down = incidents.iter().zip(brokers).filter(|(_, broker)| broker.recovery == Recovery::Down);
-    if let Some(down_for) = down.map(|((_, incident), _)| snapshot.taken_at.since(incident.failed_at)).max() {
+    if let Some(down_for) =
+        down.map(|((_, incident), _)| snapshot.taken_at.since(state.failed_at(incident.finding.broker))).max()
+    {
         if by_plan(SHUT_DOWN_MAX, DOWN_MAX) <= down_for {
             levels.push((AlertLevel::Ticket, Duration::ZERO));
         }
@@ -311,7 +326,9 @@ fn outage_levels(
         levels.push((AlertLevel::Ticket, STUCK_MAX));
     }
     let fails_often = |broker: &FailedBroker| match broker.recovery {
-        Recovery::Down | Recovery::CatchingUp => FAILURES_MAX < broker.failures,
+        Recovery::Down | Recovery::CatchingUp => {
+            state.incidents.get(&broker.incident).is_some_and(|incident| incident.failure_count() > FAILURES_MAX)
+        }
         Recovery::Pausing => true,
         Recovery::InSync => false,
     };
@@ -355,9 +372,9 @@ pub(super) fn slow_answer_problem(situation: Situation<'_>) -> Option<AlertProbl
 
 /// Returns the brokers that have no alert of their own and are not in maintenance.
 fn brokers_without_incident(snapshot: &Snapshot) -> impl Iterator<Item = BrokerId> {
-    let ActiveConstraints { maintenance, incidents, .. } = &snapshot.constraints;
+    let maintenance = &snapshot.constraints.maintenance;
     let brokers = snapshot.topology.brokers.keys().copied();
-    brokers.filter(|broker| !maintenance.contains(broker) && !incidents.contains_key(broker))
+    brokers.filter(|broker| !maintenance.contains(broker) && snapshot.outage(*broker).is_none())
 }
 
 /// Describes brokers to which new connections fail, although the ones that are open work.
@@ -384,7 +401,7 @@ pub(super) fn controller_problem(situation: Situation<'_>) -> Option<AlertProble
     // A broker that is also a controller has an alert of its own, or is in maintenance.
     let is_covered = |controller: &ControllerId| {
         let (broker, constraints) = (BrokerId(controller.0), &snapshot.constraints);
-        constraints.maintenance.contains(&broker) || constraints.incidents.contains_key(&broker)
+        constraints.maintenance.contains(&broker) || snapshot.outage(broker).is_some()
     };
     let silent = readings.silent_controllers();
     let working = readings.voters.len().minus(silent.len());

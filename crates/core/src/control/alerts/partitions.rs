@@ -16,7 +16,7 @@ use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::observation::{ProbeError, ProbeKind};
 use tanist_model::operator::impact::Availability;
-use tanist_model::snapshot::{ActiveConstraints, MissingData};
+use tanist_model::snapshot::MissingData;
 use tanist_model::topology::{PartitionSet, Topology};
 use tanist_text::render::alerts::{
     AffectedPartitions, LOST_RECORDS, ReplicaLoss, StuckFollowers, cluster, lost_records, lost_replicas,
@@ -177,12 +177,12 @@ fn stuck_followers_of<'a>(
     situation: Situation<'a>,
 ) -> impl Iterator<Item = BrokerId> + 'a {
     let Situation { snapshot, policy, readings, .. } = situation;
-    let ActiveConstraints { maintenance, incidents, .. } = &snapshot.constraints;
+    let maintenance = &snapshot.constraints.maintenance;
     // The incident stays open for minutes after the broker has recovered.
     let has_recovered =
         move |broker| readings.is_stuck(&partition.id, broker) && detect_broker(broker, snapshot, policy).is_none();
     partition.missing.iter().copied().filter(move |broker| {
-        !maintenance.contains(broker) && (!incidents.contains_key(broker) || has_recovered(*broker))
+        !maintenance.contains(broker) && (snapshot.outage(*broker).is_none() || has_recovered(*broker))
     })
 }
 

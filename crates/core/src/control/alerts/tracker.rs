@@ -37,8 +37,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Returns the failures that `status` shows, without those that no incident confirms: Tanist's own network may be the reason.
 fn confirmed_failures(Situation { snapshot, readings, .. }: Situation<'_>) -> FreshFailures {
     let is_confirmed = |broker: &&BrokerView| {
-        let incident = snapshot.constraints.incidents.get(&broker.id);
-        broker.trouble == Some(BrokerTrouble::DiskHangs) || incident.is_some_and(|incident| incident.kind.is_failure())
+        let outage = snapshot.outage(broker.id);
+        broker.trouble == Some(BrokerTrouble::DiskHangs) || outage.is_some_and(|outage| outage.cause.is_failure())
     };
     FreshFailures::of(observed_brokers(snapshot).iter().filter(is_confirmed), readings)
 }

@@ -43,7 +43,7 @@ fn is_due(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bool {
         && !state.restart.as_ref().is_some_and(|restart| restart.works_on(broker))
         && is_reachable(broker, snapshot, policy)
         // After a failure, the broker has to be healthy for as long as before a failback.
-        && (!constraints.incidents.contains_key(&broker) || is_stable(broker, snapshot, policy))
+        && (snapshot.outage(broker).is_none() || is_stable(broker, snapshot, policy)) && !snapshot.may_lead(broker).is_suspected()
         && snapshot.topology.is_active(broker)
         && !state.changes.values().any(was_tried)
         && is_in_sync(broker, &snapshot.topology)

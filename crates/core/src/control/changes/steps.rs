@@ -105,9 +105,12 @@ enum NextRequest {
 
 fn continue_change(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Change) -> NextRequest {
     let copies = watch_copies(round, id, change);
-    let is_recent = |incident: &&Incident| round.snapshot.taken_at.since(incident.failed_at) < WAIT_AFTER_FAILURE;
-    let has_failed =
-        |again: bool| failures(round.step.state).filter(is_recent).any(|incident| (1 < incident.failures) == again);
+    let is_recent = |incident: &&Incident| {
+        round.snapshot.taken_at.since(round.step.state.failed_at(incident.finding.broker)) < WAIT_AFTER_FAILURE
+    };
+    let has_failed = |again: bool| {
+        failures(round.step.state).filter(is_recent).any(|incident| (incident.failure_count() > 1) == again)
+    };
     let stop = if copies.must_stop || has_failed(false) {
         StopCopies::All
     } else if has_failed(true) {
@@ -152,7 +155,9 @@ fn reassign(
         return send(round, id, change, stage, ChangeStep::Reassign { partitions: possible });
     };
     let mut down = failures(round.step.state).filter(|incident| incident.finding.broker == broker);
-    if down.any(|incident| WAIT_FOR_BROKER <= round.snapshot.taken_at.since(incident.failed_at)) {
+    if down.any(|incident| {
+        WAIT_FOR_BROKER <= round.snapshot.taken_at.since(round.step.state.failed_at(incident.finding.broker))
+    }) {
         round.records.write_status(id, ChangeStatus::OutOfDate { why: ChangeRefusal::BrokerDown { broker } });
     } else {
         record_waiting(round, id.0, Inaction::BrokerDown(broker));
@@ -270,7 +275,7 @@ fn watch_copies(round: &mut DecisionContext<'_, '_>, id: ChangeId, change: &Chan
         return Copies::default();
     };
     // Replicas on a broker that keeps failing are behind for another reason.
-    let unstable = round.step.state.incidents.values().filter(|incident| 1 < incident.failures);
+    let unstable = round.step.state.incidents.values().filter(|incident| incident.failure_count() > 1);
     let unstable: BTreeSet<BrokerId> = unstable.map(|incident| incident.finding.broker).collect();
     let watch = memory.throttle.get_or_insert_with(|| ThrottleWatch::new(now, &change.plan, topology, &unstable));
     let current = change.throttle_bytes_per_s.unwrap_or(planned);

@@ -22,7 +22,7 @@ use tanist_model::plan::{
 };
 use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Resolution, Withdrawal};
 use tanist_model::review::{ProceedReason, ReviewOutcome};
-use tanist_model::ruling::Ruling;
+use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::{MissingData, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::BrokerState;
@@ -147,17 +147,18 @@ impl DecisionContext<'_, '_> {
     pub(crate) fn handle_finding(&mut self, evaluation: &Evaluation) {
         let (finding, state) = (&evaluation.finding, self.step.state);
         let proposal = || Proposal::FromFinding(evaluation.clone());
-        let Some((id, incident)) = state.incident_of(finding.broker) else {
+        let Some(outage) = state.outage(finding.broker) else {
             if self.opens_incident(finding) {
                 self.records.write(IncidentRef::New, Body::IncidentOpened(finding.clone()));
                 self.decide(IncidentRef::New, &proposal());
             }
             return;
         };
+        let id = outage.incident;
         let has_intent = state.has_intent(id);
         if has_left_cluster(finding, self.snapshot) {
             if !has_intent {
-                self.close_incident(id, Resolution::BrokerRemoved);
+                self.close_incident(id, finding.broker, Resolution::BrokerRemoved);
             }
             return;
         }
@@ -165,15 +166,15 @@ impl DecisionContext<'_, '_> {
             self.records.write(IncidentRef::Open(id), Body::FailedAgain(finding.clone()));
             // The new failure has attempts of its own, but only once it is recorded.
             // Before that, the planner also takes a broker that leads nothing for one that has returned to its ISRs.
-            if incident.attempts < ATTEMPTS_MAX && 0 < finding.leaders_to_replace() && !self.predates_last_plan() {
+            if outage.attempts < ATTEMPTS_MAX && 0 < finding.leaders_to_replace() && !self.predates_last_plan() {
                 self.decide(IncidentRef::Open(id), &proposal());
             }
             return;
         }
         // After a plan, the broker looks different because of the plan, so the incident keeps its finding.
-        let can_change = incident.last_plan.is_none() || incident.finding.kind == FindingKind::LeaderUnreachable;
-        if incident.finding.kind != finding.kind && can_change {
-            let body = Body::IncidentReclassified { from: incident.finding.kind, to: finding.clone() };
+        let can_change = !outage.has_had_plan() || outage.cause == FindingKind::LeaderUnreachable;
+        if outage.cause != finding.kind && can_change {
+            let body = Body::IncidentReclassified { from: outage.cause, to: finding.clone() };
             self.records.write(IncidentRef::Open(id), body);
         }
         if !has_intent && !self.predates_last_plan() {
@@ -265,11 +266,8 @@ impl DecisionContext<'_, '_> {
                 if memory.is_some_and(|memory| memory.is_backing_off(self.step.now.at)) {
                     return None;
                 }
-                // A failback has its own attempts.
-                let attempts_max =
-                    if subject.finding.is_some() { ATTEMPTS_MAX } else { ATTEMPTS_MAX.saturating_mul(2) };
                 let isolates = subject.plan.isolated_broker().is_some();
-                if !isolates && incident.is_some_and(|incident| attempts_max <= incident.attempts) {
+                if !isolates && has_no_attempts_left(self.step.state, subject.plan) {
                     return Some((DecisionVerdict::DoNothing(Inaction::RetriesExhausted), None));
                 }
                 // A failback and an isolation wait for their review. During a failover, clients cannot use the partitions, so the
@@ -341,14 +339,14 @@ impl DecisionContext<'_, '_> {
         }
     }
 
-    /// Closes an incident, unless a late request can still cost replicas. Only the incident remembers where they were.
+    /// Closes an incident, unless a late request can still cost replicas. Tanist would forget where they were.
     ///
     /// The failed broker can be healthy again while another broker still holds the request of its failover
     /// (decision 5). Without the incident, the leader would stop watching that request, and the guard would no longer
     /// hold back changes of its partitions. The incident can close once `open_requests.rs` has recorded the end of the
     /// request.
-    pub(super) fn close_incident(&mut self, id: IncidentId, resolution: Resolution) {
-        if self.step.state.awaits_open_request(id) {
+    pub(super) fn close_incident(&mut self, id: IncidentId, broker: BrokerId, resolution: Resolution) {
+        if self.step.state.brokers.get(&broker).is_some_and(|record| !record.open_requests.is_empty()) {
             return;
         }
         let incident = IncidentRef::Open(id);
@@ -363,10 +361,31 @@ impl DecisionContext<'_, '_> {
     }
 }
 
+fn has_no_attempts_left(state: &State, plan: &Plan) -> bool {
+    let (broker, attempts_max) = match plan.origin {
+        Origin::Finding { broker, .. } => (broker, ATTEMPTS_MAX),
+        // A failback has its own attempts.
+        Origin::Failback { broker, .. } => (broker, 2 * ATTEMPTS_MAX),
+        // Tanist never gives up taking back a trial, or cancelling a removal.
+        Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return false,
+    };
+    state.outage(broker).is_some_and(|outage| outage.attempts >= attempts_max)
+}
+
+/// Returns whether a failover could run if the running plan gave way.
+pub(crate) fn waits_for_running_plan(evaluation: &Evaluation, state: &State) -> bool {
+    let (Some((plan, digest)), Some(Ruling::Held(objections))) = (&evaluation.plan, &evaluation.ruling) else {
+        return false;
+    };
+    objections.iter().all(Objection::is_temporary)
+        && !state.pending_approvals.contains_key(digest)
+        && !has_no_attempts_left(state, plan)
+}
+
 /// Returns the verdict that lets a plan run.
 pub(crate) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecisionVerdict {
     let until = taken_at.plus(policy.cool_down());
-    DecisionVerdict::Act { valid_for: PLAN_VALID_FOR, cool_down_until: until, deprioritized_until: until }
+    DecisionVerdict::Act { valid_for: PLAN_VALID_FOR, cool_down_until: until }
 }
 
 /// Returns the plan that a new plan of the same incident follows: the one that waits for approval, or the last that

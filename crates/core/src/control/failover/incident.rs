@@ -44,6 +44,8 @@ pub(crate) struct IncidentMemory {
     backoff: Option<(Timestamp, Duration)>,
     /// When `observe` mode last recorded what it would do.
     pub(super) would_act_at: Option<Timestamp>,
+    /// Since when this leader has seen the broker lead the partition of its trial.
+    pub(super) trial_watched_since: Option<Timestamp>,
     /// Reviews by the language model. They are kept until the answer is recorded, even if the incident is closed.
     pub(crate) reviews: BTreeMap<PlanDigest, ReviewRequest>,
     /// Since when a plan waits for its review, and when it last did.

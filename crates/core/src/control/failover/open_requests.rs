@@ -60,15 +60,19 @@ impl OpenRequests {
     pub(crate) fn watch(&mut self, round: &mut DecisionContext<'_, '_>) {
         let (now, state) = (round.step.now.at, round.step.state);
         let is_open = |id: &IncidentId, request: &OpenRequest| {
-            state.incidents.get(id).is_some_and(|incident| incident.open_requests.contains(request))
+            state
+                .broker_of(*id)
+                .and_then(|broker| state.brokers.get(&broker))
+                .is_some_and(|record| record.open_requests.contains(request))
         };
         self.watches.retain(|(id, request), _| is_open(id, request));
-        for (id, incident) in &state.incidents {
-            for request in &incident.open_requests {
+        for (broker, record) in &state.brokers {
+            let Some(id) = record.outage.as_ref().map(|outage| &outage.incident) else { continue };
+            for request in &record.open_requests {
                 let watch = self.watches.entry((*id, request.clone())).or_insert_with(|| Watch::new(request, now));
                 let answer = self.answered.iter().position(|answered| answered == request);
                 watch.update(round, answer.map(|position| self.answered.remove(position)).is_some());
-                let removals = removals(incident.finding.broker, request, round);
+                let removals = removals(*broker, request, round);
                 if !removals.is_empty() {
                     cancel(*id, &removals, round);
                 } else if let Some(why) = watch.visible_end(round) {

@@ -13,11 +13,12 @@ use crate::control::failover::incident::IncidentMemories;
 use crate::control::failover::review::{PlanContext, review_outcome};
 use crate::control::planning::{NewPlan, RequestSender};
 use crate::control::records::{IncidentRef, RecordWriter};
-use crate::control::state::{Incident, PendingApproval, new_maintenance};
+use crate::control::state::{PendingApproval, new_maintenance};
 use crate::decide::detect::{detect_broker, has_lost_followers};
 use crate::decide::evaluate::evaluate_broker;
 use crate::decide::plan::{plan_failback, plan_isolation, plan_undo};
 use crate::decide::policy::Mode;
+use tanist_model::broker_record::{Isolation, Phase, Proof, Transition};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::maintenance::MAINTENANCE_MAX;
@@ -26,10 +27,10 @@ use tanist_model::operator::{
     AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
 };
 use tanist_model::plan::{Origin, PlanDigest, Risk};
-use tanist_model::record::{Body, DecisionVerdict, Withdrawal};
+use tanist_model::record::{Body, DecisionVerdict, NoPlan, Withdrawal};
 use tanist_model::review::{NoReview, ProceedReason, ReviewOutcome};
 use tanist_model::ruling::Ruling;
-use tanist_model::snapshot::{Isolation, Snapshot};
+use tanist_model::snapshot::Snapshot;
 
 /// An operator's request, and what it reads and changes.
 pub(crate) struct RequestContext<'a, 'b> {
@@ -222,7 +223,7 @@ impl<'b> RequestContext<'_, 'b> {
     /// Returns the plan that Tanist would propose now. If its digest is still the same, nothing relevant has changed.
     fn plan_again(&self, pending: &PendingApproval, snapshot: &Snapshot) -> Option<Proposal> {
         let policy = &self.step.options.policy;
-        let original = self.step.state.original_orders_of(pending.incident);
+        let original = self.step.state.original_orders_of(self.step.state.broker_of(pending.incident)?);
         let plan = match &pending.plan.origin {
             Origin::Finding { broker, .. } => {
                 return evaluate_broker(*broker, snapshot, policy).map(Proposal::FromFinding);
@@ -249,18 +250,30 @@ impl<'b> RequestContext<'_, 'b> {
         self.record_and_answer(IncidentRef::Open(pending.incident), body, answer)
     }
 
-    /// Restores the replica orders from before an incident, after an approval if the guard asks for one.
+    /// Restores the replica orders from before an incident, after an approval if the guard asks for one. If a suspected broker
+    /// has nothing to get back, there can be no trial, and the person's word clears it.
     fn undo(&mut self, id: IncidentId) -> Answered {
         let policy = &self.step.options.policy;
+        let snapshot = self.step.assemble();
+        let broker = self.step.state.broker_of(id);
+        let original = broker.map(|broker| self.step.state.original_orders_of(broker)).unwrap_or_default();
+        let planned = plan_undo(id, &self.request.by, &original, &snapshot, policy);
+
+        if let Some(broker) = broker
+            && snapshot.may_lead(broker).is_suspected()
+            && planned == Err(NoPlan::NothingToRestore)
+        {
+            let transition = Transition::Cleared(Proof::PersonAgrees(self.request.by.clone()));
+            return self.record(IncidentRef::Open(id), Body::BrokerChanged { broker, transition }, None);
+        }
         if policy.mode == Mode::Observe {
             return refused(RequestRefusal::ObserveOnly);
         }
-        let original = self.step.state.original_orders_of(id);
         if original.is_empty() {
             return Answered::Now(OperatorResponse::NotFound(NotFound::Incident(id)));
         }
-        let snapshot = self.step.assemble();
-        let proposal = match plan_undo(id, &self.request.by, &original, &snapshot, policy) {
+
+        let proposal = match planned {
             Ok(plan) => Proposal::guarded(plan, &snapshot, policy),
             Err(why) => return refused(RequestRefusal::NoPlan(why)),
         };
@@ -280,10 +293,13 @@ impl<'b> RequestContext<'_, 'b> {
             return refused(RequestRefusal::NoIsolateCommand { node: options.me });
         }
         let snapshot = self.step.assemble();
-        let Some((id, incident)) = self.ongoing_incident(broker, &snapshot) else {
+        let Some(id) = self.ongoing_incident(broker, &snapshot) else {
             return refused(RequestRefusal::NotFailed(broker));
         };
-        if incident.isolation == Some(Isolation::Done) {
+        let record = snapshot.constraints.brokers.get(&broker);
+        if record
+            .is_some_and(|record| record.phase() == Some(&Phase::Isolated) && record.isolation == Some(Isolation::Done))
+        {
             return refused(RequestRefusal::AlreadyIsolated(broker));
         }
         let plan = plan_isolation(Origin::Isolation { broker, by: self.request.by.clone() }, broker, Vec::new());
@@ -291,13 +307,13 @@ impl<'b> RequestContext<'_, 'b> {
     }
 
     /// Returns the incident of a broker, unless it has recovered. Its incident then stays open until the failback.
-    fn ongoing_incident(&self, broker: BrokerId, snapshot: &Snapshot) -> Option<(IncidentId, &'b Incident)> {
+    fn ongoing_incident(&self, broker: BrokerId, snapshot: &Snapshot) -> Option<IncidentId> {
         let (id, incident) = self.step.state.incident_of(broker)?;
         let found = detect_broker(broker, snapshot, &self.step.options.policy);
         // A broker whose disk hangs while no client writes only lags.
         let has_finding =
             found.is_some_and(|found| found.kind.needs_failover() || found.kind == FindingKind::MetadataLagging);
-        (has_finding || has_lost_followers(&incident.finding, snapshot)).then_some((id, incident))
+        (has_finding || has_lost_followers(&incident.finding, snapshot)).then_some(id)
     }
 
     /// Records the intent to run a plan that a person has asked for, or that it waits for an approval.

@@ -177,7 +177,8 @@ fn surprise(context: &StepContext<'_>, restart: &Restart) -> Option<RestartStop>
     }
     let restarting = restart.in_phase(RestartPhase::is_restarting);
     for (id, incident) in &context.state.incidents {
-        let (broker, is_new) = (incident.finding.broker, restart.last_record_at < incident.failed_at);
+        let (broker, is_new) =
+            (incident.finding.broker, restart.last_record_at < context.state.failed_at(incident.finding.broker));
         if is_new && incident.finding.kind.has_stopped() && !restarting.contains(&KafkaProcess::Broker(broker)) {
             return Some(RestartStop::OtherBrokerDown { broker, incident: *id });
         }

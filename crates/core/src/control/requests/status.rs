@@ -8,8 +8,9 @@ use crate::control::changes::views::open_changes;
 use crate::control::context::StepContext;
 use crate::control::event::{NodeRole, PauseFile};
 use crate::control::state::{Incident, PendingApproval};
-use crate::decide::detect::{current_kind, keeps_pausing};
+use crate::decide::detect::{current_kind, detect_broker, keeps_pausing};
 use crate::decide::plan::{healthy_for, is_all_restored};
+use tanist_model::broker_record::Eligibility;
 use tanist_model::canonical_json::{CanonicalError, to_canonical_bytes};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, TopicId};
 use tanist_model::maintenance::{Maintenance, Maintenances};
@@ -147,38 +148,46 @@ fn incident_view(context: &StepContext<'_>, id: IncidentId, incident: &Incident,
     let (broker, recorded) = (incident.finding.broker, incident.finding.kind);
     let kind = current_kind(broker, recorded, snapshot, &context.options.policy);
     // A broker that is back with another problem gets no failback yet.
-    let failback = (kind == recorded).then(|| failback_view(context, id, broker, snapshot)).flatten();
+    let has_other_problem = kind != recorded && detect_broker(broker, snapshot, &context.options.policy).is_some();
+    let failback = if has_other_problem { None } else { failback_view(context, broker, snapshot) };
     IncidentView {
         id,
         kind,
         broker,
-        open_for: snapshot.taken_at.since(incident.failed_at),
+        open_for: snapshot.taken_at.since(context.state.failed_at(broker)),
         state: latest_action(context, id, incident),
-        failed_over: incident.failed_over_after.is_some() || !context.state.original_orders_of(id).is_empty(),
+        failed_over: incident.failed_over_after.is_some() || !context.state.original_orders_of(broker).is_empty(),
         failback,
         lost_replicas: context
             .state
             .lost_replicas(&snapshot.topology)
             .get(&incident.finding.broker)
             .map_or(0, PartitionSet::len),
-        open_requests: incident.open_requests.clone(),
+        open_requests: context
+            .state
+            .brokers
+            .get(&broker)
+            .map(|record| record.open_requests.clone())
+            .unwrap_or_default(),
     }
 }
 
 /// Returns when leadership returns to a broker that a majority of the nodes can reach again.
-fn failback_view(
-    context: &StepContext<'_>,
-    id: IncidentId,
-    broker: BrokerId,
-    snapshot: &Snapshot,
-) -> Option<FailbackView> {
-    if is_all_restored(&context.state.original_orders_of(id), snapshot) {
+fn failback_view(context: &StepContext<'_>, broker: BrokerId, snapshot: &Snapshot) -> Option<FailbackView> {
+    if is_all_restored(&context.state.original_orders_of(broker), snapshot) {
         return None;
     }
     let policy = &context.options.policy;
     let stable_time = policy.act.failback_after;
     let remaining = stable_time.saturating_sub(healthy_for(broker, snapshot)?);
-    let delay = if context.state.has_lost_replicas_in(id, &snapshot.topology) {
+    let eligibility = snapshot.may_lead(broker);
+    let awaits_approval =
+        context.state.pending_approvals.values().any(|pending| snapshot.broker_of(pending.incident) == Some(broker));
+    let delay = if eligibility == Eligibility::AfterTrial && !awaits_approval {
+        Some(FailbackDelay::NeedsTrial)
+    } else if eligibility.is_suspected() {
+        Some(FailbackDelay::NeedsPerson)
+    } else if context.state.has_lost_replicas_with(broker, &snapshot.topology) {
         Some(FailbackDelay::LostReplicas)
     } else if keeps_pausing(broker, snapshot, policy) {
         Some(FailbackDelay::KeepsPausing)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::decide::change::{PlannedWork, moved_partitions};
+use tanist_model::broker_record::Eligibility;
 use tanist_model::change::{ChangeId, ChangePlan, ChangeRequest, ChangeStatus};
 use tanist_model::demotion::{Demotion, DemotionEnd, with_demoted_last};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -32,7 +33,18 @@ impl State {
             }
         }
         let lost_replicas = topology.map(|topology| self.replicas_to_return(topology)).unwrap_or_default();
-        PlannedWork { maintenance: self.active_maintenance(now), demoted, orders_before_demotion, lost_replicas }
+        let failed = self
+            .brokers
+            .iter()
+            .filter(|(_, record)| record.outage.is_some() && record.may_lead(now) != Eligibility::Yes);
+        let recovering = failed.map(|(broker, _)| *broker).collect();
+        PlannedWork {
+            maintenance: self.active_maintenance(now),
+            demoted,
+            recovering,
+            orders_before_demotion,
+            lost_replicas,
+        }
     }
 
     /// Notes that a change begins or is done. A broker is demoted from the first step on, and promoted after the last one.

@@ -1,21 +1,20 @@
 //! The parts of the replicated state. `state` changes them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use tanist_model::canonical_json::CanonicalError;
 use tanist_model::chain::chunk::ChunkError;
-use tanist_model::fast_failover::OpenRequest;
+
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term};
-use tanist_model::plan::{Action, OriginalAssignment, Plan, PlanDigest};
-use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, StepStatus, Withdrawal};
+use tanist_model::plan::{Origin, Plan, PlanDigest};
+use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, Record, Withdrawal};
 use tanist_model::review::Review;
-use tanist_model::snapshot::Isolation;
+
 use tanist_model::time::{LogTime, OptionalMillis};
-use tanist_model::topology::PartitionSet;
 
 /// A pause that an operator requested.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +27,7 @@ pub struct OperatorPause {
     pub wall_ms: u64,
 }
 
-/// An open incident.
+/// An open incident: what people are told about a failure, and what they have said. `BrokerRecord` has the broker's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
     /// The finding, as last classified.
@@ -38,9 +37,10 @@ pub struct Incident {
     pub opened_at: LogTime,
     /// When clients noticed the last failure, as wall-clock time. This was before Tanist found it.
     pub began_wall_ms: u64,
-    /// How often the broker has failed, and when it last did.
-    pub failures: u16,
-    pub failed_at: LogTime,
+    /// How often the broker had failed before, by kind, since its alert began.
+    pub earlier_failures: BTreeMap<FindingKind, u16>,
+    /// The kind as which the last failure counts. A broker that starts again has still crashed.
+    counts_as: FindingKind,
     /// How long after the failure other brokers led its partitions, if Tanist moved the leadership.
     #[serde(with = "OptionalMillis", rename = "failed_over_after_ms")]
     pub failed_over_after: Option<Duration>,
@@ -49,26 +49,12 @@ pub struct Incident {
     /// Whether that plan has failed. It has not if the cluster had only changed, so that Tanist decides anew.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_plan_failed: bool,
-    /// The partitions that the plans for the last failure have covered.
-    pub planned: PartitionSet,
-    /// Whether Kafka has neither answered nor carried out a fast failover since the last failure.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub unanswered: bool,
-    /// Its fast failovers that can still change Kafka. The incident stays open until they have ended.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub open_requests: Vec<OpenRequest>,
     /// Whether a fast failover has removed replicas although Kafka answered it in time. This cluster then treats the request in
     /// another way than the tested ones.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub removed_replicas_at_once: bool,
-    /// `None` if `isolate.command` has not run since the last failure.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub isolation: Option<Isolation>,
     /// Whether its changes were undone.
     pub restored: Restored,
-    /// How many plans the last failure has had. Plans that changed nothing do not count, nor do failbacks that restored
-    /// something.
-    pub attempts: u16,
     /// Plans that an operator rejected. They do not ask for approval again.
     pub rejected_plans: BTreeSet<PlanDigest>,
     /// The last plan that `observe` mode would have run.
@@ -81,49 +67,99 @@ pub struct Incident {
     /// The review according to which its failover breaks a house rule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub broken_rule: Option<Box<Review>>,
-    /// The partition whose followers did not copy from the recovered broker, as it was before the failback. There is no
-    /// other failback until the broker fails again, or until an operator asks for it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub failed_failback: Option<OriginalAssignment>,
 }
 
 /// A closed incident whose alert has not ended yet. If the broker fails again, people get no new alert.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedIncident {
     /// The incident of the alert.
     pub alert: IncidentId,
-    /// How often the broker had failed.
-    pub failures: u16,
+    /// How often the broker had failed, by kind.
+    pub failures: BTreeMap<FindingKind, u16>,
 }
 
 impl Incident {
-    /// Notes what became of the fast failovers of a plan.
-    pub(super) fn note_fast_failovers(&mut self, plan: &Plan, outcome: &Outcome) {
-        let is_fast = |number: u16| {
-            plan.steps.iter().any(|step| step.number == number && matches!(step.action, Action::RemoveFromIsr { .. }))
-        };
-        let was_in_time = outcome.open_requests.iter().all(|request| request.held_by.is_empty());
-        for step in outcome.steps.iter().filter(|step| is_fast(step.step)) {
-            self.unanswered |= step.status == StepStatus::Unanswered;
-            self.removed_replicas_at_once |= was_in_time && step.status.has_lost_replicas();
+    pub(super) fn new(
+        record: &Record,
+        finding: &Finding,
+        alert: IncidentId,
+        earlier_failures: BTreeMap<FindingKind, u16>,
+    ) -> Self {
+        let unnoticed_ms = u64::try_from(finding.unreachable_for.as_millis()).unwrap_or_default();
+        Self {
+            finding: finding.clone(),
+            alert,
+            opened_at: record.at,
+            began_wall_ms: record.wall_ms.saturating_sub(unnoticed_ms),
+            earlier_failures,
+            counts_as: finding.kind,
+            failed_over_after: None,
+            last_plan: None,
+            has_plan_failed: false,
+            removed_replicas_at_once: false,
+            restored: Restored::No,
+            rejected_plans: BTreeSet::new(),
+            would_act: None,
+            inaction: None,
+            doubted: false,
+            broken_rule: None,
         }
-        self.open_requests.extend(outcome.open_requests.iter().cloned());
     }
 
-    pub(super) fn note_isolation(&mut self, outcome: &Outcome) {
-        self.isolation = match outcome.steps.first().map(|step| &step.status) {
-            Some(StepStatus::NotSent(_)) => None,
-            Some(StepStatus::Done { .. }) => Some(Isolation::Done),
-            Some(StepStatus::Refused(_)) => Some(Isolation::Failed),
-            _ => Some(Isolation::Started),
+    pub(super) fn reclassify(&mut self, finding: &Finding) {
+        self.finding = finding.clone();
+        if finding.kind != FindingKind::BrokerRecovering {
+            self.counts_as = finding.kind;
+        }
+    }
+
+    /// Begins the story of a new failure.
+    pub(super) fn fail_again(&mut self, record: &Record, finding: &Finding) {
+        *self = Self {
+            opened_at: self.opened_at,
+            removed_replicas_at_once: self.removed_replicas_at_once,
+            restored: self.restored,
+            rejected_plans: std::mem::take(&mut self.rejected_plans),
+            ..Self::new(record, finding, self.alert, self.failures())
         };
     }
 
-    /// Replaces the finding. A broker that somebody has shut down no longer keeps failing.
-    pub(super) fn note_finding(&mut self, finding: &Finding) {
-        self.finding = finding.clone();
-        if finding.kind == FindingKind::BrokerShutDown {
-            self.failures = 0;
+    /// Returns how often the broker has failed, by kind. A broker that somebody has shut down no longer keeps failing.
+    pub fn failures(&self) -> BTreeMap<FindingKind, u16> {
+        if self.counts_as == FindingKind::BrokerShutDown {
+            return BTreeMap::new();
+        }
+
+        let mut failures = self.earlier_failures.clone();
+        let count = failures.entry(self.counts_as).or_default();
+        *count = count.saturating_add(1);
+        failures
+    }
+
+    pub fn failure_count(&self) -> u16 {
+        self.failures().into_values().fold(0, u16::saturating_add)
+    }
+
+    pub(super) fn note_outcome(&mut self, plan: &Plan, outcome: &Outcome) {
+        self.last_plan = Some((outcome.plan, Some(outcome.status)));
+        self.has_plan_failed = outcome.status != OutcomeStatus::Done && !outcome.was_only_outdated();
+
+        let was_in_time = outcome.open_requests.iter().all(|request| request.held_by.is_empty());
+        self.removed_replicas_at_once |=
+            was_in_time && outcome.steps.iter().any(|step| step.status.has_lost_replicas());
+
+        match &plan.origin {
+            // Kafka has given it partitions long after the failure began.
+            Origin::Finding { kind: FindingKind::ClientListenerUnreachable, .. }
+                if self.finding.partitions_led == 0 => {}
+            Origin::Finding { .. } if outcome.status == OutcomeStatus::Done && !outcome.was_all_left_out() => {
+                self.failed_over_after = self.failed_over_after.or_else(|| outcome.verified_after());
+            }
+            Origin::Failback { .. } if outcome.has_worked() => self.restored = Restored::ByFailback,
+            Origin::Undo { by, .. } if outcome.has_worked() && *by != Person::tanist() => {
+                self.restored = Restored::ByOperator
+            }
+            _ => {}
         }
     }
 }
@@ -177,26 +213,41 @@ pub struct Intent {
 }
 
 /// A partition's replica order from before Tanist changed it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct OriginalPartitionOrder {
-    /// The incident in which it was first changed.
-    pub incident: IncidentId,
+    /// The brokers whose failovers have changed it. It is kept until the last of their outages ends.
+    pub moved_for: BTreeSet<BrokerId>,
     /// The replicas at that time.
     pub replicas: Vec<BrokerId>,
     /// The leader at that time.
     pub leader: Option<BrokerId>,
 }
 
+impl OriginalPartitionOrder {
+    /// If the preferred leader has failed itself, only its own failback gives it the partition again.
+    pub(super) fn is_restored_by(&self, broker: BrokerId) -> bool {
+        match self.replicas.first() {
+            Some(preferred) if self.moved_for.contains(preferred) => *preferred == broker,
+            _ => self.moved_for.contains(&broker),
+        }
+    }
+}
+
 /// Why a committed entry was not applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SkippedEntry {
+pub enum UnappliedEntry {
     /// It does not continue the current record.
     #[error("entry {0} does not continue the current record")]
     UnexpectedChunk(RaftIndex, #[source] ChunkError),
     /// Its bytes are not a canonical record.
-    #[error("entry {0} is not a canonical record")]
+    #[error("entry {0} is not a record that this node can read: run the same release of Tanist on all nodes")]
     Unreadable(RaftIndex, #[source] CanonicalError),
     /// A later version of Tanist wrote it. This node must stop.
     #[error("entry {0} has a record of version {1}, but this node reads only up to {RECORD_VERSION}: upgrade Tanist")]
     UnsupportedVersion(RaftIndex, u16),
+    #[error(
+        "entry {0} has a record of version {1}, which this release no longer reads: export the audit log with the release that \
+         wrote it, and start all nodes with empty data folders"
+    )]
+    OutdatedVersion(RaftIndex, u16),
 }

@@ -27,7 +27,10 @@ fn failback_closes_the_incident() {
     assert_eq!((first.parent, back.parent), (None, Some(*first_digest)));
     assert_eq!(endings(&world), [Resolution::FailedBack]);
     assert!(world.controller.state().original_orders.is_empty());
-    assert!(world.controller.state().deprioritized.is_empty(), "a recovered broker is no longer the last choice");
+    assert!(
+        world.controller.state().brokers.values().all(|record| record.cool_down.is_none()),
+        "a recovered broker is no longer the last choice"
+    );
 }
 
 /// The broker has returned with a new address, and the others still use the old one.

@@ -6,12 +6,12 @@ use super::fixtures::{FOLLOWER, GONE, auto, begin_maintenance, failing_over, in_
 use super::world::{TERM, VICTIM, World};
 use crate::control::event::{Event, NodeRole, PauseFile, ReadBackResult};
 use crate::decide::policy::{ActPolicy, Limits, Mode, PLAN_VALID_FOR, Policy};
+use tanist_model::broker_record::CoolDown;
 use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{BrokerId, Term};
 use tanist_model::operator::RequestBody;
 use tanist_model::plan::{Action, Candidate, CandidateResult, Ineligible};
 use tanist_model::record::{Body, DecisionVerdict, FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
-use tanist_model::snapshot::CoolDown;
 use tanist_model::topology::Topology;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -229,7 +229,7 @@ fn cool_downs_end_before_the_broker_leads_again() {
         assert_eq!(world.sent.len(), 1, "{:?}", world.kinds());
         let (state, taken_at) = (world.controller.state(), world.decisions()[0].snapshot.taken_at);
         let after = |one: Option<&CoolDown>| one.map(|cool_down| cool_down.until.since(taken_at).as_secs());
-        assert_eq!(after(state.deprioritized.get(&VICTIM)), Some(cool_down));
+        assert_eq!(after(state.brokers[&VICTIM].cool_down.as_ref()), Some(cool_down));
     }
 }
 

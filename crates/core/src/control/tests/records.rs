@@ -38,7 +38,7 @@ fn state_survives_encoding_and_decoding() {
     world.request_and_commit(2, RequestBody::Resume);
     world.kill_and_commit();
     let state = world.controller.state();
-    assert_eq!((state.intents.len(), state.deprioritized.len(), state.recent_requests.len()), (1, 1, 2));
+    assert_eq!((state.intents.len(), state.brokers.len(), state.recent_requests.len()), (1, 1, 2));
     let bytes = state.encode_snapshot().unwrap();
     assert_eq!(&State::decode_snapshot(&bytes).unwrap(), state);
     assert!(State::decode_snapshot(&bytes[1..]).is_err());
@@ -101,10 +101,10 @@ fn expired_cool_down_is_dropped_by_the_next_record() {
     let short = Policy::default().cool_down();
     world.skip(short.saturating_sub(Duration::from_secs(1)));
     world.request_and_commit(1, pause());
-    assert_eq!(world.controller.state().deprioritized.len(), 1);
+    assert!(world.controller.state().brokers.values().any(|record| record.cool_down.is_some()));
     world.skip(Duration::from_secs(2));
     world.request_and_commit(2, RequestBody::Resume);
-    assert_eq!(world.controller.state().deprioritized.len(), 0);
+    assert!(world.controller.state().brokers.values().all(|record| record.cool_down.is_none()));
 }
 
 #[test]

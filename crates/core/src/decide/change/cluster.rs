@@ -44,9 +44,11 @@ impl<'a> Cluster<'a> {
         self
     }
 
-    /// Returns `false` if the broker is demoted, or if the settings exclude it.
+    /// Returns `false` if the broker is demoted or recovers from a failure, or if the settings exclude it.
     pub(super) fn may_lead(&self, broker: BrokerId, policy: &Policy) -> bool {
-        policy.score.promotion.get(&broker) != Some(&PromotionRule::Never) && !self.work.demoted.contains(&broker)
+        policy.score.promotion.get(&broker) != Some(&PromotionRule::Never)
+            && !self.work.demoted.contains(&broker)
+            && !self.work.recovering.contains(&broker)
     }
 
     pub(super) fn topic(&self, name: &TopicName) -> Result<(TopicId, &Topic), ChangeRefusal> {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::decide::policy::{Mode, Policy};
+use tanist_model::broker_record::Suspicion;
 use tanist_model::exact::Minus;
 use tanist_model::finding::GrayFailure;
 use tanist_model::ids::{BrokerId, Rack};
@@ -167,13 +168,17 @@ impl GuardContext<'_> {
             .collect()
     }
 
-    /// Returns how many of the broker's partitions gained records, according to the node that saw most of them.
-    pub(super) fn growing_partitions(&self, broker: BrokerId) -> u32 {
-        let active_partitions = |(observation, _): (&BrokerObservation, Duration)| match observation.client_traffic {
-            ClientTraffic::Active(partitions) => partitions,
-            ClientTraffic::Unknown | ClientTraffic::None => 0,
-        };
-        self.voting_observations(broker).map(active_partitions).max().unwrap_or(0)
+    /// Returns whether the broker's partitions gain records, according to the node that has seen most.
+    pub(super) fn client_traffic(&self, broker: BrokerId) -> ClientTraffic {
+        self.voting_observations(broker).map(|(observation, _)| observation.client_traffic).max().unwrap_or_default()
+    }
+
+    pub(super) fn suspicions(&self, broker: BrokerId) -> impl Iterator<Item = Suspicion> {
+        self.snapshot.constraints.brokers.get(&broker).into_iter().flat_map(|record| record.suspicions.keys().copied())
+    }
+
+    pub(super) fn is_suspected(&self, broker: BrokerId) -> bool {
+        self.suspicions(broker).next().is_some()
     }
 
     pub(super) fn is_registered(&self, broker: BrokerId) -> bool {

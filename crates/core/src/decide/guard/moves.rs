@@ -6,8 +6,8 @@ use super::context::GuardContext;
 use super::{Objections, check_maintenance, check_named_brokers, object_to};
 use tanist_model::fast_failover::FastFailover;
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::plan::{Action, Move, Origin, Plan, Precondition, Step};
+use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
+use tanist_model::plan::{Action, CandidateResult, Move, Origin, Plan, Precondition, Step};
 use tanist_model::ruling::Objection;
 use tanist_model::topology::Partition;
 
@@ -23,6 +23,35 @@ pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &
         }
     }
     check_records_at_risk(plan, context, objections);
+    check_suspected_leaders(plan, context, objections);
+}
+
+/// A suspected broker gets leadership only through its own trial, or from a failed broker if no other replica can take it.
+fn check_suspected_leaders(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let moves = || plan.steps.iter().flat_map(|step| step.action.moves());
+    let elections = || moves().filter(|moved| moved.leader != Some(moved.new_leader));
+
+    for elected in elections().map(|moved| moved.new_leader).filter(|broker| context.is_suspected(*broker)) {
+        let is_allowed = match &plan.origin {
+            Origin::Finding { .. } => {
+                let choices = plan.choices.iter().filter(|choice| choice.chosen == Some(elected));
+                choices.flat_map(|choice| &choice.candidates).all(|candidate| {
+                    matches!(candidate.result, CandidateResult::Ineligible(_)) || context.is_suspected(candidate.broker)
+                })
+            }
+            // It takes back the partition of a trial that has just failed.
+            Origin::Undo { by, .. } if *by == Person::tanist() => true,
+            Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
+                let begins_with_trial =
+                    moves().next().is_some_and(|first| first.new_leader == elected && first.leader != Some(elected));
+                begins_with_trial && context.snapshot.broker_of(*incident) == Some(elected)
+            }
+            Origin::Isolation { .. } | Origin::Change { .. } => false,
+        };
+        if !is_allowed {
+            objections.insert(Objection::Suspected(elected));
+        }
+    }
 }
 
 /// The plan may lose as many acks=1 records of a topic as the topic gains in this time. Log ends can be read 5 s apart,
@@ -163,10 +192,9 @@ fn may_fail_over_fast(failed: BrokerId, id: &PartitionId, partition: &Partition,
         FastFailover::Tested => snapshot.untested_releases.is_empty(),
         FastFailover::Always => true,
     };
-    let has_no_answer = snapshot.constraints.incidents.iter().any(|(broker, incident)| match *broker == failed {
-        true => incident.unanswered,
-        false => incident.open_requests.iter().any(|request| request.partitions.contains(id)),
-    });
+    let mut others = snapshot.constraints.brokers.iter().filter(|(broker, _)| **broker != failed);
+    let has_no_answer = snapshot.outage(failed).is_some_and(|outage| outage.has_unanswered_failover)
+        || others.any(|(_, record)| record.open_requests.iter().any(|request| request.partitions.contains(id)));
     let min_isr = snapshot.topology.topics.get(&id.topic).and_then(|topic| topic.min_isr);
     let has_enough_left = min_isr.is_some_and(|min_isr| usize::from(min_isr) < partition.replicas.len());
     is_allowed && !has_no_answer && has_enough_left && partition.isr.len() == partition.replicas.len()

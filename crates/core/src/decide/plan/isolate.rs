@@ -13,7 +13,7 @@ use tanist_model::observation::{BrokerObservation, MetadataLagState};
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Step, StepCondition};
 use tanist_model::snapshot::Snapshot;
 
-/// Returns whether the broker of a finding has hung for `isolate.after`, and has not been isolated since it failed.
+/// Returns whether the broker of a finding has hung for `isolate.after`, and has not been isolated since it was healthy.
 ///
 /// A short pause must never end a process. So the time counts from the last answer that any node has got, and not from the
 /// beginning of the incident. A broker that has closed its connections does not hang, however silent it is now: its host may
@@ -22,8 +22,12 @@ use tanist_model::snapshot::Snapshot;
 /// Silence alone is not enough either, because only Tanist's own packets may be lost. Kafka must miss the broker too: in the
 /// metadata log, or in all ISRs. Unless both hold, the guard leaves the plan to a person.
 pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> bool {
-    let incident = snapshot.constraints.incidents.get(&finding.broker);
-    let (Some(limits), Some(incident)) = (&snapshot.constraints.isolation, incident) else { return false };
+    let Some(limits) = &snapshot.constraints.isolation else { return false };
+    let Some(record) = snapshot.constraints.brokers.get(&finding.broker).filter(|record| record.outage.is_some())
+    else {
+        return false;
+    };
+
     let silent_for = |seen: &BrokerObservation| match seen.last_success_sent_ago {
         Some(ago) if !seen.was_closed => ago,
         // A node that has never got an answer has not seen how the silence began.
@@ -46,7 +50,7 @@ pub(super) fn is_due(finding: &Finding, snapshot: &Snapshot, policy: &Policy) ->
         stalled_for >= limits.after
     };
 
-    incident.isolation.is_none() && hangs_for >= limits.after && is_missed_by_kafka
+    record.isolation.is_none() && hangs_for >= limits.after && is_missed_by_kafka
 }
 
 /// Returns the plan that isolates a broker.

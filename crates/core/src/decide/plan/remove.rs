@@ -147,7 +147,7 @@ fn is_single_cycle(places: usize, count: usize) -> bool {
 /// `acks=all` wait for Kafka (decision 4).
 fn objection_to_all(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<NoFastFailover> {
     // The request may have halted the active controller, and would halt the next one too.
-    let is_unanswered = snapshot.constraints.incidents.get(&broker).is_some_and(|incident| incident.unanswered);
+    let is_unanswered = snapshot.outage(broker).is_some_and(|outage| outage.has_unanswered_failover);
     match policy.act.fast_failover {
         FastFailover::Never => Some(NoFastFailover::SwitchedOff),
         FastFailover::Tested if !snapshot.untested_releases.is_empty() => Some(NoFastFailover::UntestedRelease),
@@ -168,8 +168,8 @@ fn objection_to(
     snapshot: &Snapshot,
 ) -> Option<NoFastFailover> {
     // A late request needs this broker in the ISR. A second request for the same broker changes only the order.
-    let of_others = snapshot.constraints.incidents.iter().filter(|(other, _)| **other != broker);
-    let mut open_requests = of_others.flat_map(|(_, incident)| &incident.open_requests);
+    let of_others = snapshot.constraints.brokers.iter().filter(|(other, _)| **other != broker);
+    let mut open_requests = of_others.flat_map(|(_, record)| &record.open_requests);
     // If Kafka refused only the lists with the failed broker, it would no longer be a replica. Before Kafka 4.0, brokers do not
     // say whether a missing broker is fenced or unregistered.
     let is_known = |broker: &BrokerId| {

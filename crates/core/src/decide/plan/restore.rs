@@ -5,6 +5,7 @@
 mod tests;
 
 use std::borrow::Cow;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -13,15 +14,12 @@ use super::steps::{PartitionMove, StepBuilder};
 use crate::decide::detect::keeps_pausing;
 use crate::decide::policy::Policy;
 use crate::decide::votes;
-use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::Reachability;
+use tanist_model::ids::{BrokerId, PartitionId, Person};
+
 use tanist_model::plan::{LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition};
 use tanist_model::record::NoPlan;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{Partition, has_same_brokers};
-
-/// A partition without a record for this long cannot show whether followers copy. A shorter gap can come from the failure itself.
-pub const IDLE_AFTER: Duration = Duration::from_secs(30);
 
 /// Which replicas must be in sync before the order is restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,9 +38,12 @@ pub(super) fn restore(
 ) -> Result<Plan, NoPlan> {
     let (changes, waiting) = partition_moves(&origin, condition, undo, snapshot, policy);
     let mut changes = without_maintenance(changes, snapshot);
-    // The first step shows whether followers copy from the broker. That takes a new leader, and new records.
+    // The first step is the trial, which needs the recovered broker as a new leader, and new records. All busy partitions count
+    // alike, because each new rate would otherwise make it another plan, and an approval would be lost.
+    let recovered = recovered_broker(&origin, snapshot);
     changes.sort_by_cached_key(|change| {
-        (change.leader == Some(change.new_leader), !is_written(&change.id, change.leader, snapshot))
+        let rate = write_rate(&change.id, change.leader, snapshot).min(2);
+        (change.leader == Some(change.new_leader), recovered != Some(change.new_leader), Reverse(rate))
     });
     let Some((first, rest)) = changes.split_first() else {
         return Err(if waiting.is_empty() {
@@ -68,10 +69,17 @@ pub(super) fn restore(
     })
 }
 
-/// Returns `true` if clients write to a partition at least twice a second.
-pub fn is_written(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> bool {
-    // Slower logs have a rate of 1, too.
-    leader.and_then(|leader| snapshot.records_in_per_sec.get(id, leader)).is_some_and(|rate| 1 < rate)
+/// Returns how many records a partition gets per second: at least 1, unless it is idle or its rate is not known.
+pub fn write_rate(id: &PartitionId, leader: Option<BrokerId>, snapshot: &Snapshot) -> u64 {
+    leader.and_then(|leader| snapshot.records_in_per_sec.get(id, leader)).unwrap_or(0)
+}
+
+fn recovered_broker(origin: &Origin, snapshot: &Snapshot) -> Option<BrokerId> {
+    match origin {
+        Origin::Failback { broker, .. } => Some(*broker),
+        Origin::Undo { incident, .. } => snapshot.broker_of(*incident),
+        Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => None,
+    }
 }
 
 fn leader_change(change: &PartitionMove<'_>, snapshot: &Snapshot) -> (PartitionId, Option<u64>) {
@@ -108,7 +116,7 @@ fn partition_moves<'a>(
                 continue;
             }
             if may_move(&id, partition, original, condition, snapshot)
-                && may_lead_again(original, origin, snapshot, policy)
+                && may_lead_again(leader, partition, origin, snapshot, policy)
             {
                 let kind = kind_of_topic(snapshot.topology.topics.get(&id.topic));
                 changes.push(PartitionMove::new(id, kind, partition, Cow::Borrowed(&original.replicas), leader));
@@ -157,31 +165,42 @@ fn may_move(
     in_sync && !reassigning && kafka_accepts(&original.replicas, snapshot)
 }
 
-/// Returns `true` if the original leader is healthy enough to lead again. An undo does not wait for this.
+/// Returns `true` if the original leader is healthy enough to lead again. An undo waits only for other suspected brokers.
 ///
-/// The original leader can be another broker than the recovered one, so it must also have been healthy for long enough.
-/// If it lags in the metadata log, its disk may have stalled.
-fn may_lead_again(original: &OriginalAssignment, origin: &Origin, snapshot: &Snapshot, policy: &Policy) -> bool {
-    match (origin, original.replicas.first()) {
-        (Origin::Failback { broker, .. }, Some(first)) => {
-            !votes::is_lagging(*first, snapshot, policy) && (first == broker || is_stable(*first, snapshot, policy))
+/// The original leader can be another broker than the recovered one. It gets no trial, so it must not be suspected, and must
+/// have been healthy for long enough. If it lags in the metadata log, its disk may have stalled.
+fn may_lead_again(
+    leader: BrokerId,
+    partition: &Partition,
+    origin: &Origin,
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> bool {
+    let lacks_trial = snapshot.may_lead(leader).is_suspected()
+        && partition.leader != Some(leader)
+        && recovered_broker(origin, snapshot) != Some(leader);
+
+    match origin {
+        Origin::Failback { broker, .. } => {
+            !lacks_trial
+                && !votes::is_lagging(leader, snapshot, policy)
+                && (leader == *broker || is_stable(leader, snapshot, policy))
         }
-        (Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. }, _)
-        | (_, None) => true,
+        Origin::Undo { by, .. } => !lacks_trial || *by == Person::tanist(),
+        Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => true,
     }
 }
 
 /// Returns `true` if a majority has seen the broker as healthy for `act.failback_after`, and it does not keep pausing.
 pub fn is_stable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
-    Some(policy.act.failback_after) <= healthy_for(broker, snapshot) && !keeps_pausing(broker, snapshot, policy)
+    healthy_for(broker, snapshot).is_some_and(|healthy_for| healthy_for >= policy.act.failback_after)
+        && !keeps_pausing(broker, snapshot, policy)
 }
 
-/// Returns for how long a broker has answered a majority in time, without a gray failure. `None` if it does not now.
+/// Returns for how long a broker has answered a majority without a failure or a long pause. `None` if it does not now.
 pub fn healthy_for(broker: BrokerId, snapshot: &Snapshot) -> Option<Duration> {
     let seen = snapshot.reports.values().filter_map(|received| received.report.brokers.get(&broker));
-    let healthy = seen.filter(|seen| seen.reachability == Reachability::Reachable && seen.gray_failure.is_none());
-    let mut times: Vec<Duration> =
-        healthy.map(|seen| seen.unchanged_for.min(seen.gray_failure_ago.unwrap_or(Duration::MAX))).collect();
+    let mut times: Vec<Duration> = seen.filter_map(|seen| seen.healthy_for).collect();
     times.sort_unstable();
     times.into_iter().nth_back(snapshot.voters.len() / 2)
 }

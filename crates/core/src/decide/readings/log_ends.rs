@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::observation::{LogEnd, OffsetsReading};
+use tanist_model::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
 use tanist_model::per_replica::BrokerValues;
 use tanist_model::time::Timestamp;
-use tanist_model::topology::Topology;
+use tanist_model::topology::{Partition, Topology};
 
 /// The shortest interval from which a rate is calculated. In a shorter one, a single batch changes the rate too much.
 pub(super) const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
@@ -22,13 +22,16 @@ pub struct BrokerLogEnds {
     growth: Vec<Growth>,
     oldest: Timestamp,
     newest: Timestamp,
-    /// Only replicas that have ever grown.
+    /// Only replicas that are not idle.
     records_per_s: BrokerValues<u64>,
 }
 
 /// A log that stands still for this long does not grow steadily. That is a little less than the time between two regular
 /// readings.
-const STEADY_GAP_MAX: Duration = Duration::from_secs(4);
+const STEADY_GAP_MAX: Duration = LOG_END_INTERVAL.saturating_sub(RATE_INTERVAL_MIN);
+
+/// A log without a record for this long is idle. A shorter gap can come from a failure, which stalls producers.
+pub const IDLE_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(6);
 
 /// The newest reading of one replica.
 #[derive(Debug, Clone, Copy)]
@@ -49,11 +52,21 @@ pub(in crate::decide) struct Growth {
     pub(in crate::decide) grew_after: Option<Timestamp>,
     /// It has had its present end since this time.
     pub(in crate::decide) still_since: Timestamp,
+    /// Whether it last grew between two readings of its present leader epoch. Other growth may be the work of an earlier leader.
+    is_of_present_epoch: bool,
+    /// Whether it last grew by several records a second.
+    pub(in crate::decide) was_fast: bool,
 }
 
 impl ReplicaLogEnd {
     pub(in crate::decide) fn has_grown_after(&self, time: Timestamp) -> bool {
-        Some(time) <= self.growth.grew_after
+        self.growth.grew_after.is_some_and(|grew_after| grew_after >= time)
+    }
+
+    /// Returns whether the replica has got records from the present leader of its partition after this time.
+    pub(in crate::decide) fn has_copied_after(&self, time: Timestamp, partition: &Partition) -> bool {
+        let follows_present_leader = self.end.leader_epoch.is_none_or(|epoch| epoch == partition.leader_epoch);
+        follows_present_leader && self.growth.is_of_present_epoch && self.has_grown_after(time)
     }
 
     /// Returns for how long the readings have shown the same end.
@@ -63,14 +76,19 @@ impl ReplicaLogEnd {
 
     /// Returns how the log has grown, after a new reading of it.
     fn growth_until(&self, fresh: &Self) -> Growth {
+        let is_same_epoch = fresh.end.leader_epoch == self.end.leader_epoch;
         if fresh.end.offset <= self.end.offset {
-            return self.growth;
+            return Growth { is_of_present_epoch: self.growth.is_of_present_epoch && is_same_epoch, ..self.growth };
         }
+
         let is_steady = self.growth.grew_after.is_some() && self.still_for() < STEADY_GAP_MAX;
         Growth {
             steady_since: if is_steady { self.growth.steady_since } else { self.requested_at },
             grew_after: Some(self.requested_at),
             still_since: fresh.requested_at,
+            is_of_present_epoch: is_same_epoch,
+            // Slower logs have a rate of 1, too.
+            was_fast: growth_rate(self, fresh) > 1,
         }
     }
 }
@@ -84,7 +102,13 @@ impl BrokerLogEnds {
             end: *end,
             requested_at,
             records_per_s: 0,
-            growth: Growth { steady_since: requested_at, grew_after: None, still_since: requested_at },
+            growth: Growth {
+                steady_since: requested_at,
+                grew_after: None,
+                still_since: requested_at,
+                is_of_present_epoch: false,
+                was_fast: false,
+            },
         });
         let mut fresh = rows.peekable();
         let mut merged = Vec::with_capacity(self.requested_at.len().max(reading.log_ends.len()));
@@ -165,10 +189,13 @@ impl BrokerLogEnds {
     }
 }
 
-/// Keeps the old rate if the log has not grown. All logs of a partition stop when its leader fails.
+/// Keeps the old rate until the log is idle, because all logs of a partition stop when its leader fails.
 fn growth_rate(known: &ReplicaLogEnd, fresh: &ReplicaLogEnd) -> u64 {
     let interval = fresh.requested_at.since(known.requested_at);
     let gained = fresh.end.offset.0.saturating_sub(known.end.offset.0);
+    if gained == 0 && fresh.requested_at.since(known.growth.still_since) >= IDLE_AFTER {
+        return 0;
+    }
     if interval < RATE_INTERVAL_MIN || gained == 0 { known.records_per_s } else { per_second(gained, interval) }
 }
 

@@ -7,19 +7,19 @@ use std::time::Duration;
 
 use super::BrokerLogEnds;
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
-use tanist_model::observation::{LogEnd, OffsetsReading};
+use tanist_model::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, Topology};
 
 /// A follower fetches at least every 0.5 s, and so moves the high watermark. High watermarks are read every 5 s, and
 /// every second while they stand still.
-const STOPPED_AFTER: Duration = Duration::from_secs(3);
+pub(in crate::decide) const STOPPED_AFTER: Duration = Duration::from_secs(3);
 
 /// A follower that copies has every record after this time.
 const COPIED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Log ends are read every 5 s. A broker whose disk hangs does not answer.
-const LOG_ENDS_READ_WITHIN: Duration = Duration::from_secs(10);
+const LOG_ENDS_READ_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(2);
 
 /// A partition whose writes with acks=all wait.
 #[derive(Debug)]
@@ -31,6 +31,10 @@ pub struct WaitingPartition<'a> {
     /// Whether they lack records. Otherwise, Tanist only knows that at least one of them has not asked for more.
     pub are_behind: bool,
     pub since: Timestamp,
+    /// When the high watermark was read last.
+    pub confirmed_at: Timestamp,
+    /// The records that the leader has added since the high watermark stopped. 0 if its log has stopped too.
+    pub added_records: u64,
 }
 
 /// Names a single follower for the partitions whose log ends blame none, if its failure explains all that wait.
@@ -55,6 +59,11 @@ pub(super) struct WaitingWrites(BTreeMap<PartitionId, WaitingWrite>);
 #[derive(Debug, Clone, PartialEq)]
 struct WaitingWrite {
     high_watermark: Offset,
+    /// The leader's log end in the first and in the last reading with this high watermark.
+    first_log_end: Offset,
+    log_end: Offset,
+    /// When a reading last showed a longer log.
+    grew_at: Timestamp,
     /// When the request was sent whose answer was the first with this high watermark.
     since: Timestamp,
     confirmed_at: Timestamp,
@@ -90,7 +99,23 @@ impl WaitingWrites {
             let partition = topology.partitions.get(id).filter(|partition| has_stopped && has_enough(partition));
             let isr = partition.map(|partition| partition.isr.clone()).unwrap_or_default();
             let is_regular = known.map_or(is_regular, |known| known.is_regular);
-            (*id, WaitingWrite { high_watermark: *offset, since, confirmed_at: reading.sent_at, is_regular, isr })
+
+            let log_end = reading.log_ends.get(id).map_or(*offset, |end| end.offset);
+            let first_log_end = known.map_or(log_end, |known| known.first_log_end);
+            let grew_at = known.filter(|known| known.log_end == log_end).map_or(reading.sent_at, |known| known.grew_at);
+            (
+                *id,
+                WaitingWrite {
+                    high_watermark: *offset,
+                    first_log_end,
+                    log_end,
+                    grew_at,
+                    since,
+                    confirmed_at: reading.sent_at,
+                    is_regular,
+                    isr,
+                },
+            )
         });
         let waiting: Vec<_> = waiting.collect();
         self.0.retain(|id, _| !is_regular && !reading.log_ends.contains_key(id));
@@ -131,12 +156,19 @@ impl WaitingWrites {
                 followers,
                 are_behind,
                 since: write.since,
+                confirmed_at: write.confirmed_at,
+                added_records: write.added_records(),
             })
         })
     }
 }
 
 impl WaitingWrite {
+    fn added_records(&self) -> u64 {
+        let still_grows = self.confirmed_at.since(self.grew_at) < COPIED_WITHIN;
+        if still_grows { self.log_end.0.saturating_sub(self.first_log_end.0) } else { 0 }
+    }
+
     fn is_lacked_at(&self, log_end: Option<(LogEnd, Timestamp)>) -> bool {
         log_end.is_none_or(|(end, _)| end.offset <= self.high_watermark)
     }

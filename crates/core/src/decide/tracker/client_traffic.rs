@@ -82,9 +82,14 @@ impl ClientTrafficCheck {
         &self.led_partitions
     }
 
-    pub(super) fn retain_led(&mut self, broker: BrokerId, topology: &Topology) {
-        self.led_partitions
-            .retain(|id| topology.partitions.get(id).is_some_and(|partition| partition.leader == Some(broker)));
+    /// Kafka's own rebalance can give an unreachable broker partitions again. These need new requests.
+    pub(super) fn update_led(&mut self, broker: BrokerId, topology: &Topology) {
+        let led_now = led_user_partitions(broker, topology);
+        if !led_now.is_subset(&self.led_partitions) {
+            self.probes = 0;
+        }
+        self.led_partitions = led_now;
+
         let led = &self.led_partitions;
         self.replicas.retain(|(partition, _), _| led.contains(partition));
         self.progress = summarize_growth(&self.replicas);

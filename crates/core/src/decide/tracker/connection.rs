@@ -39,8 +39,8 @@ pub(super) struct BrokerConnection {
     reachability: Reachability,
     /// When the reachability changed. For an unreachable broker: when it first became unreachable.
     since: Timestamp,
-    /// Whether the reachability before this one was [`Reachability::Late`].
-    was_late: bool,
+    /// When the broker last became reachable, other than after a late answer.
+    recovered_at: Timestamp,
     /// Silence counts from here: the last answer, or the last time that a probe failed for a known reason.
     silent_since: Timestamp,
     answered_at: Option<Timestamp>,
@@ -71,7 +71,7 @@ impl BrokerConnection {
         Self {
             reachability: Reachability::Unknown(ProbeError::NotTried),
             since: now,
-            was_late: false,
+            recovered_at: now,
             silent_since: now,
             answered_at: None,
             answer_sent_at: None,
@@ -93,8 +93,9 @@ impl BrokerConnection {
         self.reachability
     }
 
+    /// Returns whether the last irregularity was a long pause, and not a failure.
     pub(super) fn was_late(&self) -> bool {
-        self.was_late
+        self.steady_since > self.recovered_at
     }
 
     /// Returns since when the broker has answered without a long pause. `None` if it does not answer now.
@@ -129,7 +130,7 @@ impl BrokerConnection {
             is_catching_up: self.is_catching_up,
             was_closed: self.was_closed,
             gray_failure: None,
-            gray_failure_ago: None,
+            healthy_for: self.steady_since(now).map(|since| ago(since.max(self.recovered_at))),
         }
     }
 
@@ -316,7 +317,10 @@ impl BrokerConnection {
 
     fn set_reachability(&mut self, reachability: Reachability, at: Timestamp) {
         if reachability != self.reachability && !(reachability.is_unreachable() && self.reachability.is_unreachable()) {
-            (self.since, self.was_late) = (at, self.reachability == Reachability::Late);
+            self.since = at;
+            if !matches!(self.reachability, Reachability::Reachable | Reachability::Late) {
+                self.recovered_at = at;
+            }
         }
         self.reachability = reachability;
     }

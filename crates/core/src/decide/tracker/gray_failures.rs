@@ -8,15 +8,17 @@ mod rules;
 mod samples;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::TrackerUpdate;
-use crate::decide::readings::Readings;
-use rules::{Judgement, LagEpisode};
+use crate::decide::readings::{Readings, WaitingPartition};
+use rules::{Judgement, LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
 use tanist_model::finding::{FindingKind, GrayFailure};
-use tanist_model::ids::BrokerId;
+use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
 use tanist_model::time::{Timestamp, truncate_to_ms};
+use tanist_model::topology::Topology;
 
 /// How often the brokers are judged.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -25,11 +27,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long followers may need to find a few new leaders. They wait for a second after each refused request.
-const SETTLES_WITHIN: Duration = Duration::from_secs(10);
+const SETTLES_WITHIN: Duration = Duration::from_secs(7);
 
 /// How long healthy brokers may hold back high watermarks after a start, or after [`MANY_LEADERS`] have changed.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
-const MANY_LEADERS: u32 = 100;
+const MANY_LEADERS: usize = 100;
 
 /// What the other probes show of a broker.
 #[derive(Debug, Clone, Copy)]
@@ -43,10 +45,12 @@ pub(super) struct BrokerSigns {
 pub(super) struct GrayFailures {
     check_due_at: Timestamp,
     sample_due_at: Timestamp,
-    /// How many partitions each broker led in the last metadata.
-    led: BTreeMap<BrokerId, u32>,
-    /// Until then, high watermarks may stand still because leaders have changed.
-    settles_at: Timestamp,
+    /// The last metadata.
+    topology: Option<Arc<Topology>>,
+    /// For partitions with a new leader epoch: until then, their high watermark may stand still for that reason.
+    partitions_settled_at: BTreeMap<PartitionId, Timestamp>,
+    /// The latest of these times for the partitions that each broker has gained.
+    leaders_settled_at: BTreeMap<BrokerId, Timestamp>,
     lags: BTreeMap<BrokerId, LagEpisode>,
     /// When each broker last had a lasting lag. Until then, that explains why it did not copy.
     lagged_at: BTreeMap<BrokerId, Timestamp>,
@@ -73,23 +77,50 @@ impl GrayFailures {
         }
     }
 
-    /// Counts the leaderships that brokers have gained, by a failover, a failback or a new topic.
+    /// Restarts the clock of each partition that is new or has a new leader epoch, and of no other.
     fn note_leaders(&mut self, now: Timestamp, readings: &Readings) {
         let Some(current) = &readings.topology else { return };
-        let led: BTreeMap<_, _> = current.loads.iter().map(|(broker, load)| (*broker, load.partitions_led)).collect();
-        let gain = |(broker, before): (&BrokerId, &u32)| Some(led.get(broker)?.saturating_sub(*before));
-        let gained: u32 = self.led.iter().filter_map(gain).sum();
-        if 0 < gained {
-            let needed = if gained < MANY_LEADERS { SETTLES_WITHIN } else { RECOVERS_WITHIN };
-            self.settles_at = self.settles_at.max(now.plus(needed));
-            self.without_writes.clear();
+        self.partitions_settled_at.retain(|_, at| now.since(*at) < samples::SAMPLED_FOR);
+        let before = self.topology.replace(Arc::clone(&current.topology));
+        let Some(before) = before.filter(|before| !Arc::ptr_eq(before, &current.topology)) else { return };
+
+        let mut touched = Vec::new();
+        let mut new_leaders = Vec::new();
+        // Both lists are sorted, so one pass over each is enough.
+        let mut known = before.partitions.iter().peekable();
+        for (id, partition) in &current.topology.partitions {
+            while known.next_if(|(known_id, _)| *known_id < id).is_some() {}
+            let old = known.next_if(|(known_id, _)| *known_id == id).map(|(_, old)| old);
+            if old.is_none_or(|old| old.leader_epoch != partition.leader_epoch) {
+                touched.push(*id);
+            }
+
+            let old_leader = old.and_then(|old| old.leader);
+            if old_leader != partition.leader {
+                new_leaders.extend(partition.leader);
+                old_leader.into_iter().for_each(|broker| self.forget_failure_as_leader(broker));
+            }
         }
-        self.current.retain(|broker, judged| {
-            judged.kind == FindingKind::DiskStalled || led.get(broker) == self.led.get(broker)
-        });
-        self.last_seen_at.retain(|broker, _| led.contains_key(broker));
-        self.without_writes.retain(|broker, _| led.contains_key(broker));
-        self.led = led;
+
+        let settled_at = now.plus(if new_leaders.len() < MANY_LEADERS { SETTLES_WITHIN } else { RECOVERS_WITHIN });
+        for id in touched {
+            let at = self.partitions_settled_at.entry(id).or_default();
+            *at = settled_at.max(*at);
+        }
+        self.leaders_settled_at.extend(new_leaders.into_iter().map(|broker| (broker, settled_at)));
+
+        let brokers = &current.loads;
+        self.leaders_settled_at.retain(|broker, _| brokers.contains_key(broker));
+        self.last_seen_at.retain(|broker, _| brokers.contains_key(broker));
+        self.without_writes.retain(|broker, _| brokers.contains_key(broker));
+    }
+
+    /// Forgets a judgement that may rest on partitions which the broker no longer leads.
+    fn forget_failure_as_leader(&mut self, broker: BrokerId) {
+        self.without_writes.remove(&broker);
+        if self.current.get(&broker).is_some_and(|judged| judged.kind != FindingKind::DiskStalled) {
+            self.current.remove(&broker);
+        }
     }
 
     /// Judges the brokers, and returns the probes that the next judgement needs. Must be called regularly.
@@ -118,8 +149,9 @@ impl GrayFailures {
     fn note_lags(&mut self, now: Timestamp, signs: &BTreeMap<BrokerId, BrokerSigns>) {
         self.lags
             .retain(|broker, _| signs.get(broker).is_some_and(|own| own.metadata_lag != MetadataLagState::CaughtUp));
-        for (broker, _) in signs.iter().filter(|(_, own)| own.metadata_lag.is_lagging()) {
-            self.lags.entry(*broker).or_insert(LagEpisode { since: now, forwarded_at: None });
+        for (broker, own) in signs.iter().filter(|(_, own)| own.metadata_lag.is_lagging()) {
+            let lag = self.lags.entry(*broker).or_insert(LagEpisode { began_at: now, since: now, forwarded_at: None });
+            lag.since = lag.since.max(own.answers_since.unwrap_or_default());
         }
         self.lagged_at.retain(|broker, _| signs.contains_key(broker));
         self.lagged_at
@@ -132,46 +164,55 @@ impl GrayFailures {
         signs: &BTreeMap<BrokerId, BrokerSigns>,
         readings: &Readings,
     ) -> BTreeMap<BrokerId, Judgement> {
-        // A process that pauses stops everything at once, and shows old values when it continues. That is no gray failure.
-        // So a broker must have answered pings all the time, and one that does not is left to the timeout (decision 11).
-        let has_answered = |broker: BrokerId, since: Timestamp| {
-            signs.get(&broker).and_then(|own| own.answers_since).is_some_and(|answers| answers <= since)
-        };
+        let settled_at = |broker: BrokerId| self.broker_settled_at(broker, signs, readings);
         let mut judged = BTreeMap::new();
-        // After a failover or a start, healthy brokers need many seconds to catch up. Acting then would hit the survivors.
-        if self.settles_at <= now {
-            let is_settled = |broker: BrokerId, since: Timestamp| {
-                let has_just_started =
-                    readings.unfenced_at.get(&broker).is_some_and(|at| since < at.plus(RECOVERS_WITHIN));
-                has_answered(broker, since) && !has_just_started && self.lagged_at.get(&broker) < Some(&since)
-            };
-            let stopped = self.without_writes.iter().filter(|(broker, stopped)| is_settled(**broker, stopped.since));
-            judged.extend(stopped.map(|(broker, stopped)| (*broker, *stopped)));
-            judged.extend(rules::replication_failures(now, readings, is_settled));
-        } else {
-            // That other brokers have new partitions does not repair this one. Its plan may still wait for a person.
-            let is_leader = |kind| matches!(kind, FindingKind::FollowersCutOff | FindingKind::ClientWritesStopped);
-            let known = self
-                .current
-                .iter()
-                .filter(|(broker, known)| is_leader(known.kind) && has_answered(**broker, known.since));
-            judged.extend(known.map(|(broker, known)| (*broker, Judgement { is_certain: false, ..*known })));
+
+        for (broker, stopped) in &self.without_writes {
+            let leads_since = self.leaders_settled_at.get(broker).copied().unwrap_or_default();
+            if settled_at(*broker).is_some_and(|at| now.since(at.max(leads_since)) >= WRITES_STOPPED_AFTER) {
+                judged.insert(*broker, *stopped);
+            }
         }
-        for (broker, lag) in self.lags.iter().filter(|(broker, lag)| has_answered(**broker, lag.since)) {
-            // If several brokers that answer lag, the controller or its network is the more likely cause.
-            let lags_too =
-                |other: &BrokerId| other != broker && has_answered(*other, now) && self.has_lasting_lag(*other, now);
+
+        judged.extend(rules::replication_failures(now, readings, |waiting: &WaitingPartition<'_>| {
+            let own = self.partitions_settled_at.get(&waiting.id).copied().unwrap_or_default();
+            let mut brokers = waiting.followers.iter().chain(&waiting.partition.leader);
+            brokers.try_fold(own, |latest, broker| Some(latest.max(settled_at(*broker)?)))
+        }));
+
+        let answering =
+            || self.lags.iter().filter(|(broker, _)| signs.get(broker).is_some_and(|own| own.answers_since.is_some()));
+        for (broker, lag) in answering() {
+            // If several brokers that answer begin to lag together, the controller or its network is the more likely cause.
+            let lags_with_others = answering().any(|(other, other_lag)| {
+                let apart = lag.began_at.since(other_lag.began_at).max(other_lag.began_at.since(lag.began_at));
+                other != broker && other_lag.is_suspicious(now) && apart < STALLED_AFTER
+            });
             let is_known = self.current.get(broker).is_some_and(|known| known.kind == FindingKind::DiskStalled);
             let lags_now = signs.get(broker).is_some_and(|own| own.metadata_lag.is_lagging());
-            if (is_known || lags_now) && !self.lags.keys().any(lags_too) {
+            if (is_known || lags_now) && !lags_with_others {
                 judged.extend(rules::stalled_disk(*broker, *lag, now, readings).map(|stalled| (*broker, stalled)));
             }
         }
         judged
     }
 
-    fn has_lasting_lag(&self, broker: BrokerId, now: Timestamp) -> bool {
-        self.lags.get(&broker).is_some_and(|lag| lag.is_suspicious(now))
+    /// Returns from when on a broker has no harmless reason to hold back writes. That can be in the future.
+    ///
+    /// A process that pauses stops everything at once, and one that has just started needs time to catch up. Each such
+    /// disturbance restarts the clock, so it delays a finding, but never hides one. Returns `None` if the broker does not answer,
+    /// which is left to the timeout (decision 11).
+    fn broker_settled_at(
+        &self,
+        broker: BrokerId,
+        signs: &BTreeMap<BrokerId, BrokerSigns>,
+        readings: &Readings,
+    ) -> Option<Timestamp> {
+        let answers_since = signs.get(&broker)?.answers_since?;
+        let has_caught_up_at = readings.unfenced_at.get(&broker).map(|at| at.plus(RECOVERS_WITHIN)).unwrap_or_default();
+        let lagged_at = self.lagged_at.get(&broker).copied().unwrap_or_default();
+
+        Some(answers_since.max(has_caught_up_at).max(lagged_at))
     }
 
     fn probes(
@@ -184,12 +225,11 @@ impl GrayFailures {
             return Vec::new();
         }
         let answers = |broker: &BrokerId| signs.get(broker).is_some_and(|own| own.answers_since.is_some());
-        let mut sample =
-            if self.settles_at <= now { samples::of_high_watermarks(now, readings) } else { BTreeMap::new() };
+        let mut sample = samples::of_high_watermarks(now, &self.partitions_settled_at, readings);
         let mut probes = Vec::new();
         for (broker, lag) in self.lags.iter().filter(|(broker, lag)| answers(broker) && lag.is_suspicious(now)) {
             let is_known = self.current.get(broker).is_some_and(|judged| judged.kind == FindingKind::DiskStalled);
-            let busy = samples::of_lagging_broker(*broker, lag.since, now, readings);
+            let busy = samples::of_lagging_broker(*broker, *lag, now, readings);
             if !is_known && !busy.is_empty() {
                 sample.entry(*broker).or_default().extend(busy);
                 probes.push(ProbeRequest::Forwarding(*broker));
@@ -204,9 +244,9 @@ impl GrayFailures {
     }
 
     pub(super) fn of(&self, broker: BrokerId, now: Timestamp) -> Option<GrayFailure> {
-        let Judgement { kind, since, partitions, is_certain } = *self.current.get(&broker)?;
+        let Judgement { kind, since, partitions, is_certain, acks_one_records } = *self.current.get(&broker)?;
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
-        Some(GrayFailure { kind, lasts: truncate_to_ms(now.since(since)), partitions, is_certain })
+        Some(GrayFailure { kind, lasts: truncate_to_ms(now.since(since)), partitions, is_certain, acks_one_records })
     }
 
     /// Returns how long ago the broker last had a gray failure.

@@ -162,10 +162,10 @@ fn failed_snapshot(dry_run: &DryRun<'_>, failure: &Failure) -> Snapshot {
     let constraints = &mut snapshot.constraints;
     // A running plan ends within seconds. An isolation comes later than the failover.
     (constraints.in_flight, constraints.isolation) = (None, None);
-    // The incident of an earlier failure would give the new one its name. Its open requests still count.
-    constraints
-        .incidents
-        .retain(|broker, incident| !failure.brokers.contains(broker) || !incident.open_requests.is_empty());
+    // An earlier outage would give the new one its name.
+    for (_, record) in constraints.brokers.iter_mut().filter(|(broker, _)| failure.brokers.contains(broker)) {
+        record.outage = None;
+    }
     let has_other_traffic = dry_run.topology.partitions.iter().any(|(id, partition)| {
         let other = partition.leader.filter(|leader| !failure.brokers.contains(leader) && 1 < partition.isr.len());
         other.is_some_and(|leader| snapshot.records_in_per_sec.get(id, leader).is_some())
@@ -207,7 +207,8 @@ fn awaited_log_ends(dry_run: &DryRun<'_>, failure: &Failure) -> BTreeMap<(Partit
 ///
 /// Only records that other leaders get can show that the followers of this one work. Without them, a person decides.
 fn observe(fault: BrokerFailure, led: u32, has_other_traffic: bool, observation: &mut BrokerObservation) {
-    let gray = |kind, is_certain| Some(GrayFailure { kind, lasts: LASTED, partitions: led, is_certain });
+    let gray =
+        |kind, is_certain| Some(GrayFailure { kind, lasts: LASTED, partitions: led, is_certain, acks_one_records: 0 });
     (observation.reachability, observation.gray_failure) = match fault {
         BrokerFailure::Crash => (Reachability::Refused, None),
         BrokerFailure::Hang | BrokerFailure::ClientsCutOff => (Reachability::TimedOut, None),

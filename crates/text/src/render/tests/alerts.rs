@@ -30,13 +30,20 @@ fn topology() -> Topology {
     }
 }
 
-fn failed(broker: i32, kind: FindingKind, failures: u16, recovery: Recovery) -> FailedBroker {
-    FailedBroker { broker: BrokerId(broker), kind, failures, recovery, ..CRASHED }
+fn failed(broker: i32, kind: FindingKind, failures: u16, recovery: Recovery) -> FailedBroker<'static> {
+    FailedBroker {
+        broker: BrokerId(broker),
+        incident: IncidentId(2 * u64::from(broker.unsigned_abs())),
+        kind,
+        failures,
+        recovery,
+        ..CRASHED
+    }
 }
 
 fn check(brokers: &[FailedBroker], partitions: AffectedPartitions, response: Response<'_>, expected: Expect) {
-    let (incident, brokers, errors, topology) = (IncidentId(4), brokers.to_vec(), BTreeSet::new(), topology());
-    shows(&outage(&Outage { incident, brokers, partitions, response, errors, topology: &topology }), &expected);
+    let brokers = brokers.iter().map(|failed| FailedBroker { response, ..*failed }).collect();
+    shows(&outage(&Outage { brokers, partitions, errors: BTreeSet::new(), topology: &topology() }), &expected);
 }
 
 fn shows(text: &AlertText, expected: &Expect) {
@@ -55,6 +62,9 @@ const CRASHED: FailedBroker = FailedBroker {
     isolation: None,
     unreplicated_records: None,
     data: BrokerData::Copied,
+    incident: IncidentId(4),
+    response: Response::None,
+    awaits_proof: false,
 };
 
 #[test]
@@ -116,7 +126,7 @@ fn failed_failback_names_the_broker_and_what_to_check() {
     check(
         &[failed(2, FindingKind::BrokerCrashed, 1, Recovery::InSync)],
         AffectedPartitions::default(),
-        Response::FailbackFailed(b(2)),
+        Response::FailbackFailed,
         expect![[r#"
             b2 cannot lead its partitions again, because other brokers do not copy from it
             - Tanist returned one partition and took it back. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
@@ -260,7 +270,7 @@ fn alert_says_why_tanist_does_not_act() {
     check(
         &[CRASHED],
         partitions,
-        Response::AwaitsApproval(PLAN),
+        Response::AwaitsApproval(PLAN, 0),
         expect![[r#"
         clients cannot reach the leader of 1 partition: b2 has crashed
         - A plan waits for your approval: tanist plan show 5e5e5e5e5e5e

@@ -99,11 +99,7 @@ fn audit_show_contains_the_complete_record() {
 
 #[test]
 fn plan_show_contains_the_complete_plan() {
-    let held = Ruling::Held(vec![
-        Objection::Paused,
-        Objection::CoolDown { broker: b(1), incident: IncidentId(2), until: LogTime(300_000) },
-        Objection::Collateral(orders([0, 1])),
-    ]);
+    let held = Ruling::Held(vec![Objection::Paused, Objection::Suspected(b(1)), Objection::Collateral(orders([0, 1]))]);
     let view = PlanView { ruling: Some(held), ..plan_view() };
     shows(
         &OperatorResponse::Plan(Box::new(view)),

@@ -4,37 +4,38 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::decide::partition_health::FreshFailures;
-use crate::decide::readings::{Readings, ReplicaLogEnd, WaitingPartition};
+use crate::decide::readings::{Readings, ReplicaLogEnd, STOPPED_AFTER, WaitingPartition};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
-use tanist_model::observation::{ProbeError, ProbeKind};
+use tanist_model::observation::{LOG_END_INTERVAL, ProbeError, ProbeKind};
 use tanist_model::time::Timestamp;
 
 /// Healthy brokers on a busy machine lag in the metadata log for up to 0.3 s.
 const LAG_SUSPICIOUS_AFTER: Duration = Duration::from_millis(500);
 
 /// How long a broker must lag before its disk counts as stalled.
-const STALLED_AFTER: Duration = Duration::from_secs(2);
+pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
 
 /// How long its busy logs must have the same end. Samples are a second apart, give or take some milliseconds.
 const LOGS_STILL_MIN: Duration = Duration::from_millis(900);
 
 /// A log counts as busy at some time if it has grown within this time before. That covers two regular readings.
-const BUSY_WITHIN: Duration = Duration::from_secs(15);
+const BUSY_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
 
 /// Records that were on their way when replication stopped have arrived after this time.
 const ARRIVED_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long a node looks for traffic that proves whose fault it is, before it lets a person decide.
-const PROOF_AWAITED_FOR: Duration = Duration::from_secs(6);
+const PROOF_AWAITED_FOR: Duration = LOG_END_INTERVAL.saturating_add(ARRIVED_WITHIN);
 
 /// Writes count as stopped if they had flowed steadily for the first time, and have been missing for the second. Producers with
 /// little traffic leave single partitions out for many seconds.
-const STEADY_WRITES_MIN: Duration = Duration::from_secs(19);
-const WRITES_STOPPED_AFTER: Duration = Duration::from_secs(9);
+const STEADY_WRITES_MIN: Duration = LOG_END_INTERVAL.saturating_mul(4).saturating_sub(ARRIVED_WITHIN);
+pub(super) const WRITES_STOPPED_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2).saturating_sub(ARRIVED_WITHIN);
 
-/// After this time, the producers are taken to have stopped on purpose.
-const WRITES_MISSED_FOR: Duration = Duration::from_mins(15);
+/// A broker reads no further request of a producer with acks=all while one waits, so its logs soon stop growing. Producers that
+/// write rarely can still add this many records. More of them, in logs that keep growing, come from producers with acks=1.
+const WAITING_RECORDS_MAX: u64 = 1000;
 
 /// What this node holds against a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,11 +44,14 @@ pub(super) struct Judgement {
     pub(super) since: Timestamp,
     pub(super) partitions: usize,
     pub(super) is_certain: bool,
+    pub(super) acks_one_records: u64,
 }
 
 /// A time in which a broker has not caught up with the metadata log.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LagEpisode {
+    pub(super) began_at: Timestamp,
+    /// The same, or the end of the broker's last pause. Only the time since then is evidence.
     pub(super) since: Timestamp,
     /// When the newest request was sent that it has passed on to the active controller.
     pub(super) forwarded_at: Option<Timestamp>,
@@ -61,8 +65,7 @@ impl LagEpisode {
 
 /// Returns whether clients wrote to a replica so often before this time that a second without a record is no chance.
 pub(super) fn was_busy(replica: &ReplicaLogEnd, before: Timestamp) -> bool {
-    // Slower logs have a rate of 1, too.
-    1 < replica.records_per_s && replica.has_grown_after(before.minus(BUSY_WITHIN))
+    replica.growth.was_fast && replica.has_grown_after(before.minus(BUSY_WITHIN))
 }
 
 /// Judges a broker that lags in the metadata log.
@@ -89,36 +92,38 @@ pub(super) fn stalled_disk(
     let is_unreadable = readings.broker_probe_errors.get(&(ProbeKind::Offsets, broker)) == Some(&ProbeError::NoAnswer);
     let stands_still =
         |replica: &ReplicaLogEnd| lag.since <= replica.requested_at && LOGS_STILL_MIN <= replica.still_for();
-    let busy = readings.replicas_of(broker).filter(|replica| was_busy(replica, lag.since));
+    let busy = readings.replicas_of(broker).filter(|replica| was_busy(replica, lag.began_at));
     let partitions = busy.filter(|replica| is_unreadable || stands_still(replica)).count();
     (0 < partitions).then_some(Judgement {
         kind: FindingKind::DiskStalled,
         since: lag.since,
         partitions,
         is_certain: true,
+        acks_one_records: 0,
     })
 }
 
 /// Judges the brokers because of which high watermarks have stood still for seconds.
 ///
 /// Only partitions count that have no other reason for it. A throttle also slows down followers that are in sync, and one for a
-/// new reassignment may not have been read yet. A leader also waits for a replica that is about to join the ISR. And
-/// `is_settled` must hold for the leader and its followers since the high watermark stopped. Who is to blame comes from
+/// new reassignment may not have been read yet. A leader also waits for a replica that is about to join the ISR. Only the time
+/// after `settled_at` counts, which is `None` while a broker of the partition does not answer. Who is to blame comes from
 /// [`FreshFailures`]. If only one pair of brokers fails, or all of them do, it blames none, and people get an alert instead.
 pub(super) fn replication_failures(
     now: Timestamp,
     readings: &Readings,
-    is_settled: impl Fn(BrokerId, Timestamp) -> bool,
+    settled_at: impl Fn(&WaitingPartition<'_>) -> Option<Timestamp>,
 ) -> BTreeMap<BrokerId, Judgement> {
     let Some(topology) = readings.topology() else { return BTreeMap::new() };
     let throttled = maybe_throttled(readings);
-    let has_no_other_reason = |WaitingPartition { id, partition, followers, since, .. }: &WaitingPartition<'_>| {
-        let may_join = |broker: &BrokerId| !partition.isr.contains(broker) && topology.is_active(*broker);
-        !throttled.contains(&id.topic)
-            && !partition.reassigning
-            && !partition.replicas.iter().any(may_join)
-            && followers.iter().chain(&partition.leader).all(|broker| is_settled(*broker, *since))
-    };
+    let has_no_other_reason =
+        |waiting @ WaitingPartition { id, partition, confirmed_at, .. }: &WaitingPartition<'_>| {
+            let may_join = |broker: &BrokerId| !partition.isr.contains(broker) && topology.is_active(*broker);
+            !throttled.contains(&id.topic)
+                && !partition.reassigning
+                && !partition.replicas.iter().any(may_join)
+                && settled_at(waiting).is_some_and(|at| confirmed_at.since(at) >= STOPPED_AFTER)
+        };
     let waiting: Vec<WaitingPartition<'_>> = readings.partitions_that_wait().filter(has_no_other_reason).collect();
     if waiting.is_empty() {
         return BTreeMap::new();
@@ -126,8 +131,9 @@ pub(super) fn replication_failures(
     let culprits = FreshFailures::of([], readings).culprits;
     let slow = culprits.followers.iter().filter_map(|broker| Some((*broker, slow_follower(*broker, &waiting)?)));
     let cut_off = culprits.leaders.iter();
-    let cut_off = cut_off.filter_map(|broker| Some((*broker, followers_cut_off(*broker, &waiting, now, readings)?)));
-    // A broker that is cut off in both directions is both. The plan for a leader also takes it out of the other ISRs.
+    let cut_off = cut_off
+        .filter_map(|broker| Some((*broker, followers_cut_off(*broker, &waiting, &culprits.leaders, now, readings)?)));
+    // A broker that is cut off in both directions is both. It loses its leadership first, and is then a slow follower.
     slow.chain(cut_off).collect()
 }
 
@@ -136,7 +142,13 @@ fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>]) -> Option<J
     let held_back: Vec<_> = waiting.iter().filter(|waiting| waiting.followers == [broker]).collect();
     let leaders: BTreeSet<_> = held_back.iter().map(|waiting| waiting.partition.leader).collect();
     let since = held_back.iter().map(|waiting| waiting.since).min()?;
-    let judgement = Judgement { kind: FindingKind::SlowFollower, since, partitions: held_back.len(), is_certain: true };
+    let judgement = Judgement {
+        kind: FindingKind::SlowFollower,
+        since,
+        partitions: held_back.len(),
+        is_certain: true,
+        acks_one_records: 0,
+    };
     (2 <= leaders.len()).then_some(judgement)
 }
 
@@ -147,6 +159,7 @@ fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>]) -> Option<J
 fn followers_cut_off(
     broker: BrokerId,
     waiting: &[WaitingPartition<'_>],
+    blamed_leaders: &BTreeSet<BrokerId>,
     now: Timestamp,
     readings: &Readings,
 ) -> Option<Judgement> {
@@ -154,18 +167,23 @@ fn followers_cut_off(
     let followers: BTreeSet<BrokerId> = led.iter().flat_map(|waiting| &waiting.followers).copied().collect();
     let since = led.iter().map(|waiting| waiting.since).min()?;
     let sources = |follower: BrokerId| -> BTreeSet<BrokerId> {
-        let grown =
-            readings.replicas_of(follower).filter(|replica| replica.has_grown_after(since.plus(ARRIVED_WITHIN)));
-        grown.filter_map(|replica| leader_of(&replica.id, readings)).filter(|leader| *leader != follower).collect()
+        readings.copied_by(follower, since.plus(ARRIVED_WITHIN)).map(|(_, leader)| leader).collect()
     };
     let is_copied = readings.log_ends.keys().any(|follower| sources(*follower).contains(&broker));
-    // A follower that fails with other leaders too is the more likely cause.
-    if readings.broken_pairs().iter().any(|(leader, follower)| *leader != broker && followers.contains(follower)) {
+    // A follower that fails with other leaders too is the more likely cause, unless these are cut off themselves.
+    if readings
+        .broken_pairs()
+        .iter()
+        .any(|(leader, follower)| !blamed_leaders.contains(leader) && followers.contains(follower))
+    {
         return None;
     }
     let is_certain = followers.iter().all(|follower| !sources(*follower).is_empty());
     let is_due = is_certain || PROOF_AWAITED_FOR <= now.since(since);
-    let judgement = Judgement { kind: FindingKind::FollowersCutOff, since, partitions: led.len(), is_certain };
+    let added_records = led.iter().map(|waiting| waiting.added_records).fold(0, u64::saturating_add);
+    let acks_one_records = if added_records > WAITING_RECORDS_MAX { added_records } else { 0 };
+    let judgement =
+        Judgement { kind: FindingKind::FollowersCutOff, since, partitions: led.len(), is_certain, acks_one_records };
     (2 <= followers.len() && !is_copied && is_due).then_some(judgement)
 }
 
@@ -186,7 +204,7 @@ pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readin
         was_steady && was_busy(replica, since)
     };
     let stopped: Vec<PartitionId> = led().filter(has_stopped_with_others).map(|replica| replica.id).collect();
-    if stopped.len() < 2 || WRITES_MISSED_FOR < now.since(since) {
+    if stopped.len() < 2 {
         return None;
     }
     // Writes also stop if they wait for followers, or if Kafka refuses them.
@@ -208,6 +226,7 @@ pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readin
         since,
         partitions,
         is_certain: false,
+        acks_one_records: 0,
     })
 }
 

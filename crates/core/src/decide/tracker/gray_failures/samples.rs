@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::rules::{leader_of, was_busy};
+use super::rules::{LagEpisode, leader_of, was_busy};
 use crate::decide::readings::{Readings, ReplicaLogEnd, UncopiedRecords};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::time::Timestamp;
@@ -21,7 +21,7 @@ const READ_AGAIN_AFTER: Duration = Duration::from_secs(1);
 const STILL_MIN: Duration = Duration::from_millis(900);
 
 /// After this time, the regular readings are enough.
-const SAMPLED_FOR: Duration = Duration::from_secs(12);
+pub(super) const SAMPLED_FOR: Duration = Duration::from_secs(12);
 
 /// How many partitions of one broker a sample has for each reason.
 const PARTITIONS_MAX: usize = 50;
@@ -33,7 +33,13 @@ const SOURCES_MAX: usize = 3;
 ///
 /// On a busy cluster, most regular readings show some. So at first only the leader is asked, once. If a high watermark has not
 /// moved, all its replicas are asked, and also for other partitions that show whether they copy at all.
-pub(super) fn of_high_watermarks(now: Timestamp, readings: &Readings) -> Sample {
+///
+/// Partitions with a new leader are left alone until their time in `settled_at`.
+pub(super) fn of_high_watermarks(
+    now: Timestamp,
+    settled_at: &BTreeMap<PartitionId, Timestamp>,
+    readings: &Readings,
+) -> Sample {
     let mut sample = Sample::new();
     let Some(topology) = readings.topology() else { return sample };
     let is_open = |uncopied: &UncopiedRecords| {
@@ -42,7 +48,8 @@ pub(super) fn of_high_watermarks(now: Timestamp, readings: &Readings) -> Sample 
             let min_isr = partition.min_isr(topology.topics.get(&uncopied.id.topic));
             partition.leader == Some(uncopied.leader) && min_isr <= Some(partition.isr.len())
         });
-        may_move && now.since(uncopied.since) < SAMPLED_FOR
+        let since = uncopied.since.max(settled_at.get(&uncopied.id).copied().unwrap_or_default());
+        may_move && now >= since && now.since(since) < SAMPLED_FOR
     };
     let mut open: Vec<UncopiedRecords> = readings.uncopied_records().filter(is_open).collect();
     let stands_still = open.iter().any(|uncopied| STILL_MIN <= uncopied.still_for);
@@ -77,14 +84,14 @@ fn copied_by(broker: BrokerId, now: Timestamp, readings: &Readings) -> Vec<Parti
 /// Returns the logs of a broker that were busy when it began to lag in the metadata log.
 pub(super) fn of_lagging_broker(
     broker: BrokerId,
-    since: Timestamp,
+    lag: LagEpisode,
     now: Timestamp,
     readings: &Readings,
 ) -> Vec<PartitionId> {
-    if SAMPLED_FOR <= now.since(since) {
+    if now.since(lag.since) >= SAMPLED_FOR {
         Vec::new()
     } else {
-        busiest(broker, since, readings).take(PARTITIONS_MAX).collect()
+        busiest(broker, lag.began_at, readings).take(PARTITIONS_MAX).collect()
     }
 }
 

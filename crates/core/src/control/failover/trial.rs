@@ -1,0 +1,167 @@
+//! Judges whether a broker that has failed can lead again, and takes the partition of a failed trial back.
+//!
+//! A trial is part of the broker's replicated record, and not of the plan that began it. So it goes on if that plan gives way to
+//! a failover, or if another node becomes Tanist's leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::decision::{DecisionContext, Proposal};
+use crate::control::event::Effect;
+use crate::control::execution::TRIAL_TIMEOUT;
+use crate::control::records::IncidentRef;
+use crate::decide::detect::is_reachable;
+use crate::decide::plan::plan_undo;
+use crate::decide::readings::IDLE_AFTER;
+use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::observation::ProbeRequest;
+use tanist_model::plan::OriginalAssignment;
+use tanist_model::record::Body;
+use tanist_model::time::Timestamp;
+use tanist_model::topology::Partition;
+
+/// Records what the evidence changes about each broker with an outage. `failing` are the brokers with a finding.
+pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[BrokerId]) {
+    for (broker, record) in &round.step.state.brokers {
+        let Some(outage) = &record.outage else { continue };
+        if !matches!(outage.phase, Phase::OnTrial(_))
+            && let Some(memory) = round.incidents.get_mut(&outage.incident)
+        {
+            memory.trial_watched_since = None;
+        }
+
+        if let Some(transition) = next_transition(round, *broker, record, outage, failing) {
+            round
+                .records
+                .write(IncidentRef::Open(outage.incident), Body::BrokerChanged { broker: *broker, transition });
+        } else if let Some(trial) = record.failed_trial() {
+            take_back(round, *broker, outage.incident, trial);
+        }
+    }
+}
+
+fn next_transition(
+    round: &mut DecisionContext<'_, '_>,
+    broker: BrokerId,
+    record: &BrokerRecord,
+    outage: &BrokerOutage,
+    failing: &[BrokerId],
+) -> Option<Transition> {
+    if let Phase::OnTrial(trial) = &outage.phase {
+        return judge_trial(round, broker, outage.incident, trial, failing);
+    }
+    if failing.contains(&broker) || round.step.state.has_intent(outage.incident) {
+        return None;
+    }
+    if matches!(outage.phase, Phase::Evacuated | Phase::Isolated) || record.isolation.is_some() {
+        return Some(Transition::Recovered);
+    }
+
+    // A suspected broker can lead without a trial, for example if its failover never ran. That can clear it too.
+    let suspected_for = round.snapshot.taken_at.since(*record.suspicions.values().max()?);
+    let since = round.step.now.at.minus(suspected_for);
+    is_copied_from(round, broker, since, failing).then_some(Transition::Cleared(Proof::FollowersCopied))
+}
+
+/// Returns the result of a trial, or `None` while it goes on.
+///
+/// A failure of the broker stalls producers too: their new requests wait behind an old one for up to 30 s. So for a suspected
+/// broker, a log that stops growing is no reason to pass.
+fn judge_trial(
+    round: &mut DecisionContext<'_, '_>,
+    broker: BrokerId,
+    incident: IncidentId,
+    trial: &Trial,
+    failing: &[BrokerId],
+) -> Option<Transition> {
+    let id = trial.partition;
+    let Some(partition) = round.snapshot.topology.partitions.get(&id).filter(|known| known.leader == Some(broker))
+    else {
+        let may_still_lead = round.step.state.has_intent(incident) || round.predates_last_plan();
+        return (!may_still_lead).then_some(Transition::TrialAbandoned);
+    };
+
+    let now = round.step.now.at;
+    let since = *round.incidents.entry(incident).or_default().trial_watched_since.get_or_insert(now);
+    let readings = round.step.observations.tracker.readings();
+    let followers = working_followers(partition, failing);
+    let has_copied = |follower: &BrokerId| readings.copied_by(*follower, since).any(|(copied, _)| copied == id);
+    if !followers.is_empty() && followers.iter().all(has_copied) {
+        return Some(Transition::Cleared(Proof::FollowersCopied));
+    }
+
+    let still_for = readings.log_ends.get(&broker).and_then(|own| own.still_for(&id));
+    let is_idle = !trial.needs_copy && still_for.is_some_and(|still_for| still_for >= IDLE_AFTER);
+    if !is_idle && now.since(since) < TRIAL_TIMEOUT {
+        let excluded = failing.iter().copied().collect();
+        round.step.effects.push(Effect::Probe(ProbeRequest::Offsets { excluded, partitions: [id].into() }));
+        return None;
+    }
+
+    let log_end = |replica: BrokerId| Some(readings.log_ends.get(&replica)?.get(&id)?.0.offset);
+    let stays_behind = followers.iter().any(|follower| {
+        !has_copied(follower) && log_end(*follower).zip(log_end(broker)).is_some_and(|(own, leaders)| own < leaders)
+    });
+    Some(if trial.needs_copy || stays_behind {
+        Transition::TrialFailed
+    } else {
+        Transition::Cleared(Proof::NothingToCopy)
+    })
+}
+
+/// A follower that has failed itself says nothing about its leader.
+fn working_followers(partition: &Partition, failing: &[BrokerId]) -> Vec<BrokerId> {
+    partition
+        .isr
+        .iter()
+        .copied()
+        .filter(|replica| Some(*replica) != partition.leader && !failing.contains(replica))
+        .collect()
+}
+
+/// Returns whether all working followers of one of its partitions have copied from a leader since this time.
+fn is_copied_from(round: &DecisionContext<'_, '_>, leader: BrokerId, since: Timestamp, failing: &[BrokerId]) -> bool {
+    let snapshot = round.snapshot;
+    if snapshot.loads.get(&leader).is_none_or(|load| load.partitions_led == 0) {
+        return false;
+    }
+
+    let readings = round.step.observations.tracker.readings();
+    let mut copied_by: BTreeMap<PartitionId, BTreeSet<BrokerId>> = BTreeMap::new();
+    for follower in snapshot.topology.brokers.keys() {
+        for (id, _) in readings.copied_by(*follower, since).filter(|(_, source)| *source == leader) {
+            copied_by.entry(id).or_default().insert(*follower);
+        }
+    }
+
+    copied_by.iter().any(|(id, copying)| {
+        let partition = snapshot.topology.partitions.get(id);
+        partition.is_some_and(|partition| {
+            working_followers(partition, failing).iter().all(|follower| copying.contains(follower))
+        })
+    })
+}
+
+/// Gives the partition of a failed trial to the broker that led it before, or to another one if that has failed since.
+fn take_back(round: &mut DecisionContext<'_, '_>, broker: BrokerId, incident: IncidentId, trial: &Trial) {
+    let snapshot = round.snapshot;
+    let policy = &round.step.options.policy;
+    let Some(partition) = snapshot.topology.partitions.get(&trial.partition) else { return };
+    if partition.leader != Some(broker) || round.step.state.has_intent(incident) || round.predates_last_plan() {
+        return;
+    }
+
+    let can_lead = |replica: BrokerId| {
+        replica != broker && partition.isr.contains(&replica) && is_reachable(replica, snapshot, policy)
+    };
+    let mut replicas = trial.replicas_before.clone();
+    replicas.sort_by_key(|replica| (!can_lead(*replica), snapshot.may_lead(*replica).is_suspected()));
+    let Some(leader) = replicas.first().copied().filter(|first| can_lead(*first)) else { return };
+
+    let before =
+        OriginalAssignment { partitions: [trial.partition].into_iter().collect(), replicas, leader: Some(leader) };
+    // Without a plan, the failback records that the broker must not lead, and people have its alert.
+    if let Ok(plan) = plan_undo(incident, &Person::tanist(), &[before], snapshot, policy) {
+        round.decide(IncidentRef::Open(incident), &Proposal::guarded(plan, snapshot, policy));
+    }
+}

@@ -1,0 +1,227 @@
+//! What Tanist remembers about each broker. All nodes derive it from the committed records.
+//!
+//! Some failures show only while a broker leads, so their failover removes all signs of them. An incident tells people the
+//! story of a failure, but decisions read this record. `ARCHITECTURE.md` shows the phases in a diagram.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::fast_failover::OpenRequest;
+use crate::finding::{Finding, FindingKind};
+use crate::ids::{BrokerId, IncidentId, PartitionId, Person};
+use crate::json::is_default;
+use crate::time::LogTime;
+use crate::topology::PartitionSet;
+
+/// The default describes a broker against which Tanist holds nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct BrokerRecord {
+    /// A new failure replaces the whole value. All other fields survive it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outage: Option<BrokerOutage>,
+    /// With the time of the last finding for each. Only a [`Proof`] ends them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub suspicions: BTreeMap<Suspicion, LogTime>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub cool_down: Option<CoolDown>,
+    /// `None` if `isolate.command` has not run since the broker was last healthy.
+    #[serde(skip_serializing_if = "is_default")]
+    pub isolation: Option<Isolation>,
+    /// Its fast failovers that can still change Kafka. The outage lasts until they have ended.
+    #[serde(skip_serializing_if = "is_default")]
+    pub open_requests: Vec<OpenRequest>,
+    /// When a person last said that the broker works although it gets no records. Writes that stopped earlier are no failure.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stopped_writes_accepted_at: Option<LogTime>,
+}
+
+/// The newest failure of a broker, until the broker is healthy and leads its partitions again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BrokerOutage {
+    pub incident: IncidentId,
+    pub cause: FindingKind,
+    pub failed_at: LogTime,
+    pub phase: Phase,
+    /// How many plans it has had. Plans that changed nothing do not count, nor do failbacks that restored something.
+    pub attempts: u16,
+    /// The partitions from whose ISR Tanist has taken the broker.
+    pub removed_from_isr: PartitionSet,
+    /// Whether Kafka has neither answered nor carried out a fast failover.
+    pub has_unanswered_failover: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    /// A majority has seen the failure, and no plan has run.
+    Confirmed,
+    /// A failover has begun or ended.
+    Evacuated,
+    /// `isolate.command` has been started.
+    Isolated,
+    /// The broker shows no failure any more, and waits for its failback.
+    Recovering,
+    /// The broker leads one partition, to show that it can.
+    OnTrial(Trial),
+    /// Tanist takes that partition back. Only a person or a new failure leads to another trial.
+    TrialFailed(Trial),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Trial {
+    pub partition: PartitionId,
+    /// The replicas before the trial, beginning with the leader of that time.
+    pub replicas_before: Vec<BrokerId>,
+    /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they stay behind.
+    pub needs_copy: bool,
+}
+
+/// A failure that may last although nothing shows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Suspicion {
+    FollowersCutOff,
+    /// The same, while producers wrote with acks=1. A trial that fails would delete their records.
+    FollowersCutOffWithAcksOne,
+    ClientsCutOff,
+}
+
+/// Why a broker may lead again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Proof {
+    /// It leads a partition that gets records, and its followers copy them.
+    FollowersCopied,
+    /// Its trial had no records to copy. For a suspected broker, only a person starts such a trial.
+    NothingToCopy,
+    PersonAgrees(Person),
+}
+
+/// A change of a [`BrokerRecord`] that follows neither from a finding nor from a plan.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Transition {
+    Recovered,
+    /// The broker does not lead the partition of its trial, so the trial shows nothing.
+    TrialAbandoned,
+    TrialFailed,
+    /// Ends its trial and all suspicions.
+    Cleared(Proof),
+}
+
+/// Whether a broker may get leadership, from the best to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Eligibility {
+    Yes,
+    /// It has lost its leadership recently. A failover prefers others, and no requested change chooses it.
+    NotPreferred,
+    /// It is suspected. Tanist gives it one partition as a trial, and others only as a last resort.
+    AfterTrial,
+    /// The same, but only a person starts the trial.
+    AfterApproval,
+}
+
+/// The time after a failover in which other brokers are preferred as leaders.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CoolDown {
+    pub cause: FindingKind,
+    pub until: LogTime,
+}
+
+/// What has become of the attempt to isolate a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Isolation {
+    /// The command runs, or its result is not known.
+    Started,
+    Done,
+    Failed,
+}
+
+impl BrokerRecord {
+    /// Returns whether the broker's past lets it lead. Failovers, failbacks, changes and advice all ask this.
+    pub fn may_lead(&self, now: LogTime) -> Eligibility {
+        let by_suspicion = self.suspicions.keys().map(|suspicion| match suspicion {
+            Suspicion::FollowersCutOff => Eligibility::AfterTrial,
+            Suspicion::FollowersCutOffWithAcksOne | Suspicion::ClientsCutOff => Eligibility::AfterApproval,
+        });
+        let cools_down = self.cool_down.is_some_and(|cool_down| now < cool_down.until);
+
+        match by_suspicion.max() {
+            Some(_) if self.failed_trial().is_some() => Eligibility::AfterApproval,
+            Some(eligibility) => eligibility,
+            None if cools_down => Eligibility::NotPreferred,
+            None => Eligibility::Yes,
+        }
+    }
+
+    pub fn phase(&self) -> Option<&Phase> {
+        self.outage.as_ref().map(|outage| &outage.phase)
+    }
+
+    pub fn failed_trial(&self) -> Option<&Trial> {
+        match self.phase()? {
+            Phase::TrialFailed(trial) => Some(trial),
+            _ => None,
+        }
+    }
+}
+
+impl Eligibility {
+    pub fn is_suspected(self) -> bool {
+        self >= Self::AfterTrial
+    }
+}
+
+impl BrokerOutage {
+    pub fn new(incident: IncidentId, cause: FindingKind, failed_at: LogTime) -> Self {
+        Self {
+            incident,
+            cause,
+            failed_at,
+            phase: Phase::Confirmed,
+            attempts: 0,
+            removed_from_isr: PartitionSet::default(),
+            has_unanswered_failover: false,
+        }
+    }
+
+    pub fn has_had_plan(&self) -> bool {
+        self.phase != Phase::Confirmed
+    }
+}
+
+impl Suspicion {
+    /// Returns what remains of a finding when its signs are gone.
+    pub fn of(finding: &Finding) -> Option<Self> {
+        match finding.kind {
+            FindingKind::FollowersCutOff if finding.acks_one_records() > 0 => Some(Self::FollowersCutOffWithAcksOne),
+            FindingKind::FollowersCutOff => Some(Self::FollowersCutOff),
+            FindingKind::ClientWritesStopped => Some(Self::ClientsCutOff),
+            // These also show while the broker only follows. It is repaired when it has been healthy for long enough.
+            FindingKind::BrokerRecovering
+            | FindingKind::BrokerShutDown
+            | FindingKind::LeaderUnreachable
+            | FindingKind::BrokerCrashed
+            | FindingKind::BrokerUnresponsive
+            | FindingKind::ClientListenerUnreachable
+            | FindingKind::DiskStalled
+            | FindingKind::SlowFollower
+            | FindingKind::MetadataLagging
+            | FindingKind::UnregisteredButRunning
+            | FindingKind::ConflictingViews
+            | FindingKind::Unknown => None,
+        }
+    }
+
+    /// Returns the failure that may last.
+    pub fn kind(self) -> FindingKind {
+        match self {
+            Self::FollowersCutOff | Self::FollowersCutOffWithAcksOne => FindingKind::FollowersCutOff,
+            Self::ClientsCutOff => FindingKind::ClientWritesStopped,
+        }
+    }
+}
