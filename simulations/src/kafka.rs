@@ -66,6 +66,8 @@ pub struct Kafka {
     deliveries: Vec<Delivery>,
     last_call: u64,
     last_incarnation: u64,
+    /// The faults that a fast failover has set off, and when.
+    triggered_faults: Vec<(Timestamp, Fault)>,
 
     controllers: BTreeMap<ControllerId, Controller>,
     active_controller: Option<ControllerId>,

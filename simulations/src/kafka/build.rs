@@ -41,6 +41,7 @@ impl Kafka {
             deliveries: Vec::new(),
             last_call: 0,
             last_incarnation: 0,
+            triggered_faults: Vec::new(),
             controllers: spec.controllers.iter().map(|id| (*id, controller)).collect(),
             active_controller: spec.controllers.first().copied(),
             quorum_epoch: QuorumEpoch(1),

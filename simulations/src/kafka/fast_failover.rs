@@ -1,7 +1,7 @@
 //! What the simulated cluster knows about fast failovers: which broker holds one, and what became of one that ran late.
 
 use super::Kafka;
-use super::fault::FaultKind;
+use super::fault::{Fault, FaultKind};
 use super::protocol::{CallId, ClusterRequest, Endpoint, Request};
 use super::state::{Connection, ConnectionState, Socket};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -60,7 +60,12 @@ impl Kafka {
             && let Some(kind) = self.brokers.get_mut(&id).and_then(|broker| broker.fault_at_failover.take())
         {
             self.apply_fault(kind, id.into());
+            self.triggered_faults.push((self.now, Fault::at(kind, id)));
         }
+    }
+
+    pub(crate) fn take_triggered_faults(&mut self) -> Vec<(Timestamp, Fault)> {
+        std::mem::take(&mut self.triggered_faults)
     }
 
     pub(super) fn set_fault_at_failover(&mut self, id: BrokerId, kind: Option<FaultKind>) {

@@ -99,10 +99,16 @@ impl Player {
         self.history.as_deref().unwrap_or_default()
     }
 
-    fn record_command(&mut self, command: &Command, ended_at: Timestamp) {
-        if let Some(history) = self.history.as_mut() {
-            history.push((command.clone(), ended_at));
+    /// Notes a command that has just ended. Kafka alone gets no fast failover, so a fault that such a request has set off is noted
+    /// as a command of its own, and begins at the same time in both runs.
+    fn record_command(&mut self, command: &Command, world: &mut World) {
+        let Some(history) = self.history.as_mut() else { return };
+        let mut current = command.clone();
+        for (at, fault) in world.take_triggered_faults() {
+            history.push((current, at));
+            current = Command::Inflict(fault);
         }
+        history.push((current, world.now()));
     }
 
     pub fn play(&mut self, command: &Command) -> Vec<String> {
@@ -111,7 +117,7 @@ impl Player {
             world.add_cluster_changes_to_timeline();
             world.allow_questions();
             self.start = world.now();
-            self.record_command(command, self.start);
+            self.record_command(command, &mut world);
             self.world = Some(world);
             let racks = setting.brokers.min(3);
             return vec![format!(
@@ -126,7 +132,7 @@ impl Player {
             return vec!["there is no world yet: start with `world`".to_owned()];
         };
         let answer = self.execute(&mut world, command);
-        self.record_command(command, world.now());
+        self.record_command(command, &mut world);
         let mut lines = self.timeline_lines(&mut world);
         self.world = Some(world);
         lines.extend(answer);
@@ -175,14 +181,14 @@ impl Player {
     /// Plays a command and returns the events. After `must converge`, an open plan or incident is a violation.
     pub fn run(&mut self, command: &Command) -> Vec<(Timestamp, TimelineEvent)> {
         if let Command::World(setting) = command {
-            let world = self.start_world(setting);
-            self.record_command(command, world.now());
+            let mut world = self.start_world(setting);
+            self.record_command(command, &mut world);
             self.world = Some(world);
             return Vec::new();
         }
         let Some(mut world) = self.world.take() else { return Vec::new() };
         let _ = self.execute(&mut world, command);
-        self.record_command(command, world.now());
+        self.record_command(command, &mut world);
         if let (Command::Converge(_), None, Some(unfinished)) = (command, &self.violation, world.unfinished()) {
             self.violation = Some(unfinished);
         }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use crate::checks::{AFTEREFFECTS_MAX, BrokerFault, ExpectedFinding, finding_deadlines, gray_deadlines};
 use crate::injected_bug::InjectedBug;
-use crate::kafka::fault::{Fault, FaultTarget, ImpossibleFault};
+use crate::kafka::fault::{Fault, FaultKind, FaultTarget, ImpossibleFault};
 use crate::kafka::protocol::{Client, ClusterRequest, ConnectionId, Endpoint, Request};
 use crate::node::Machine;
 use tanist_core::decide::policy::DetectPolicy;
 use tanist_model::ids::{BrokerId, ControllerId};
+use tanist_model::time::Timestamp;
 
 use super::{World, scene};
 
@@ -83,14 +84,12 @@ impl World {
             let own =
                 self.fault_history.of_brokers.iter_mut().filter(|own| (own.broker, own.kind) == (broker, fault.kind));
             own.filter(|own| own.ended_at.is_none()).take(1).for_each(|own| own.ended_at = Some(self.now));
-            if !self.fault_history.is_active(Some(broker)) {
-                self.restart_isolated(broker);
-            }
+            self.restart_isolated(broker);
         }
         Ok(())
     }
 
-    /// Does what `isolate.command` does: it ends the broker's process. The process starts again when its faults are over.
+    /// Does what `isolate.command` does: it ends the broker's process.
     pub(super) fn isolate(&mut self, broker: BrokerId) {
         let victim =
             if self.setup.injected == InjectedBug::IsolatesAnotherBroker { BrokerId(broker.0 + 1) } else { broker };
@@ -98,17 +97,27 @@ impl World {
             self.isolated.insert(broker, victim);
             self.deliver_kafka_events();
         }
-        if !self.fault_history.is_active(Some(broker)) {
-            self.restart_isolated(broker);
-        }
+        self.restart_isolated(broker);
     }
 
+    /// Starts an isolated broker again when it would have come back by itself with Kafka alone.
     fn restart_isolated(&mut self, broker: BrokerId) {
-        if let Some(victim) = self.isolated.remove(&broker)
+        let is_kept_down = self
+            .fault_history
+            .of_brokers
+            .iter()
+            .any(|fault| fault.broker == broker && fault.ended_at.is_none() && keeps_broker_down(fault.kind));
+        if !is_kept_down
+            && let Some(victim) = self.isolated.remove(&broker)
             && self.kafka.heal(self.now, &Fault::kill(victim)).is_ok()
         {
             self.deliver_kafka_events();
         }
+    }
+
+    /// Returns the faults that a fast failover has set off since the last call, and when.
+    pub(crate) fn take_triggered_faults(&mut self) -> Vec<(Timestamp, Fault)> {
+        self.kafka.take_triggered_faults()
     }
 
     /// Returns all faults that brokers have had.
@@ -221,6 +230,21 @@ impl World {
         let most = self.machines.values().filter_map(timeout).max().unwrap_or_default();
         most.saturating_sub(DetectPolicy::default().timeout)
     }
+}
+
+/// Returns whether a broker cannot start, or cannot register, while it has this fault.
+fn keeps_broker_down(kind: FaultKind) -> bool {
+    matches!(
+        kind.at_failover().unwrap_or(kind),
+        FaultKind::Kill
+            | FaultKind::Terminate
+            | FaultKind::Stop
+            | FaultKind::DiskFreeze
+            | FaultKind::DiskStall
+            | FaultKind::DiskFail
+            | FaultKind::ControllerFreeze(_)
+            | FaultKind::ControllerCut
+    )
 }
 
 #[cfg(test)]
