@@ -78,9 +78,9 @@ scenarios: simulator ## plays all scenarios and compares the output with the fil
 	find simulations -name '*.scn' -print0 | \
 		xargs -0 -P "$$(nproc)" -n 1 $(SIMULATOR) simulate --no-summary -o json >$(TARGET)/tmp/scenarios.ndjson
 
-simulate: scenarios ## plays all scenarios and random worlds (SEEDS=1000)
+simulate: scenarios ## plays all scenarios and random worlds (SEEDS=1000 MINUTES=10), and compares them with Kafka alone
 	CARGO_BUILD_BUILD_DIR=$(TARGET) cargo build --locked --release --target-dir $(TARGET)/checked $(ASSERT)
-	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist $(or $(SEEDS),1000)
+	tests/setup/random_worlds.py $(TARGET)/checked/release/tanist $(or $(SEEDS),1000) $(or $(MINUTES),10) BENCHMARKS.md
 
 injected-bugs: release ## finds out which check reports which injected bug, and writes docs/injected-bugs.md
 	$(TARGET)/release/tanist simulate --injected-bugs simulations --seeds $(or $(SEEDS),40) --report docs/injected-bugs.md
