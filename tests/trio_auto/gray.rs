@@ -76,10 +76,14 @@ async fn is_handled(testbed: &Testbed, loaded: &LoadedTopic, at: Instant) {
 /// Checks that Tanist takes its failback back while the followers are still cut off. These trios try it after a second. Then
 /// heals the fault, and returns the leadership as the ticket says.
 async fn fails_back_only_when_healed(testbed: &Testbed, fault: &Fault) {
-    let is_ticket = |alert: &Notification| alert.details.iter().any(|line| line.contains("and took it back"));
-    testbed.await_status("the failed failback", |status| status.alerts.iter().any(is_ticket)).await;
+    await_failed_trial(testbed).await;
     testbed.cluster.heal(fault).unwrap();
     testbed.undo_all().await;
+}
+
+async fn await_failed_trial(testbed: &Testbed) {
+    let is_ticket = |alert: &Notification| alert.details.iter().any(|line| line.contains("and took it back"));
+    testbed.await_status("the failed trial", |status| status.alerts.iter().any(is_ticket)).await;
 }
 
 async fn approve(testbed: &Testbed) {
@@ -92,6 +96,26 @@ pub(crate) async fn leader_without_followers_is_replaced(testbed: &Testbed) {
     is_handled(testbed, &loaded, at).await;
     fails_back_only_when_healed(testbed, &fault).await;
     has_found(testbed, &loaded, &[FindingKind::FollowersCutOff]).await;
+    end(testbed, loaded).await;
+}
+
+/// The victim leads nothing and is in sync, so it has the best score. Only Tanist's memory speaks against it.
+pub(crate) async fn next_failover_spares_the_cut_off_broker(testbed: &Testbed) {
+    let loaded = spread_load(testbed, "second-fault").await;
+    let (cut, at) = cut_off_followers(testbed, &loaded).await;
+    is_handled(testbed, &loaded, at).await;
+    await_failed_trial(testbed).await;
+    testbed.serves(&loaded, Acks::All, at).await;
+
+    let (kill, at) = inject(testbed, "kill b3");
+    let took = testbed.serves(&loaded, Acks::All, at).await;
+    let topic = testbed.cluster.topic(&loaded.topic.name).await.unwrap();
+    assert!(took < crate::faults::KILL_WITHIN, "{took:?}");
+    assert!(topic.partitions.iter().all(|partition| partition.leader == Some(2)), "{topic:?}");
+
+    testbed.cluster.heal(&cut).unwrap();
+    testbed.cluster.heal(&kill).unwrap();
+    testbed.undo_all().await;
     end(testbed, loaded).await;
 }
 

@@ -59,6 +59,27 @@ pub(crate) async fn producers_stop(testbed: &Testbed) {
     nothing_was_done(testbed, loaded).await;
 }
 
+/// The broker serves its clients and is in every ISR. A short pause makes it miss metadata records, as a hung one would.
+pub(crate) async fn only_tanist_cannot_reach_a_broker(testbed: &Testbed) {
+    let loaded = known_load(testbed, "only-tanist").await;
+    let cuts = NODE_IDS.map(|node| format!("client-freeze b3 from tanist{node}").parse::<Fault>().unwrap());
+    for cut in &cuts {
+        testbed.cluster.inject(cut).unwrap();
+    }
+    sleep(LASTS / 2).await;
+
+    let pause: Fault = "stop b3".parse().unwrap();
+    testbed.cluster.inject(&pause).unwrap();
+    sleep(Duration::from_millis(1200)).await;
+    testbed.cluster.heal(&pause).unwrap();
+    sleep(LASTS / 2).await;
+
+    for cut in &cuts {
+        testbed.cluster.heal(cut).unwrap();
+    }
+    nothing_was_done(testbed, loaded).await;
+}
+
 /// First only one broker has more producers than it can serve, then all of them.
 pub(crate) async fn brokers_are_saturated(testbed: &Testbed) {
     let loaded = known_load(testbed, "saturated").await;

@@ -55,6 +55,7 @@ const FULL: Cases = cases! {
     "no-proof" => gray::without_other_traffic_a_person_decides,
     "no-clients" => gray::leader_without_clients_needs_a_person,
     "slow" => gray::ticket_about_a_slow_broker_demotes_it,
+    "second-fault" => gray::next_failover_spares_the_cut_off_broker,
     "kill" => faults::killed_leader_is_replaced_until_it_returns,
     "stop" => faults::frozen_leader_is_replaced_until_it_returns,
     "client-cut" => faults::broker_without_clients_is_replaced,
@@ -94,6 +95,7 @@ const FREEZABLE_DISKS: Cases = cases! {
 /// For a trio with an `isolate.command`. Restarts come last, because Tanist judges no broker by its traffic just after one.
 const HARMLESS: Cases = cases! {
     "producers-stop" => harmless::producers_stop,
+    "only-tanist" => harmless::only_tanist_cannot_reach_a_broker,
     "saturated" => harmless::brokers_are_saturated,
     "reassigned" => harmless::everything_is_reassigned,
     "starved" => harmless::nodes_are_starved,

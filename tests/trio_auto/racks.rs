@@ -80,13 +80,16 @@ async fn second_cluster_is_independent(testbed: &Testbed, other: Cluster) {
 }
 
 pub(crate) async fn dead_rack_is_replaced(testbed: &Testbed) {
-    let loaded = load_topic(testbed, "rack").await;
+    let loaded = crate::gray::spread_load(testbed, "rack").await;
     let fault: Fault = "kill b1,b4".parse().unwrap();
     let began = clock::now();
     let at = testbed.cluster.inject(&fault).unwrap();
     let took = testbed.serves(&loaded, Acks::All, at).await;
     assert!(took < KILL_WITHIN, "two dead brokers in one rack are within the blast radius: {took:?}");
-    assert!(!intents(&testbed.records(1, &loaded).await).is_empty(), "Tanist must move the leaders");
+    let plans = intents(&testbed.records(1, &loaded).await);
+    let replaced: Vec<Vec<BrokerId>> =
+        plans.iter().map(|intent| intent.plan.failed_brokers().map(|(broker, _)| broker).collect()).collect();
+    assert_eq!(replaced, [[VICTIM, BrokerId(4)]], "one plan must replace both");
     heal(testbed, &fault, [VICTIM, BrokerId(4)]).await;
     testbed.failed_back(&loaded).await;
     println!("rack: finished after {:?}", began.elapsed());
