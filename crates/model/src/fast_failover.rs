@@ -95,6 +95,8 @@ pub enum NoFastFailover {
     ReplicaRefused,
     /// A late request would also remove the replica that is out of sync.
     ReplicaOutOfSync,
+    /// Another replica is on a failed broker too, and is about to leave the ISR.
+    OtherReplicaFailed,
     /// Fewer than `min.insync.replicas` would be left.
     TooFewReplicas,
     MinIsrUnknown,

@@ -232,6 +232,7 @@ pub fn plan() -> Plan {
     let unfit = |id, why| candidate(id, CandidateResult::Ineligible(why));
     Plan {
         parent: None,
+        also_failed: [].into(),
         origin: Origin::Finding { kind: FindingKind::LeaderUnreachable, broker: b(1) },
         risk: Risk::Reversible,
         steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions }],

@@ -4,6 +4,7 @@
 
 mod choice;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -21,6 +22,9 @@ pub struct Plan {
     /// The plan that this plan replaces or follows, if any.
     pub parent: Option<Digest>,
     pub origin: Origin,
+    /// The other brokers that a failover replaces, because they have failed together with the one in `origin`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub also_failed: BTreeMap<BrokerId, FindingKind>,
     pub risk: Risk,
     pub steps: Vec<Step>,
     /// The original assignment of each partition, from before Tanist first changed it.
@@ -35,6 +39,12 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns the brokers whose findings the plan answers.
+    pub fn failed_brokers(&self) -> impl Iterator<Item = (BrokerId, FindingKind)> {
+        let first = if let Origin::Finding { broker, kind } = self.origin { Some((broker, kind)) } else { None };
+        first.into_iter().chain(self.also_failed.iter().map(|(broker, kind)| (*broker, *kind)))
+    }
+
     /// Returns the broker that the plan isolates. Such a plan has no other step.
     pub fn isolated_broker(&self) -> Option<BrokerId> {
         match self.steps.first()?.action {

@@ -23,7 +23,8 @@ use super::time::{LogTime, Millis};
 pub use decision::{Decision, DecisionVerdict, Inaction, NoPlan};
 pub use leader_fitness::{ChangesDenied, LeaderFitness, UnfitToLead};
 pub use outcome::{
-    FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
+    FailoverStage, JointFailover, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
+    TimelineEntry,
 };
 
 /// The version of the record format. A node stops at a record that it cannot read.
@@ -96,6 +97,7 @@ pub enum Body {
         valid_for: Duration,
     },
     Outcome(Outcome),
+    FailedOverTogether(JointFailover),
     /// An open request can no longer reach Kafka's controllers, and they remove none of its replicas.
     RequestEnded {
         request: OpenRequest,
@@ -232,6 +234,7 @@ impl Body {
             Self::InactionRepeated { .. } => "still no action",
             Self::IntentExtended { .. } => "intent extended",
             Self::Outcome(_) => "outcome",
+            Self::FailedOverTogether(_) => "failed over together",
             Self::RequestEnded { .. } => "request ended",
             Self::Review(_) => "review",
             Self::Approved { .. } => "approved",

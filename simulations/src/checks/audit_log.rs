@@ -121,11 +121,14 @@ impl Checks {
                 else {
                     return;
                 };
-                if let Origin::Finding { broker, .. } = &plan.origin
-                    && plan.isolated_broker().is_none()
-                {
-                    self.cool_downs.insert(*broker, *cool_down_until);
-                    for order in &plan.undo {
+                if plan.isolated_broker().is_some() {
+                    return;
+                }
+                for (broker, _) in plan.failed_brokers() {
+                    let newest = self.incident_faults.iter().rfind(|(_, (failed, _))| *failed == broker);
+                    let incident_id = newest.map_or(incident_id, |(id, _)| *id);
+                    self.cool_downs.insert(broker, *cool_down_until);
+                    for order in plan.undo.iter().filter(|order| order.replicas.contains(&broker)) {
                         for id in order.partitions.iter() {
                             let fresh = || (incident_id, order.replicas.clone());
                             let known = self.pending_undos.entry(id).or_insert_with(fresh);

@@ -97,15 +97,9 @@ impl Checks {
         }
         self.check_permission(scene, record, decision, plan)?;
         self.check_new_leaders_in_sync(scene, record.written_by, &decision.snapshot, plan)?;
-        if let Origin::Finding { broker, kind } = &plan.origin {
-            self.check_broker_had_fault(scene, record, *broker)?;
-            self.check_majority(
-                scene,
-                record.written_by,
-                &decision.snapshot,
-                *broker,
-                kind.is_gray().then_some(*kind),
-            )?;
+        for (broker, kind) in plan.failed_brokers() {
+            self.check_broker_had_fault(scene, record, broker)?;
+            self.check_majority(scene, record.written_by, &decision.snapshot, broker, kind.is_gray().then_some(kind))?;
             self.check_blast_radius(scene, record.written_by, &decision.snapshot)?;
         }
         self.check_replay(scene, record, decision)

@@ -327,6 +327,7 @@ mod tests {
         fn denied(&self, action: Action, request: &Request, since: Timestamp) -> Option<&'static str> {
             let plan = Plan {
                 parent: None,
+                also_failed: [].into(),
                 origin: Origin::Finding { kind: FindingKind::BrokerCrashed, broker: ONE },
                 risk: Risk::Reversible,
                 steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions: Vec::new() }],

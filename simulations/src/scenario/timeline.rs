@@ -20,7 +20,6 @@ use tanist_model::time::Timestamp;
 use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
 use tanist_text::render::{
     Style, answer, change_line, change_record, fast_failover, no_review, restart_record, review_lines, sentences,
-    transition_text,
 };
 
 /// Longer values, such as lists of replicas, are left out.
@@ -65,7 +64,8 @@ fn record_text(record: &Record, changes: &BTreeSet<IncidentId>) -> Option<(&'sta
         Body::IncidentReclassified { to, .. } => ("finding", finding_text(&incident, to)),
         Body::Decided(decision) => decision_text(&incident, decision),
         Body::Outcome(outcome) => ("outcome", format!("{incident}{}", outcome_text(outcome))),
-        Body::BrokerChanged { broker, transition } => ("broker", format!("{incident}{}", transition_text(*broker, transition))),
+        Body::BrokerChanged { broker, transition } => ("broker", format!("{incident}{}", sentences::transition_text(*broker, transition))),
+Body::FailedOverTogether(joint) => ("outcome", format!("{incident}done by the plan of {}", joint.incident)),
 Body::RequestEnded { request, why } => {
             ("request", format!("{incident}{}", fast_failover::request_end(request.partitions.len(), *why)))
         }

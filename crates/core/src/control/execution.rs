@@ -8,18 +8,20 @@ pub(super) mod verification;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::context::StepContext;
+use super::context::{Now, StepContext};
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::returns_leadership;
 use crate::decide::guard::recheck;
 use tanist_model::broker_record::Phase;
+use tanist_model::operator::incident::silence_before;
 
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, IncidentId, Term};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::{Action, HEAD_START, Origin, Plan, PlanDigest, Step, StepCondition};
 use tanist_model::record::{
-    Body, FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus, TimelineEntry,
+    Body, Decision, FailoverStage, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,
+    TimelineEntry,
 };
 use tanist_model::ruling::Objection;
 use tanist_model::time::Timestamp;
@@ -27,7 +29,7 @@ use tanist_model::topology::{PartitionSet, Topology};
 use verification::{MissingEffects, missing_effects, outcome_status};
 
 /// How often the leader reads the result back until it is as planned.
-const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const VERIFY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// When the leader stops reading the result back. Kafka's own failover would have ended by then.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,8 +62,10 @@ pub(super) struct PlanExecution {
     pub(super) plan: Plan,
     /// The term in which the intent was committed.
     term: Term,
-    /// The failed broker, if the plan answers a finding.
-    pub(super) broker: Option<BrokerId>,
+    /// The failed brokers, if the plan answers findings.
+    pub(super) failed: BTreeSet<BrokerId>,
+    /// How long they had been silent before a node suspected them.
+    silence: Duration,
     /// No step is sent after this time.
     valid_until: Timestamp,
     /// How much time each extension of the intent adds.
@@ -113,21 +117,20 @@ impl PlanExecution {
         digest: PlanDigest,
         plan: Plan,
         valid_for: Duration,
-        unreachable_for: Duration,
+        decision: &Decision,
         commit_time: Duration,
     ) -> Self {
         let now = context.now.at;
-        let broker = match &plan.origin {
-            Origin::Finding { broker, .. } => Some(*broker),
-            Origin::Failback { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => None,
-        };
+        let failed = plan.failed_brokers().map(|(broker, _)| broker).collect();
+        let unreachable_for = decision.finding.as_ref().map_or(Duration::ZERO, |finding| finding.unreachable_for);
         let suspected_at = now.minus(commit_time).minus(unreachable_for);
         let mut execution = Self {
             incident,
             digest,
             plan,
             term,
-            broker,
+            failed,
+            silence: silence_before(decision),
             valid_until: now.plus(valid_for),
             valid_for,
             step_outcomes: Vec::new(),
@@ -155,6 +158,13 @@ impl PlanExecution {
                 None
             }
             ExecutionPhase::AwaitingTrial(since) => self.continue_after_trial(context, since),
+            // The busy partitions of another failed broker matter more than the idle ones of this plan. The next plan takes them
+            // up, unless the failure is gray: without its busy partitions, it shows no signs.
+            ExecutionPhase::HeadStart(_)
+                if self.delays_a_failover && self.plan.failed_brokers().all(|(_, kind)| kind.is_failure()) =>
+            {
+                self.stop(context, self.next_step()?.number, StepStatus::NotSent(NotSentReason::PreconditionFailed))
+            }
             // The time limit of the intent has passed by now, so the next step needs one of its own (decision 2). The steps
             // before are not read back, because the brokers are busy. Kafka has answered them, and the next step changes
             // other partitions. The read-back at the end covers them all.
@@ -335,7 +345,7 @@ impl PlanExecution {
         self.phase = ExecutionPhase::Verifying { operation: Some(operation), since, due_at: now };
         // Only brokers that follow the metadata log can confirm a result.
         let unhealthy = context.observations.tracker.unhealthy_brokers(now);
-        let excluded = self.broker.into_iter().chain(unhealthy).collect();
+        let excluded = self.failed.iter().copied().chain(unhealthy).collect();
         context.effects.push(Effect::ReadBack { operation, excluded });
     }
 
@@ -405,8 +415,15 @@ impl PlanExecution {
 
     /// Notes the failed brokers whose plans wait for this one.
     pub(super) fn note_waiting_failovers(&mut self, mut brokers: impl Iterator<Item = BrokerId>) {
-        let own = self.broker.or(self.plan.isolated_broker());
-        self.delays_a_failover = brokers.any(|broker| Some(broker) != own);
+        self.delays_a_failover =
+            brokers.any(|broker| !self.failed.contains(&broker) && self.plan.isolated_broker() != Some(broker));
+    }
+
+    /// Returns how long it took from the failure of a broker until this plan was verified.
+    pub(super) fn failover_time(&self, now: Now, began_wall_ms: u64, outcome: &Outcome) -> Option<Duration> {
+        let verified_ago = now.at.since(self.suspected_at.plus(outcome.verified_after()?));
+        let failed_ago = Duration::from_millis(now.wall_ms.checked_sub(began_wall_ms)?) + self.silence;
+        failed_ago.checked_sub(verified_ago)
     }
 
     /// Returns whether a new leader of this plan has stopped since. The brokers will then never show the result.

@@ -26,7 +26,9 @@ use super::records::{IncidentRef, RecordWriter};
 use super::requests::changes::answer_repeated;
 use super::requests::operators::{Answered, RequestContext, needs_committed_records};
 use super::requests::restart::watch_restart;
+use super::state::Intent;
 use crate::decide::evaluate::evaluate;
+use crate::decide::together::awaits_neighbour;
 use tanist_model::chain::ChainHead;
 use tanist_model::change::{ChangeId, ChangeStatus};
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Term};
@@ -34,7 +36,9 @@ use tanist_model::notification::Notification;
 use tanist_model::observation::ProbeRequest;
 use tanist_model::operator::OperatorRequest;
 use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{Body, Decision, DecisionVerdict, OutcomeStatus, Record, Withdrawal};
+use tanist_model::record::{
+    Body, Decision, DecisionVerdict, JointFailover, Outcome, OutcomeStatus, Record, Withdrawal,
+};
 use tanist_model::review::Review;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::Timestamp;
@@ -194,7 +198,7 @@ impl Leader {
             Body::Outcome(outcome) => {
                 if let Some(ended) = self.execution.take_if(|execution| execution.digest == outcome.plan) {
                     self.plan_ended_at = Some(context.now.at);
-                    let excluded = ended.broker.into_iter().collect();
+                    let excluded = ended.failed;
                     context.effects.push(Effect::Probe(ProbeRequest::Topology { excluded, attempt: 0 }));
                 }
             }
@@ -225,7 +229,6 @@ impl Leader {
                 return;
             }
             DecisionVerdict::Act { valid_for, .. } => {
-                let unreachable_for = finding.map_or(Duration::ZERO, |finding| finding.unreachable_for);
                 let commit_time = context.log_time.since(record.at);
                 self.execution = Some(PlanExecution::new(
                     context,
@@ -234,7 +237,7 @@ impl Leader {
                     digest,
                     plan.clone(),
                     valid_for,
-                    unreachable_for,
+                    decision,
                     commit_time,
                 ));
             }
@@ -292,7 +295,34 @@ impl Leader {
             let memory = self.incidents.entry(id).or_default();
             memory.back_off_after(context.now.at, &execution.plan.origin, outcome);
         }
-        self.records.write(incident, body);
+        match body {
+            Body::Outcome(outcome) => self.write_outcome(context, id, outcome),
+            body => self.records.write(incident, body),
+        }
+    }
+
+    /// Writes the outcome of a plan, and a note into the incident of each other broker that it has replaced.
+    fn write_outcome(&mut self, context: &StepContext<'_>, incident: IncidentId, outcome: Outcome) {
+        let mut notes = Vec::new();
+        if let Some(Intent { plan, .. }) = context.state.intents.get(&outcome.plan) {
+            let execution = self.execution.as_ref().filter(|running| running.digest == outcome.plan);
+            for (id, other) in plan.also_failed.keys().filter_map(|broker| context.state.incident_of(*broker)) {
+                let broker = other.finding.broker;
+                if outcome.applied_moves(plan).any(|moved| moved.old_replicas.contains(&broker)) {
+                    let after =
+                        execution.and_then(|running| running.failover_time(context.now, other.began_wall_ms, &outcome));
+                    notes.push((
+                        id,
+                        JointFailover { incident, new_leaders: outcome.successors_of(broker, plan), after },
+                    ));
+                }
+            }
+        }
+
+        self.records.write(IncidentRef::Open(incident), Body::Outcome(outcome));
+        for (id, note) in notes {
+            self.records.write(IncidentRef::Open(id), Body::FailedOverTogether(note));
+        }
     }
 
     /// Reads back from Kafka what became of an earlier leader's plan. None of its steps is sent again (invariant 10).
@@ -322,7 +352,7 @@ impl Leader {
                 !topology.is_active(*broker) && state.outage(*broker).is_some_and(|own| own.failed_at < failed_at)
             };
             outcome.open_requests.iter_mut().for_each(|request| request.held_by.retain(|broker| !was_down(broker)));
-            self.records.write(IncidentRef::Open(intent.incident), Body::Outcome(outcome));
+            self.write_outcome(context, intent.incident, outcome);
         } else {
             self.reconcile(context, digest);
         }
@@ -412,8 +442,12 @@ impl Leader {
         };
         // This order chooses the next plan, because only the first intent of a round is recorded (`records.rs`): failovers,
         // cancels of removals, failed trials, failbacks, and then requested changes. All of them wait for the same metadata.
-        for evaluation in evaluations.iter().filter(|evaluation| !awaits_log_ends(evaluation, snapshot)) {
-            round.handle_finding(evaluation);
+        for evaluation in &evaluations {
+            let awaits_neighbour = evaluation.plan.is_some()
+                && awaits_neighbour(&evaluation.finding, snapshot, &round.step.options.policy);
+            if !awaits_neighbour && !awaits_log_ends(evaluation, snapshot) {
+                round.handle_finding(evaluation);
+            }
         }
         self.open_requests.watch(&mut round);
         judge_brokers(&mut round, &found);

@@ -248,7 +248,13 @@ impl State {
 
     /// Returns whether a plan of this incident runs, or has no recorded outcome yet.
     pub(super) fn has_intent(&self, incident: IncidentId) -> bool {
-        self.intents.values().any(|intent| intent.incident == incident)
+        self.intents.values().any(|intent| self.incidents_of(intent).contains(&incident))
+    }
+
+    /// Returns the incident of a plan, and those of the other brokers that it replaces.
+    fn incidents_of(&self, intent: &Intent) -> Vec<IncidentId> {
+        let others = intent.plan.also_failed.keys().filter_map(|broker| self.outage(*broker));
+        others.map(|outage| outage.incident).chain([intent.incident]).collect()
     }
 
     /// Returns whether a request was already carried out.
@@ -276,6 +282,10 @@ impl State {
             }
             Body::BrokerChanged { broker, transition } => self.apply_transition(*broker, transition, record.at),
             Body::Decided(decision) => self.apply_decision(record, decision),
+            Body::FailedOverTogether(joint) => self.update_incident(record.incident, |incident| {
+                // The outcome has the time of the plan's first broker.
+                incident.failed_over_after = incident.failed_over_after.and(joint.after);
+            }),
             Body::Outcome(outcome) => self.close_intent(record.at, outcome),
             Body::RequestEnded { request, .. } => {
                 if let Some(broker) = record.incident.and_then(|id| self.broker_of(id)) {
@@ -425,30 +435,35 @@ impl State {
         self.hold_change(Some(intent.incident), None);
         self.pending_approvals.remove(&digest);
 
-        if let Some(broker) = self.broker_of(intent.incident) {
-            self.begin_plan(broker, &intent.plan, snapshot, cool_down_until);
-        }
-        if intent.plan.isolated_broker().is_none() {
-            self.update_incident(Some(intent.incident), |incident| {
-                incident.last_plan = Some((digest, None));
-                incident.has_plan_failed = false;
-                incident.inaction = None;
-            });
+        for id in self.incidents_of(&intent) {
+            if let Some(broker) = self.broker_of(id) {
+                self.begin_plan(broker, &intent.plan, snapshot, cool_down_until);
+            }
+            if intent.plan.isolated_broker().is_none() {
+                self.update_incident(Some(id), |incident| {
+                    incident.last_plan = Some((digest, None));
+                    incident.has_plan_failed = false;
+                    incident.inaction = None;
+                });
+            }
         }
         self.intents.insert(digest, intent);
     }
 
     fn close_intent(&mut self, at: LogTime, outcome: &Outcome) {
-        let Some(Intent { incident, plan, .. }) = self.intents.remove(&outcome.plan) else { return };
+        let Some(intent) = self.intents.remove(&outcome.plan) else { return };
+        let plan = &intent.plan;
         if let Origin::Change { change, stage, .. } = plan.origin {
-            return self.finish_change_step(at, change, stage, &plan, outcome);
+            return self.finish_change_step(at, change, stage, plan, outcome);
         }
 
-        if let Some(broker) = self.broker_of(incident) {
-            self.end_plan(broker, &plan, outcome);
-        }
-        if plan.isolated_broker().is_none() {
-            self.update_incident(Some(incident), |incident| incident.note_outcome(&plan, outcome));
+        for id in self.incidents_of(&intent) {
+            if let Some(broker) = self.broker_of(id) {
+                self.end_plan(broker, plan, outcome);
+            }
+            if plan.isolated_broker().is_none() {
+                self.update_incident(Some(id), |incident| incident.note_outcome(plan, outcome));
+            }
         }
     }
 

@@ -239,6 +239,11 @@ pub fn is_unreachable(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) ->
     votes::count_votes(broker, snapshot, policy).confirmed_unreachable()
 }
 
+/// Returns `true` if an unreachable broker has fetched a metadata record since it failed, so that it still runs.
+pub fn follows_metadata(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    broker_evidence(broker, snapshot, policy).is_caught_up
+}
+
 /// Returns `true` if Kafka has shrunk an ISR to a leader whose followers are cut off. The high watermarks then show nothing any
 /// more, so the broker has no finding, but its failure lasts.
 pub fn has_lost_followers(finding: &Finding, snapshot: &Snapshot) -> bool {

@@ -6,10 +6,11 @@ mod tests;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::detect::{detect, detect_broker, is_failing};
+use super::detect::{detect, is_failing};
 use super::guard::{guard, too_many_unreachable};
-use super::plan::{plan_digest, plan_for};
+use super::plan::{plan_digest, plan_for, plan_for_several};
 use super::policy::Policy;
+use super::together::group;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::operator::dry_run::{Conclusion, Reaction};
@@ -27,19 +28,66 @@ pub struct Evaluation {
     pub plan: Option<(Plan, PlanDigest)>,
     pub ruling: Option<Ruling>,
     pub inaction: Option<Inaction>,
+    /// The brokers whose partitions the decision depends on.
+    pub depends_on: BTreeSet<BrokerId>,
 }
 
+/// Decides about all brokers. A plan for several brokers comes after the other findings that it answers, so that their
+/// incidents are open when it is recorded.
 pub fn evaluate(snapshot: &Snapshot, policy: &Policy) -> Vec<Evaluation> {
-    detect(snapshot, policy).into_iter().map(|finding| evaluate_finding(finding, snapshot, policy)).collect()
+    let groups = group(detect(snapshot, policy), snapshot, policy);
+    groups.into_iter().flat_map(|group| evaluate_group(group, snapshot, policy)).collect()
 }
 
 /// Decides about one broker. `None` if it has no problem.
 pub fn evaluate_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Evaluation> {
-    detect_broker(broker, snapshot, policy).map(|finding| evaluate_finding(finding, snapshot, policy))
+    let groups = group(detect(snapshot, policy), snapshot, policy);
+    let own = groups.into_iter().find(|group| group.iter().any(|finding| finding.broker == broker))?;
+    evaluate_group(own, snapshot, policy).into_iter().find(|evaluation| evaluation.finding.broker == broker)
 }
 
-fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> Evaluation {
-    let nothing = |finding, inaction| Evaluation { finding, plan: None, ruling: None, inaction: Some(inaction) };
+fn evaluate_group(group: Vec<Finding>, snapshot: &Snapshot, policy: &Policy) -> Vec<Evaluation> {
+    let depends_on: BTreeSet<BrokerId> = group.iter().map(|finding| finding.broker).collect();
+    let Some(joint) = evaluate_together(&group, snapshot, policy) else {
+        let single = group.into_iter().map(|finding| evaluate_finding(finding, snapshot, policy));
+        return single.map(|evaluation| Evaluation { depends_on: depends_on.clone(), ..evaluation }).collect();
+    };
+
+    let inaction = Some(Inaction::InPlanFor(joint.finding.broker));
+    let others = group.into_iter().skip(1);
+    others
+        .map(|finding| Evaluation {
+            finding,
+            plan: None,
+            ruling: None,
+            inaction: inaction.clone(),
+            depends_on: depends_on.clone(),
+        })
+        .chain([joint])
+        .collect()
+}
+
+/// Returns the one plan for several brokers. Returns `None` if each needs a decision of its own, because a lasting objection to
+/// one of them must not hold back the others.
+pub(super) fn evaluate_together(group: &[Finding], snapshot: &Snapshot, policy: &Policy) -> Option<Evaluation> {
+    let (finding, others) = group.split_first().filter(|(_, others)| !others.is_empty())?;
+    let plan = plan_for_several(finding, others, snapshot, policy)?;
+    let (plan, ruling, inaction) = apply_guard(plan, Some(finding), snapshot, policy);
+
+    let is_held = matches!(&ruling, Some(Ruling::Held(objections)) if !objections.iter().all(Objection::is_temporary));
+    let depends_on = group.iter().map(|finding| finding.broker).collect();
+    (!is_held).then(|| Evaluation { finding: finding.clone(), plan, ruling, inaction, depends_on })
+}
+
+pub(super) fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> Evaluation {
+    let depends_on = BTreeSet::from([finding.broker]);
+    let nothing = |finding, inaction| Evaluation {
+        finding,
+        plan: None,
+        ruling: None,
+        inaction: Some(inaction),
+        depends_on: depends_on.clone(),
+    };
     let kind = finding.kind;
     // A broker that starts or has shut down needs no failover. If the nodes disagree or cannot observe a broker, it may
     // be healthy, and a failover would interrupt its clients. So Tanist does not act (invariant 5 and decision 4). If
@@ -77,7 +125,7 @@ fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> E
         Err(reason) => return nothing(finding, Inaction::NoPlan(reason)),
     };
     let (plan, ruling, inaction) = apply_guard(plan, Some(&finding), snapshot, policy);
-    Evaluation { finding, plan, ruling, inaction }
+    Evaluation { finding, plan, ruling, inaction, depends_on }
 }
 
 /// The fields `plan`, `ruling` and `inaction` of an [`Evaluation`].
@@ -119,25 +167,25 @@ fn abstention_objection(finding: &Finding, snapshot: &Snapshot, policy: &Policy)
 /// then differ from the record (invariant 1). If the planner or the guard begins to read other partitions, add them to
 /// `partitions_of`.
 pub fn prune(snapshot: &Snapshot, evaluation: &Evaluation) -> Snapshot {
-    let broker = evaluation.finding.broker;
     // If there is no plan, and no partition is the reason for that, the decision depends on no partition.
     let needed = match (&evaluation.plan, &evaluation.inaction) {
         (None, Some(Inaction::NothingToDo(_) | Inaction::WarningOnly(_))) => BTreeSet::new(),
-        (Some(_), _) | (None, _) => partitions_of(broker, &snapshot.topology),
+        (Some(_), _) | (None, _) => partitions_of(&evaluation.depends_on, &snapshot.topology),
     };
     retain_partitions(snapshot, needed)
 }
 
 pub fn prune_to_plan(snapshot: &Snapshot, plan: &Plan) -> Snapshot {
-    let of_isolated = plan.isolated_broker().into_iter().flat_map(|broker| partitions_of(broker, &snapshot.topology));
+    let of_isolated =
+        plan.isolated_broker().into_iter().flat_map(|broker| partitions_of(&[broker].into(), &snapshot.topology));
     retain_partitions(snapshot, plan.partitions_in_undo().chain(of_isolated).collect())
 }
 
-/// Returns the partitions that a broker leads or could lead, and a partition with the highest replication factor. From
+/// Returns the partitions that these brokers lead or could lead, and a partition with the highest replication factor. From
 /// this factor, the guard decides whether a broker may be unregistered.
-fn partitions_of(broker: BrokerId, topology: &Topology) -> BTreeSet<PartitionId> {
+fn partitions_of(brokers: &BTreeSet<BrokerId>, topology: &Topology) -> BTreeSet<PartitionId> {
     let affected = topology.partitions.iter().filter(|(_, partition)| {
-        partition.leader == Some(broker) || partition.isr.contains(&broker) || partition.elr.contains(&broker)
+        partition.leader.iter().chain(&partition.isr).chain(&partition.elr).any(|broker| brokers.contains(broker))
     });
     let widest = topology.partitions.iter().max_by_key(|(id, partition)| (partition.replicas.len(), **id));
     affected.chain(widest).map(|(id, _)| *id).collect()

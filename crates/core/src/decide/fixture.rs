@@ -392,6 +392,9 @@ impl SnapshotBuilder {
         self.observation(node, broker, |observation| {
             observation.reachability = parsed;
             observation.unchanged_for = unchanged_for;
+            if parsed.is_unreachable() {
+                observation.client_traffic = observation.client_traffic.max(ClientTraffic::None);
+            }
             observation.healthy_for = (parsed == Reachability::Reachable).then_some(unchanged_for);
             observation.last_success_sent_ago = Some(sent);
             observation.silent_for = Some(sent);

@@ -66,8 +66,10 @@ pub fn recheck(step: &Step, plan: &Plan, snapshot: &Snapshot, policy: &Policy) -
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
     check_readiness(&context, &mut objections);
-    if let Origin::Finding { broker, .. } = plan.origin {
+    if let Origin::Finding { .. } = plan.origin {
         check_blast_radius(&context, &mut objections);
+    }
+    for (broker, _) in plan.failed_brokers() {
         check_maintenance(broker, &context, &mut objections);
     }
     for expected in &step.preconditions {
@@ -142,9 +144,11 @@ fn is_safe_to_isolate(broker: BrokerId, context: &GuardContext<'_>) -> bool {
 /// Returns whether a person must decide about a plan, also in mode `auto`.
 fn is_doubtful(plan: &Plan, context: &GuardContext<'_>) -> bool {
     match plan.origin {
-        Origin::Finding { kind, broker } if kind.is_gray() => is_gray_failover_doubtful(kind, broker, context),
+        Origin::Finding { .. } => plan
+            .failed_brokers()
+            .any(|(broker, kind)| kind.is_gray() && is_gray_failover_doubtful(kind, broker, context)),
         Origin::Failback { broker, .. } => is_trial_doubtful(plan, broker, context),
-        Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
+        Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }
 }
 
@@ -270,20 +274,8 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
                 objections.insert(Objection::ClusterStateChanged);
             }
             check_blast_radius(context, objections);
-            check_maintenance(*broker, context, objections);
-            if kind.is_gray() {
-                return check_precondition(&Precondition::StillFailing(*broker, *kind), context, objections);
-            }
-            check_precondition(&Precondition::StillUnreachable(*broker), context, objections);
-            // If the broker's partitions still gain records, some clients reach it, and a failover would interrupt
-            // them. Seeing that takes two readings of the log ends. Tanist skips the check if the broker is probably
-            // dead: it lags in the metadata log, or it refuses connections and the cause is not known yet. If it is
-            // alive after all, it is back in the ISRs within 2 s (decision 4).
-            let refused_and_unclassified = *kind == FindingKind::LeaderUnreachable && context.mostly_refused(*broker);
-            let seems_dead =
-                *kind != FindingKind::ClientListenerUnreachable && context.is_unreachable_and_lagging(*broker);
-            if !refused_and_unclassified && !seems_dead {
-                check_client_traffic(plan, *broker, context, objections);
+            for (broker, kind) in plan.failed_brokers() {
+                check_failure(plan, broker, kind, context, objections);
             }
         }
         Origin::Failback { broker, .. } => {
@@ -293,6 +285,29 @@ fn check_origin(plan: &Plan, finding: Option<&Finding>, context: &GuardContext<'
         }
         // Only hold what is impossible or harmful, because the operator sees the cluster.
         Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => {}
+    }
+}
+
+fn check_failure(
+    plan: &Plan,
+    broker: BrokerId,
+    kind: FindingKind,
+    context: &GuardContext<'_>,
+    objections: &mut Objections,
+) {
+    check_maintenance(broker, context, objections);
+    if kind.is_gray() {
+        return check_precondition(&Precondition::StillFailing(broker, kind), context, objections);
+    }
+    check_precondition(&Precondition::StillUnreachable(broker), context, objections);
+    // If the broker's partitions still gain records, some clients reach it, and a failover would interrupt
+    // them. Seeing that takes two readings of the log ends. Tanist skips the check if the broker is probably
+    // dead: it lags in the metadata log, or it refuses connections and the cause is not known yet. If it is
+    // alive after all, it is back in the ISRs within 2 s (decision 4).
+    let refused_and_unclassified = kind == FindingKind::LeaderUnreachable && context.mostly_refused(broker);
+    let seems_dead = kind != FindingKind::ClientListenerUnreachable && context.is_unreachable_and_lagging(broker);
+    if !refused_and_unclassified && !seems_dead {
+        check_client_traffic(plan, broker, context, objections);
     }
 }
 

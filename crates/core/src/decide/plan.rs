@@ -31,7 +31,7 @@ use tanist_model::topology::{BrokerState, Partition, PartitionSet};
 
 /// Returns the plan for a finding, or the reason why there is none.
 pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Result<Plan, NoPlan> {
-    let draft = PlanBuilder { finding, snapshot, policy };
+    let draft = PlanBuilder { finding, others: &[], snapshot, policy };
     let failover = plan_failover(&draft);
     // New leaders come first, because the clients need them after the isolation. But a restart is more likely to heal a hung
     // broker than its unregistration.
@@ -40,7 +40,54 @@ pub fn plan_for(finding: &Finding, snapshot: &Snapshot, policy: &Policy) -> Resu
         return failover;
     }
     let Finding { kind, broker, .. } = *finding;
-    Ok(plan_isolation(Origin::Finding { kind, broker }, broker, vec![draft.still_failing()]))
+    Ok(plan_isolation(Origin::Finding { kind, broker }, broker, vec![still_failing(finding)]))
+}
+
+/// Returns one plan for brokers that have failed together (`together.rs`).
+pub(super) fn plan_for_several(
+    finding: &Finding,
+    others: &[Finding],
+    snapshot: &Snapshot,
+    policy: &Policy,
+) -> Option<Plan> {
+    let draft = PlanBuilder { finding, others, snapshot, policy };
+    let plan = match remedy(finding.kind)? {
+        Remedy::RemoveFromIsr => draft.remove_from_isr(),
+        Remedy::Elect => draft.elect(),
+    };
+    plan.ok().filter(|plan| plan.risk <= Risk::Reversible)
+}
+
+/// What a failover does with a broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Remedy {
+    RemoveFromIsr,
+    /// Other brokers lead, and it stays in the ISRs.
+    Elect,
+}
+
+pub(super) fn remedy(kind: FindingKind) -> Option<Remedy> {
+    match kind {
+        // The broker may still be alive. Tanist does not wait to find out, because writes with `acks=all` wait as long
+        // as a dead broker is in the ISR. A live broker that is taken out by mistake is back within 2 s (decision 4).
+        FindingKind::LeaderUnreachable
+        | FindingKind::BrokerCrashed
+        | FindingKind::BrokerUnresponsive
+        | FindingKind::DiskStalled
+        | FindingKind::SlowFollower => Some(Remedy::RemoveFromIsr),
+        // These brokers can go on as followers. A leader without followers must not get a fast failover: Kafka is about to
+        // take its followers out of the ISR, and a request that arrives after that can cost a replica (decision 4). If an
+        // election comes too late, Kafka only refuses it.
+        FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped | FindingKind::FollowersCutOff => {
+            Some(Remedy::Elect)
+        }
+        FindingKind::BrokerRecovering
+        | FindingKind::BrokerShutDown
+        | FindingKind::MetadataLagging
+        | FindingKind::UnregisteredButRunning
+        | FindingKind::ConflictingViews
+        | FindingKind::Unknown => None,
+    }
 }
 
 fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
@@ -49,16 +96,8 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
     if snapshot.topology.partitions.is_empty() && snapshot.missing.contains(&MissingData::Topology) {
         return Err(NoPlan::TopologyUnknown);
     }
-    match finding.kind {
-        // The broker may still be alive. Tanist does not wait to find out, because writes with `acks=all` wait as long
-        // as a dead broker is in the ISR. A live broker that is taken out by mistake is back within 2 s (decision 4).
-        FindingKind::LeaderUnreachable
-        | FindingKind::BrokerCrashed
-        | FindingKind::BrokerUnresponsive
-        | FindingKind::DiskStalled
-        | FindingKind::SlowFollower
-            if 0 < load.partitions_led || 0 < load.shared_isrs =>
-        {
+    match remedy(finding.kind) {
+        Some(Remedy::RemoveFromIsr) if load.partitions_led > 0 || load.shared_isrs > 0 => {
             let outage = snapshot.outage(finding.broker);
             let removal = draft.remove_from_isr();
             // A broker that returns to an ISR still replicates. Each further removal would pause writes again, so
@@ -79,20 +118,15 @@ fn plan_failover(draft: &PlanBuilder<'_>) -> Result<Plan, NoPlan> {
                 _ => Err(NoPlan::NothingAffected),
             }
         }
-        // These brokers can go on as followers. A leader without followers must not get a fast failover: Kafka is about to
-        // take its followers out of the ISR, and a request that arrives after that can cost a replica (decision 4). If an
-        // election comes too late, Kafka only refuses it.
-        FindingKind::ClientListenerUnreachable | FindingKind::ClientWritesStopped | FindingKind::FollowersCutOff
-            if 0 < load.partitions_led =>
-        {
-            draft.elect()
-        }
+        Some(Remedy::Elect) if load.partitions_led > 0 => draft.elect(),
         _ => Err(NoPlan::NothingAffected),
     }
 }
 
 struct PlanBuilder<'a> {
     finding: &'a Finding,
+    /// The findings of the brokers that have failed together with this one.
+    others: &'a [Finding],
     snapshot: &'a Snapshot,
     policy: &'a Policy,
 }
@@ -100,6 +134,14 @@ struct PlanBuilder<'a> {
 impl<'a> PlanBuilder<'a> {
     fn broker(&self) -> BrokerId {
         self.finding.broker
+    }
+
+    fn findings(&self) -> impl Iterator<Item = &Finding> {
+        [self.finding].into_iter().chain(self.others)
+    }
+
+    fn failed(&self) -> BTreeSet<BrokerId> {
+        self.findings().map(|finding| finding.broker).collect()
     }
 
     /// A broker that only fails to copy from others can still lead.
@@ -116,47 +158,62 @@ impl<'a> PlanBuilder<'a> {
     fn remove_from_isr(&self) -> Result<Plan, NoPlan> {
         let (broker, snapshot) = (self.broker(), self.snapshot);
         let keeps_leadership = self.keeps_leadership();
-        let chosen =
-            if keeps_leadership { LeaderChoices::default() } else { choose_leaders(broker, snapshot, self.policy) };
+        let chosen = if keeps_leadership {
+            LeaderChoices::default()
+        } else {
+            choose_leaders(&self.failed(), snapshot, self.policy)
+        };
         let Removals { removals, left_in_isr } =
-            remove::removals(broker, &chosen.targets, keeps_leadership, snapshot, self.policy);
-        let (mut changes, then): (Vec<PartitionMove<'_>>, Vec<_>) =
-            removals.into_iter().map(|removal| (removal.first, removal.then)).unzip();
-        let removed: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
+            remove::removals(&self.failed(), &chosen.targets, keeps_leadership, snapshot, self.policy);
+        let removed: BTreeSet<PartitionId> = removals.iter().map(|removal| removal.first.id).collect();
         let others = chosen.targets.iter().filter(|target| !removed.contains(&target.id));
         let elections: Vec<PartitionMove<'_>> = others.filter_map(|target| self.partition_move(target)).collect();
-        if changes.is_empty() && elections.is_empty() {
+        if removals.is_empty() && elections.is_empty() {
             return Err(if !keeps_leadership && led_by(broker, snapshot).next().is_some() {
                 no_eligible_replica(&chosen, self.snapshot)
             } else {
                 remove::why_writes_wait(broker, left_in_isr, snapshot)
             });
         }
+
         let mut steps = self.steps();
-        let action = |moves| Action::RemoveFromIsr { broker, moves };
-        let busiest = busiest::busiest(changes.iter().chain(&elections), snapshot, self.policy);
+        let changes = removals.iter().map(|removal| &removal.first).chain(&elections);
+        let busiest = busiest::busiest(changes.clone(), self.findings().count(), snapshot, self.policy);
         for is_busy in [true, false] {
             let is_due = |change: &&PartitionMove<'_>| busiest.contains(&change.id) == is_busy;
-            let mut preconditions = self.move_preconditions().to_vec();
-            // The first steps end the signs of a gray failure, because only the busy partitions show them.
-            if !is_busy && !busiest.is_empty() {
-                preconditions.retain(|condition| !matches!(condition, Precondition::StillFailing(..)));
+            // Each broker has steps of its own, because each step checks that its broker still fails.
+            for finding in self.findings() {
+                let broker = finding.broker;
+                let mut preconditions = move_preconditions(finding).to_vec();
+                // The first steps end the signs of a gray failure, because only the busy partitions show them.
+                if !is_busy && !busiest.is_empty() {
+                    preconditions.retain(|condition| !matches!(condition, Precondition::StillFailing(..)));
+                }
+
+                let own_removals =
+                    removals.iter().filter(|removal| removal.broker == broker).map(|removal| &removal.first);
+                let action = |moves| Action::RemoveFromIsr { broker, moves };
+                steps.push_moves(StepCondition::Immediately, own_removals.filter(is_due), &preconditions, action);
+                let own_elections = elections.iter().filter(|change| change.leader == Some(broker));
+                steps.push_elections(StepCondition::Immediately, own_elections.filter(is_due), &preconditions);
             }
-            steps.push_moves(StepCondition::Immediately, changes.iter().filter(is_due), &preconditions, action);
-            steps.push_elections(StepCondition::Immediately, elections.iter().filter(is_due), &preconditions);
             if is_busy && !busiest.is_empty() {
                 steps.give_head_start();
             }
         }
-        changes.extend(elections);
+
         let preconditions = [Precondition::MovesStillValid, Precondition::NotReassigning];
-        steps.push_elections(StepCondition::AfterPreviousStep, then.iter().flatten(), &preconditions);
-        Ok(Plan { left_in_isr, ..self.build(steps, &chosen, &changes) })
+        steps.push_elections(
+            StepCondition::AfterPreviousStep,
+            removals.iter().flat_map(|removal| &removal.then),
+            &preconditions,
+        );
+        Ok(Plan { left_in_isr, ..self.build(steps, &chosen, &changes.map(|change| change.id).collect()) })
     }
 
     /// Elects new leaders for all partitions that the broker leads. It stays in the ISR, because it still replicates.
     fn elect(&self) -> Result<Plan, NoPlan> {
-        let chosen = choose_leaders(self.broker(), self.snapshot, self.policy);
+        let chosen = choose_leaders(&self.failed(), self.snapshot, self.policy);
         let changes: Vec<PartitionMove<'_>> =
             chosen.targets.iter().filter_map(|target| self.partition_move(target)).collect();
         if changes.is_empty() {
@@ -168,8 +225,11 @@ impl<'a> PlanBuilder<'a> {
             };
         }
         let mut steps = self.steps();
-        steps.push_elections(StepCondition::Immediately, changes.iter(), &self.move_preconditions());
-        Ok(self.build(steps, &chosen, &changes))
+        for finding in self.findings() {
+            let own = changes.iter().filter(|change| change.leader == Some(finding.broker));
+            steps.push_elections(StepCondition::Immediately, own, &move_preconditions(finding));
+        }
+        Ok(self.build(steps, &chosen, &changes.iter().map(|change| change.id).collect()))
     }
 
     /// Unregisters a live broker that is alone in the ISR of its partitions, or that returns to the ISRs although its
@@ -183,7 +243,7 @@ impl<'a> PlanBuilder<'a> {
         let preconditions = vec![Precondition::StillUnreachable(broker)];
         let mut steps = self.steps();
         steps.push(StepCondition::Immediately, Action::Unregister { broker }, preconditions);
-        self.build(steps, &LeaderChoices::default(), &[])
+        self.build(steps, &LeaderChoices::default(), &BTreeSet::new())
     }
 
     /// Returns `true` if a live ELR member could lead after the broker is unregistered.
@@ -199,15 +259,6 @@ impl<'a> PlanBuilder<'a> {
         StepBuilder::new(self.policy.limits.partitions_per_request)
     }
 
-    fn move_preconditions(&self) -> [Precondition; 3] {
-        [Precondition::MovesStillValid, Precondition::NotReassigning, self.still_failing()]
-    }
-
-    fn still_failing(&self) -> Precondition {
-        let Finding { kind, broker, .. } = *self.finding;
-        if kind.is_gray() { Precondition::StillFailing(broker, kind) } else { Precondition::StillUnreachable(broker) }
-    }
-
     /// Returns `None` if the partition needs a reorder that Kafka would refuse.
     fn partition_move<'c>(&self, target: &'c Target<'a>) -> Option<PartitionMove<'c>> {
         let is_ordered = target.partition.replicas.first() == Some(&target.leader);
@@ -217,20 +268,22 @@ impl<'a> PlanBuilder<'a> {
         })
     }
 
-    fn build(&self, steps: StepBuilder, chosen: &LeaderChoices<'_>, changes: &[PartitionMove<'_>]) -> Plan {
+    fn build(&self, steps: StepBuilder, chosen: &LeaderChoices<'_>, changed: &BTreeSet<PartitionId>) -> Plan {
         let steps = steps.finish();
-        let changed: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
+        let failed = self.failed();
         let affected = self.snapshot.topology.partitions.iter();
         // The replicas of a partition that is being reassigned are only temporary, so they must never be restored.
         let is_reassigning =
             |id, partition: &Partition| partition.reassigning || self.snapshot.reassigning.contains(id);
         let affected = affected.filter(|(id, partition)| {
-            let loses_leader = partition.leader == Some(self.broker()) && !self.keeps_leadership();
+            let loses_leader =
+                partition.leader.is_some_and(|leader| failed.contains(&leader)) && !self.keeps_leadership();
             changed.contains(id) || (loses_leader && !is_reassigning(id, partition))
         });
         Plan {
             parent: None,
             origin: Origin::Finding { kind: self.finding.kind, broker: self.broker() },
+            also_failed: self.others.iter().map(|other| (other.broker, other.kind)).collect(),
             risk: steps.iter().map(|step| step.action.risk()).max().unwrap_or(Risk::None),
             undo: original_orders(affected.map(|(id, partition)| (*id, partition))),
             records_at_risk: records_at_risk(
@@ -241,6 +294,14 @@ impl<'a> PlanBuilder<'a> {
             steps,
         }
     }
+}
+
+fn move_preconditions(finding: &Finding) -> [Precondition; 3] {
+    [Precondition::MovesStillValid, Precondition::NotReassigning, still_failing(finding)]
+}
+
+fn still_failing(&Finding { kind, broker, .. }: &Finding) -> Precondition {
+    if kind.is_gray() { Precondition::StillFailing(broker, kind) } else { Precondition::StillUnreachable(broker) }
 }
 
 fn no_eligible_replica(chosen: &LeaderChoices<'_>, snapshot: &Snapshot) -> NoPlan {

@@ -91,6 +91,12 @@ fn is_default<T: Default + PartialEq>(section: &T) -> bool {
     *section == T::default()
 }
 
+/// How many plans may run for one failure: the failover, its completion and one more.
+///
+/// Without a limit, Tanist could harm a cluster by repeating a plan that does not help. A plan that has certainly
+/// changed nothing does not count, so a short election of a controller cannot use up the attempts (decision 6).
+pub const ATTEMPTS_MAX: u16 = 3;
+
 const MODE_HELP: &str = "\
 \"observe\" only records what Tanist would do: start with it. \"approve\" asks a person first, except to take back
 or end what a person has approved. \"auto\" makes changes at once that can be undone in seconds, and copies

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::policy::{Policy, PromotionRule};
@@ -24,7 +24,7 @@ use tanist_model::topology::{BrokerState, Partition};
 #[derive(Debug, Clone)]
 pub struct LeaderScorer<'a> {
     snapshot: &'a Snapshot,
-    failed_broker: BrokerId,
+    failed: BTreeSet<BrokerId>,
     brokers: BTreeMap<BrokerId, BrokerCandidate>,
     leaders_by_rack: BTreeMap<Rack, u64>,
     even_share: EvenShare,
@@ -88,12 +88,13 @@ struct EvenShare {
 }
 
 impl<'a> LeaderScorer<'a> {
-    pub fn new(failed_broker: BrokerId, snapshot: &'a Snapshot, policy: &Policy) -> Self {
+    /// The `failed` brokers are all in one rack.
+    pub fn new(failed: BTreeSet<BrokerId>, snapshot: &'a Snapshot, policy: &Policy) -> Self {
         let topology = snapshot.topology.as_ref();
         let brokers: BTreeMap<BrokerId, BrokerCandidate> = topology
             .brokers
             .keys()
-            .map(|broker| (*broker, broker_candidate(*broker, failed_broker, snapshot, policy)))
+            .map(|broker| (*broker, broker_candidate(*broker, &failed, snapshot, policy)))
             .collect();
         let mut leaders_by_rack: BTreeMap<Rack, u64> = BTreeMap::new();
         for candidate in brokers.values() {
@@ -103,7 +104,7 @@ impl<'a> LeaderScorer<'a> {
         }
         let is_topology_stale = policy.limits.topology_age_max < snapshot.topology_age;
         let even_share = even_share(&brokers);
-        Self { snapshot, failed_broker, brokers, leaders_by_rack, even_share, is_topology_stale }
+        Self { snapshot, failed, brokers, leaders_by_rack, even_share, is_topology_stale }
     }
 
     /// Returns all replicas of a partition, each with its score or the first hard rule that it breaks. `ends` contains
@@ -157,7 +158,7 @@ impl<'a> LeaderScorer<'a> {
         partition
             .replicas
             .iter()
-            .find(|broker| **broker != self.failed_broker && in_sync(**broker, partition) && active(broker))
+            .find(|broker| !self.failed.contains(broker) && in_sync(**broker, partition) && active(broker))
             .copied()
     }
 
@@ -172,7 +173,7 @@ impl<'a> LeaderScorer<'a> {
         end: Option<&LogEnd>,
         reassigning: bool,
     ) -> Option<Ineligible> {
-        if broker == self.failed_broker {
+        if self.failed.contains(&broker) {
             return Some(Ineligible::FailedBroker);
         }
         if !in_sync(broker, partition) {
@@ -296,13 +297,13 @@ fn even_share(brokers: &BTreeMap<BrokerId, BrokerCandidate>) -> EvenShare {
 
 fn broker_candidate(
     broker: BrokerId,
-    failed_broker: BrokerId,
+    failed: &BTreeSet<BrokerId>,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> BrokerCandidate {
     let rack = snapshot.topology.brokers.get(&broker).and_then(|registration| registration.rack.clone());
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
-    let failed_rack = snapshot.topology.brokers.get(&failed_broker).and_then(|registration| registration.rack.clone());
+    let failed_rack = failed.first().and_then(|failed| snapshot.topology.brokers.get(failed)?.rack.clone());
     let configured = policy.score.promotion.get(&broker).copied().unwrap_or(PromotionRule::Neutral);
     // Even a suspected broker stays eligible, because it may be the only one left.
     let promotion = match (snapshot.may_lead(broker), configured) {
@@ -314,7 +315,7 @@ fn broker_candidate(
     };
 
     BrokerCandidate {
-        ineligible: ineligible_broker(broker, failed_broker, snapshot, policy),
+        ineligible: ineligible_broker(broker, failed, snapshot, policy),
         promotion,
         failed_rack: if rack.is_some() && rack == failed_rack { FailedRack::Yes } else { FailedRack::No },
         rack,
@@ -332,13 +333,13 @@ fn broker_candidate(
 /// broker that is well. If they exclude all replicas, Tanist elects no leader and leaves the partition to Kafka.
 fn ineligible_broker(
     broker: BrokerId,
-    failed_broker: BrokerId,
+    failed: &BTreeSet<BrokerId>,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> Option<Ineligible> {
     let state =
         snapshot.topology.brokers.get(&broker).map_or(BrokerState::Unregistered, |registration| registration.state);
-    if broker == failed_broker {
+    if failed.contains(&broker) {
         Some(Ineligible::FailedBroker)
     } else if !votes::count_votes(broker, snapshot, policy).is_reachable_for_majority() {
         Some(Ineligible::Unreachable)

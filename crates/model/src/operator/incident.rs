@@ -14,7 +14,9 @@ use crate::ids::{BrokerId, IncidentId, NodeId};
 use crate::notification::{AlertLevel, Notification};
 use crate::observation::Reachability;
 use crate::plan::{Origin, Plan};
-use crate::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Outcome, OutcomeStatus, Record, Resolution};
+use crate::record::{
+    Body, Decision, DecisionVerdict, Inaction, JointFailover, NoPlan, Outcome, OutcomeStatus, Record, Resolution,
+};
 use crate::time::{Millis, OptionalMillis, millis};
 
 /// The incidents of a period, newest first.
@@ -294,17 +296,33 @@ fn until_kafka_helped<'a, 'b>(records: &'a [&'b Record]) -> &'a [&'b Record] {
     let helped = records.iter().position(|record| shows_leaders_replaced(record));
     let before = helped.and_then(|last| records.get(..=last)).unwrap_or(records);
     let has_worked = |(_, outcome): &(_, Option<&Outcome>)| outcome.is_some_and(Outcome::has_worked);
-    if failover_plans(before.iter().copied()).iter().any(has_worked) { records } else { before }
+    if joint_failover(before).is_some() || failover_plans(before.iter().copied()).iter().any(has_worked) {
+        records
+    } else {
+        before
+    }
+}
+
+fn joint_failover<'a>(records: &[&'a Record]) -> Option<&'a JointFailover> {
+    records.iter().find_map(|record| match &record.body {
+        Body::FailedOverTogether(joint) => Some(joint),
+        _ => None,
+    })
 }
 
 fn response(records: &[&Record]) -> IncidentResponse {
+    if let Some(JointFailover { after, new_leaders, .. }) = joint_failover(records) {
+        return IncidentResponse::MovedLeadership { after: *after, new_leaders: new_leaders.clone() };
+    }
+
     let decisions: Vec<&Decision> = records.iter().filter_map(|record| decision_of(&record.body)).collect();
     let mut result = None;
     for (decision, outcome) in failover_plans(records.iter().copied()) {
         match (&decision.verdict, outcome) {
             (_, Some(outcome)) if outcome.has_worked() => {
-                let choices = decision.plan.iter().flat_map(|plan| &plan.choices);
-                let new_leaders = choices.filter_map(|choice| choice.chosen).collect();
+                let answered = decision.plan.as_ref().zip(decision.finding.as_ref());
+                let new_leaders =
+                    answered.map(|(plan, finding)| outcome.successors_of(finding.broker, plan)).unwrap_or_default();
                 return IncidentResponse::MovedLeadership { after: failover_time(decision, outcome), new_leaders };
             }
             (_, Some(outcome)) => result = Some(IncidentResponse::Failed(outcome.status)),
@@ -323,7 +341,13 @@ fn response(records: &[&Record]) -> IncidentResponse {
         DecisionVerdict::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),
         _ => None,
     });
-    result.or(no_action).unwrap_or(IncidentResponse::Unfinished)
+    let in_other_plan = records.iter().find_map(|record| match &record.body {
+        Body::InactionRepeated { why: why @ Inaction::InPlanFor(_), .. } => {
+            Some(IncidentResponse::NoAction(why.clone()))
+        }
+        _ => None,
+    });
+    result.or(in_other_plan).or(no_action).unwrap_or(IncidentResponse::Unfinished)
 }
 
 /// Returns whether a record shows that the broker of its incident leads nothing any more.

@@ -58,6 +58,8 @@ pub enum Inaction {
     WarningOnly(FindingKind),
     Held(Vec<Objection>),
     NoPlan(NoPlan),
+    /// The broker has failed together with this one, and one plan covers both.
+    InPlanFor(BrokerId),
     /// The plan was carried out as often as one incident allows, and the failure remains.
     RetriesExhausted,
     /// Other replicas have fallen behind while a change copies data, which could be the reason.
@@ -83,6 +85,7 @@ impl Inaction {
             // Tanist cannot protect brokers that it cannot judge, so an operator must know.
             Self::NothingToDo(FindingKind::Unknown | FindingKind::ConflictingViews) => true,
             Self::NothingToDo(_)
+            | Self::InPlanFor(_)
             | Self::ReplicasBehind
             | Self::BrokerDown(_)
             | Self::NoPlan(NoPlan::NothingAffected | NoPlan::NothingToRestore | NoPlan::NotStableYet) => false,

@@ -1,13 +1,15 @@
 //! The result of a plan: what became of each step, and when each stage of the failover was reached.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::fast_failover::OpenRequest;
-use crate::plan::PlanDigest;
-use crate::time::truncate_to_ms;
+use crate::ids::{BrokerId, IncidentId};
+use crate::plan::{Move, Plan, PlanDigest};
+use crate::time::{OptionalMillis, truncate_to_ms};
 use crate::topology::PartitionSet;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -19,6 +21,17 @@ pub struct Outcome {
     /// The requests of the plan that can still change Kafka.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub open_requests: Vec<OpenRequest>,
+}
+
+/// What the plan of another incident has done for the broker of this one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct JointFailover {
+    /// The incident that has the plan, its evidence and its outcome.
+    pub incident: IncidentId,
+    pub new_leaders: BTreeSet<BrokerId>,
+    /// From this broker's failure until the plan was verified. `None` if that is not known.
+    #[serde(with = "OptionalMillis", rename = "after_ms")]
+    pub after: Option<Duration>,
 }
 
 impl Outcome {
@@ -44,6 +57,23 @@ impl Outcome {
         let is_verified =
             |entry: &&TimelineEntry| matches!(entry.stage, FailoverStage::Verified | FailoverStage::VerifiedByOne);
         self.timeline.iter().find(is_verified).map(|entry| truncate_to_ms(Duration::from_micros(entry.after_us)))
+    }
+
+    /// Returns the moves of the plan that Kafka has carried out for at least one partition.
+    pub fn applied_moves<'a>(&'a self, plan: &'a Plan) -> impl Iterator<Item = &'a Move> {
+        plan.steps.iter().flat_map(|step| {
+            let status = self.steps.iter().find(|result| result.step == step.number).map(|result| &result.status);
+            step.action.moves().iter().filter(move |moved| match status {
+                Some(StepStatus::Done { applied, .. }) => moved.partitions.iter().any(|id| applied.contains(&id)),
+                _ => false,
+            })
+        })
+    }
+
+    /// Returns the brokers to which the plan has given partitions of this leader.
+    pub fn successors_of(&self, leader: BrokerId, plan: &Plan) -> BTreeSet<BrokerId> {
+        let taken = self.applied_moves(plan).filter(|moved| moved.leader == Some(leader));
+        taken.map(|moved| moved.new_leader).collect()
     }
 
     pub fn has_worked(&self) -> bool {

@@ -80,6 +80,7 @@ pub(super) fn summary(record: &Record, names: &TopicNames) -> Text {
         Body::FailedAgain(finding) => text!("once more: {}", sentences::finding(finding)),
         Body::IncidentReclassified { to, .. } => text!("new diagnosis: {}", sentences::finding(to)),
         Body::Decided(decision) => decision_text(decision, names),
+        Body::FailedOverTogether(joint) => text!("the plan of {} has replaced this broker too", joint.incident),
         Body::BrokerChanged { broker, transition } => sentences::transition_text(*broker, transition).into(),
         Body::InactionRepeated { why, duration, .. } if duration.as_secs() == 0 => {
             text!("Tanist does not act: {}", sentences::inaction(why, names))

@@ -230,6 +230,9 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             text!("too few other replicas of {} are in sync: bring the broker back", names.partitions(set))
         }
         Inaction::NoPlan(NoPlan::LeftInIsr(left)) => fast_failover::left_in_isr(left).into(),
+        Inaction::InPlanFor(other) => {
+            text!("the broker needs no plan of its own, because the plan for {other} covers it")
+        }
         Inaction::ReplicasBehind => {
             text!("other replicas have fallen behind, and copying could be the reason: see `{}`", actions::risks())
         }

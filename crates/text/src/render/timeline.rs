@@ -67,9 +67,11 @@ fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
         Body::IncidentClosed { resolution } => Some(sentences::resolution(*resolution)),
         _ => None,
     });
+    let joint = own.iter().find(|(_, record)| matches!(record.body, Body::FailedOverTogether(_)));
+    let joint = joint.map(|(_, record)| summary(record, names).plain());
     let parts = [
         problem,
-        outcome.map(|outcome| outcome_text(outcome, is_planned(own, outcome))).or_else(decision),
+        joint.or(outcome.map(|outcome| outcome_text(outcome, is_planned(own, outcome)))).or_else(decision),
         Some(end.unwrap_or("the incident is still open").to_owned()),
     ];
     join_sentences(parts.into_iter().flatten())

@@ -275,9 +275,10 @@ pub fn stopped_rows(FailureForecast { offline, under_min_isr, .. }: &FailureFore
 pub fn decision_lines(view: &WhatIfView) -> Vec<Text> {
     let names = TopicNames::from_map(&view.topics);
     let mut lines = Vec::new();
-    // If the guard holds back the plans for a whole rack, the reason is always the same.
+    // The brokers of a rack share a plan, or the reason why the guard holds theirs back.
     let groups = view.decisions.chunk_by(|one, next| {
-        !one.conclusion.reaction.has_plan_to_run() && one.conclusion.reaction == next.conclusion.reaction
+        let has_own_plan = one.conclusion.reaction.has_plan_to_run() && one.conclusion.plan != next.conclusion.plan;
+        !has_own_plan && one.conclusion.reaction == next.conclusion.reaction
     });
     for group in groups.clone().take(DECISIONS_MAX) {
         let Some(first) = group.first() else { continue };

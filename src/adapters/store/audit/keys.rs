@@ -56,6 +56,7 @@ impl MentionedIds {
             | Body::InactionRepeated { .. }
             | Body::IntentExtended { .. }
             | Body::Outcome(_)
+            | Body::FailedOverTogether(_)
             | Body::RequestEnded { .. }
             | Body::Review(_)
             | Body::Approved { .. }
@@ -156,6 +157,7 @@ mod tests {
         };
         let plan = Plan {
             parent: None,
+            also_failed: [].into(),
             origin: Origin::Failback { broker: BrokerId(7), incident: IncidentId(3) },
             risk: Risk::Reversible,
             steps: vec![step],

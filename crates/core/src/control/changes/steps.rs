@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use super::effects::{measure_after, measure_before};
 use crate::control::context::LlmReview;
+use crate::control::failover::decision::record_waiting;
 use crate::control::failover::decision::{DecisionContext, Proposal, act_verdict, single_step};
-use crate::control::failover::failback::record_waiting;
 use crate::control::failover::review::{PlanContext, awaited_outcome, request_review_once};
 use crate::control::records::IncidentRef;
 use crate::control::state::{Incident, State};

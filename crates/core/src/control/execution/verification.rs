@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::kafka::preflight::second_order;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::plan::{Action, ExpectedState, Move, Origin, Plan, PlanDigest, Step, StepCondition};
+use tanist_model::plan::{Action, ExpectedState, Move, Plan, PlanDigest, Step, StepCondition};
 use tanist_model::record::{NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus};
 use tanist_model::topology::{BrokerState, Partition, PartitionSet, Topology, has_same_brokers};
 
@@ -183,11 +183,11 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
 /// Returns the fast failover that an earlier leader may have sent. Only that leader knew through which broker, and whether
 /// Kafka has answered.
 fn possible_request(plan: &Plan, topology: &Topology) -> Option<OpenRequest> {
-    let Origin::Finding { broker: failed, .. } = &plan.origin else { return None };
+    let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let fast = plan.steps.iter().filter(|step| matches!(step.action, Action::RemoveFromIsr { .. }));
     let partitions: PartitionSet =
         fast.flat_map(|step| step.action.moves()).flat_map(|moved| moved.partitions.iter()).collect();
-    let held_by = topology.brokers.keys().copied().filter(|broker| broker != failed).collect();
+    let held_by = topology.brokers.keys().copied().filter(|broker| !failed.contains(broker)).collect();
     (!partitions.is_empty()).then_some(OpenRequest { partitions, held_by })
 }
 

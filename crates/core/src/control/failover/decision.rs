@@ -12,7 +12,7 @@ use crate::decide::detect::{has_failed_again, unreachable_for};
 use crate::decide::evaluate::{Evaluation, prune, prune_to_plan};
 use crate::decide::guard::guard;
 use crate::decide::plan::plan_digest;
-use crate::decide::policy::{Mode, PLAN_VALID_FOR, Policy};
+use crate::decide::policy::{ATTEMPTS_MAX, Mode, PLAN_VALID_FOR, Policy};
 use tanist_model::change::{ChangeStep, ReplicaChange};
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, IncidentId};
@@ -38,12 +38,6 @@ const METADATA_LAG_GRACE: Duration = Duration::from_millis(500);
 /// How long nodes may abstain before that opens an incident. After a short overload, a node's health
 /// score falls from 8 to below 4 in 5 s.
 const ABSTENTION_GRACE: Duration = Duration::from_secs(10);
-
-/// How many plans may run for one failure: the failover, its completion and one more.
-///
-/// Without a limit, Tanist could harm a cluster by repeating a plan that does not help. A plan that has certainly
-/// changed nothing does not count, so a short election of a controller cannot use up the attempts (decision 6).
-const ATTEMPTS_MAX: u16 = 3;
 
 /// How often `observe` mode records what it would do. The scores change a little in each round.
 const WOULD_ACT_INTERVAL: Duration = Duration::from_secs(10);
@@ -316,6 +310,11 @@ impl DecisionContext<'_, '_> {
 
     /// Records why Tanist does not act, at first and then now and then.
     fn record_inaction(&mut self, incident: IncidentRef, proposal: &Proposal, why: Inaction) {
+        // The evidence is in the record of that plan. A copy for each broker of a rack would take megabytes.
+        if let Inaction::InPlanFor(_) = why {
+            return incident.id().into_iter().for_each(|id| record_waiting(self, id, why.clone()));
+        }
+
         let (state, now) = (self.step.state, self.step.now.at);
         let parent = proposal.plan().and_then(|(_, digest)| parent_plan(state, incident.id(), digest));
         let verdict = DecisionVerdict::DoNothing(why.clone());
@@ -455,6 +454,7 @@ pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
     let action = Action::Change(step);
     Plan {
         parent: None,
+        also_failed: [].into(),
         origin,
         risk: action.risk(),
         steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
@@ -463,4 +463,20 @@ pub(crate) fn single_step(origin: Origin, step: ChangeStep) -> Plan {
         left_in_isr: Vec::new(),
         choices: Vec::new(),
     }
+}
+
+/// Records why a broker or a change has to wait, at first and then now and then.
+pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId, why: Inaction) {
+    let (state, now) = (round.step.state, round.step.now.at);
+    let incident_ref = IncidentRef::Open(id);
+    round.records.withdraw_superseded(state, incident_ref, None);
+    let memory = round.incidents.entry(id).or_default();
+    let log = memory.inaction.get_or_insert_with(|| InactionLog::new(now, &why));
+    let is_recorded = log.last_wrote(&why);
+    let (rounds, duration) = match log.record_round(now, &why, is_recorded) {
+        InactionUpdate::New => (1, Duration::ZERO),
+        InactionUpdate::Ongoing { rounds, lasted } => (rounds, lasted),
+        InactionUpdate::Nothing => return,
+    };
+    round.records.write(incident_ref, Body::InactionRepeated { why, rounds, duration });
 }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use super::decision::{DecisionContext, Proposal};
-use super::incident::{InactionLog, InactionUpdate};
+use super::decision::{DecisionContext, Proposal, record_waiting};
 use crate::control::records::IncidentRef;
 use crate::control::state::{Incident, Restored};
 use crate::decide::detect::{has_lost_followers, keeps_pausing};
@@ -11,7 +10,7 @@ use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
 use tanist_model::broker_record::Phase;
 use tanist_model::ids::{BrokerId, IncidentId};
-use tanist_model::record::{Body, Inaction, NoPlan, Resolution};
+use tanist_model::record::{Inaction, NoPlan, Resolution};
 
 const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
 
@@ -93,20 +92,4 @@ fn awaits_lost_replicas(round: &DecisionContext<'_, '_>, broker: BrokerId) -> bo
     let is_recent =
         healthy_for(broker, round.snapshot).is_none_or(|healthy_for| healthy_for < LOST_REPLICAS_REMEMBERED_FOR);
     is_recent && round.step.state.has_lost_replicas_with(broker, &round.snapshot.topology)
-}
-
-/// Records why a failback or a change has to wait, at first and then now and then.
-pub(crate) fn record_waiting(round: &mut DecisionContext<'_, '_>, id: IncidentId, why: Inaction) {
-    let (state, now) = (round.step.state, round.step.now.at);
-    let incident_ref = IncidentRef::Open(id);
-    round.records.withdraw_superseded(state, incident_ref, None);
-    let memory = round.incidents.entry(id).or_default();
-    let log = memory.inaction.get_or_insert_with(|| InactionLog::new(now, &why));
-    let is_recorded = log.last_wrote(&why);
-    let (rounds, duration) = match log.record_round(now, &why, is_recorded) {
-        InactionUpdate::New => (1, Duration::ZERO),
-        InactionUpdate::Ongoing { rounds, lasted } => (rounds, lasted),
-        InactionUpdate::Nothing => return,
-    };
-    round.records.write(incident_ref, Body::InactionRepeated { why, rounds, duration });
 }

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::decision::{DecisionContext, Proposal};
 use crate::control::event::Effect;
-use crate::control::execution::TRIAL_TIMEOUT;
+use crate::control::execution::{TRIAL_TIMEOUT, VERIFY_INTERVAL};
 use crate::control::records::IncidentRef;
-use crate::decide::detect::is_reachable;
+use crate::decide::detect::{has_lost_followers, is_reachable};
 use crate::decide::plan::plan_undo;
 use crate::decide::readings::IDLE_AFTER;
 use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
@@ -54,7 +54,8 @@ fn next_transition(
         return None;
     }
     if matches!(outage.phase, Phase::Evacuated | Phase::Isolated) || record.isolation.is_some() {
-        return Some(Transition::Recovered);
+        let incident = round.step.state.incidents.get(&outage.incident)?;
+        return (!has_lost_followers(&incident.finding, round.snapshot)).then_some(Transition::Recovered);
     }
 
     // A suspected broker can lead without a trial, for example if its failover never ran. That can clear it too.
@@ -82,7 +83,8 @@ fn judge_trial(
     };
 
     let now = round.step.now.at;
-    let since = *round.incidents.entry(incident).or_default().trial_watched_since.get_or_insert(now);
+    let memory = round.incidents.entry(incident).or_default();
+    let since = *memory.trial_watched_since.get_or_insert(now);
     let readings = round.step.observations.tracker.readings();
     let followers = working_followers(partition, failing);
     let has_copied = |follower: &BrokerId| readings.copied_by(*follower, since).any(|(copied, _)| copied == id);
@@ -93,8 +95,11 @@ fn judge_trial(
     let still_for = readings.log_ends.get(&broker).and_then(|own| own.still_for(&id));
     let is_idle = !trial.needs_copy && still_for.is_some_and(|still_for| still_for >= IDLE_AFTER);
     if !is_idle && now.since(since) < TRIAL_TIMEOUT {
-        let excluded = failing.iter().copied().collect();
-        round.step.effects.push(Effect::Probe(ProbeRequest::Offsets { excluded, partitions: [id].into() }));
+        if now >= memory.trial_probe_due_at {
+            memory.trial_probe_due_at = now.plus(VERIFY_INTERVAL);
+            let excluded = failing.iter().copied().collect();
+            round.step.effects.push(Effect::Probe(ProbeRequest::Offsets { excluded, partitions: [id].into() }));
+        }
         return None;
     }
 

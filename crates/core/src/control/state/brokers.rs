@@ -137,7 +137,7 @@ impl State {
             return;
         }
 
-        if let Origin::Finding { kind, .. } = plan.origin {
+        if let Some((_, kind)) = plan.failed_brokers().find(|(failed, _)| *failed == broker) {
             outage.phase = Phase::Evacuated;
             record.cool_down = Some(CoolDown { cause: kind, until: cool_down_until });
             self.remember_original_orders(broker, plan);

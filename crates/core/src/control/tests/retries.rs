@@ -40,7 +40,7 @@ fn expired_first_step_does_not_count_as_an_attempt() {
     let outcome = &world.outcomes()[0];
     assert_eq!(outcome.steps[0].status, StepStatus::NotSent(NotSentReason::Expired));
     assert!(outcome.changed_nothing());
-    assert_eq!(world.controller.state().outage(VICTIM).unwrap().attempts, 0);
+    assert_eq!(world.controller.state().outage(BrokerId(1)).unwrap().attempts, 0);
 }
 
 #[test]

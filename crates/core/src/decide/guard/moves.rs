@@ -1,6 +1,6 @@
 //! The guard's checks of partition moves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::GuardContext;
 use super::{Objections, check_maintenance, check_named_brokers, object_to};
@@ -12,13 +12,20 @@ use tanist_model::ruling::Objection;
 use tanist_model::topology::Partition;
 
 pub(super) fn check_moves(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
+    let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
     let mut earlier = BTreeMap::new();
     for (index, step) in plan.steps.iter().enumerate() {
         check_size(index, step, plan, context, objections);
         for moved in step.action.moves() {
             check_move(moved, &step.action, &earlier, context, objections);
         }
-        if let Action::RemoveFromIsr { moves, .. } = &step.action {
+        if let Action::RemoveFromIsr { broker, moves } = &step.action {
+            // If a second replica has failed too, it leaves the ISR at any moment, and the request then removes a replica.
+            let names_other_failed =
+                |moved: &&Move| moved.old_replicas.iter().any(|replica| replica != broker && failed.contains(replica));
+            let at_risk = moves.iter().filter(names_other_failed).flat_map(|moved| moved.partitions.iter());
+            object_to(at_risk.collect(), Objection::MayLoseReplicas, objections);
+
             earlier.extend(moves.iter().flat_map(|moved| moved.partitions.iter().map(move |id| (id, moved))));
         }
     }
@@ -77,7 +84,12 @@ struct TopicAtRisk {
 /// is never urgent, so an unknown number is an objection.
 fn check_records_at_risk(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let needs_log_ends = match &plan.origin {
-        Origin::Finding { kind, .. } if kind.is_gray() || *kind == FindingKind::ClientListenerUnreachable => false,
+        _ if plan
+            .failed_brokers()
+            .any(|(_, kind)| kind.is_gray() || kind == FindingKind::ClientListenerUnreachable) =>
+        {
+            false
+        }
         Origin::Failback { .. } => true,
         Origin::Finding { .. } | Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return,
     };

@@ -11,6 +11,7 @@ use crate::decide::policy::{Mode, Policy};
 use tanist_model::change::{ChangeStep, ReplicaChange};
 use tanist_model::finding::Finding;
 use tanist_model::ids::{BrokerId, IncidentId, Person};
+use tanist_model::observation::ClientTraffic;
 use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, Risk};
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::Snapshot;
@@ -316,7 +317,8 @@ fn test_of(objection: &Objection) -> fn() {
         Objection::ReassignmentInProgress(_) => reassignment_in_progress,
         Objection::Maintenance(_) => maintenance,
         Objection::Paused => paused,
-        Objection::CoolDown { .. } => unreachable!("only old records have it"),
+        Objection::Suspected(_) => suspected_leader_is_refused_if_another_can_lead,
+        Objection::ClientTrafficUnknown => unknown_client_traffic_does_not_count_as_none,
         Objection::BlastRadius { .. } => blast_radius,
         Objection::ClientTraffic { .. } => client_traffic,
         Objection::TargetNotInSync { .. } => target_not_in_sync,
@@ -340,6 +342,21 @@ fn test_of(objection: &Objection) -> fn() {
 #[test]
 fn every_objection_has_a_test() {
     test_of(&Objection::Paused)();
+}
+
+#[test]
+fn suspected_leader_is_refused_if_another_can_lead() {
+    assert_eq!(objections(&refused(""), "suspected b2\n"), [Objection::Suspected(BrokerId(2))]);
+    assert_eq!(objections(&refused(""), "suspected b2\nsuspected b3\n"), []);
+}
+
+#[test]
+fn unknown_client_traffic_does_not_count_as_none() {
+    let (plan, finding, mut snapshot, policy) = allowed_plan(&cut_off_from_clients());
+    for seen in snapshot.reports.values_mut().flat_map(|received| received.report.brokers.values_mut()) {
+        seen.client_traffic = ClientTraffic::Unknown;
+    }
+    assert_eq!(held(guard(&plan, Some(&finding), &snapshot, &policy)), [Objection::ClientTrafficUnknown]);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use tanist_model::snapshot::Snapshot;
 /// A failover of up to this many partitions takes less than a second. Two steps would only delay most of them.
 const SMALL_FAILOVER_MAX: usize = 600;
 
-/// How many partitions the first request has at most.
+/// How many partitions come first at most, for each failed broker.
 const BUSIEST_MAX: usize = 100;
 
 /// How many of them may belong to Kafka's own topics. Every consumer group and every transaction needs one of these, however
@@ -28,6 +28,7 @@ const INTERNAL_MAX: usize = 50;
 /// The rates can be wrong or old. That only changes which partitions wait a second longer, so it needs no check.
 pub(super) fn busiest<'c, 'a: 'c>(
     changes: impl Iterator<Item = &'c PartitionMove<'a>> + Clone,
+    failed_brokers: usize,
     snapshot: &Snapshot,
     policy: &Policy,
 ) -> BTreeSet<PartitionId> {
@@ -48,5 +49,9 @@ pub(super) fn busiest<'c, 'a: 'c>(
     written.sort_by_key(|(traffic, change)| (Reverse(*traffic), change.id));
     let of_kind =
         |kind| written.iter().filter(move |(_, change)| change.topic_kind == kind).map(|(_, change)| change.id);
-    of_kind(TopicKind::Internal).take(INTERNAL_MAX).chain(of_kind(TopicKind::User)).take(BUSIEST_MAX).collect()
+    of_kind(TopicKind::Internal)
+        .take(INTERNAL_MAX)
+        .chain(of_kind(TopicKind::User))
+        .take(BUSIEST_MAX * failed_brokers)
+        .collect()
 }

@@ -1,6 +1,6 @@
 //! Chooses a new leader and replica order for each partition of a failed broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::decide::policy::Policy;
 use crate::decide::score::{LeaderScorer, PartitionLoad};
@@ -41,9 +41,13 @@ pub(super) fn led_by(broker: BrokerId, snapshot: &Snapshot) -> impl Iterator<Ite
     snapshot.topology.partitions.iter().filter(move |(_, partition)| partition.leader == Some(broker))
 }
 
-/// Chooses a new leader for every partition that `broker` leads.
-pub(super) fn choose_leaders<'a>(broker: BrokerId, snapshot: &'a Snapshot, policy: &'a Policy) -> LeaderChoices<'a> {
-    let mut scorer = LeaderScorer::new(broker, snapshot, policy);
+/// Chooses a new leader for every partition that one of these brokers leads.
+pub(super) fn choose_leaders<'a>(
+    failed: &BTreeSet<BrokerId>,
+    snapshot: &'a Snapshot,
+    policy: &'a Policy,
+) -> LeaderChoices<'a> {
+    let mut scorer = LeaderScorer::new(failed.clone(), snapshot, policy);
     let mut chosen = LeaderChoices::default();
     let mut groups = ChoiceGroups::default();
     // Lookups in sorted order are much faster: a separate search per partition would take longer than scoring it.
@@ -51,9 +55,8 @@ pub(super) fn choose_leaders<'a>(broker: BrokerId, snapshot: &'a Snapshot, polic
     let (mut records_in, mut bytes_in) =
         (snapshot.records_in_per_sec.sorted_lookup(), snapshot.bytes_in_per_sec.sorted_lookup());
     let (mut ends, mut candidates) = (Vec::new(), Vec::new());
-    for (id, partition, topic) in
-        snapshot.topology.partitions_with_topics().filter(|(_, partition, _)| partition.leader == Some(broker))
-    {
+    for (id, partition, topic) in snapshot.topology.partitions_with_topics() {
+        let Some(broker) = partition.leader.filter(|leader| failed.contains(leader)) else { continue };
         ends.clear();
         ends.extend(partition.replicas.iter().filter_map(|broker| Some((*broker, log_ends.get(id, *broker)?))));
         let fastest = |rates: &mut SortedLookup<'_, u64>| {
@@ -75,11 +78,13 @@ pub(super) fn choose_leaders<'a>(broker: BrokerId, snapshot: &'a Snapshot, polic
             continue;
         };
         scorer.assign_leader(leader, load);
+        let mut order = reorder(&partition.replicas, leader, broker);
+        order.sort_by_key(|replica| failed.contains(replica));
         chosen.targets.push(Target {
             id: *id,
             partition,
             leader,
-            order: reorder(&partition.replicas, leader, broker),
+            order,
             topic_kind: kind,
             unreplicated_records: unreplicated_records(&ends, partition.leader, leader),
         });

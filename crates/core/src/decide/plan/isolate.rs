@@ -58,6 +58,7 @@ pub fn plan_isolation(origin: Origin, broker: BrokerId, preconditions: Vec<Preco
     let action = Action::Isolate { broker };
     Plan {
         parent: None,
+        also_failed: [].into(),
         origin,
         risk: action.risk(),
         steps: vec![Step { number: 1, when: StepCondition::Immediately, action, preconditions }],

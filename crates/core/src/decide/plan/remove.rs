@@ -5,10 +5,11 @@
 //! `docs/kafka-behaviour.md` explains the request.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
+use crate::decide::detect::{follows_metadata, is_unreachable};
 use crate::decide::policy::Policy;
 use tanist_model::exact::Minus;
 use tanist_model::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
@@ -17,7 +18,7 @@ use tanist_model::record::NoPlan;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{BrokerState, PartitionSet, PartitionWithTopic};
 
-/// What becomes of the ISRs that the failed broker shares with others.
+/// What becomes of the ISRs that the failed brokers share with others.
 pub(super) struct Removals<'a> {
     pub(super) removals: Vec<Removal<'a>>,
     pub(super) left_in_isr: Vec<LeftInIsr>,
@@ -25,16 +26,17 @@ pub(super) struct Removals<'a> {
 
 /// The changes of one partition.
 pub(super) struct Removal<'a> {
+    pub(super) broker: BrokerId,
     /// Takes the broker out of the ISR.
     pub(super) first: PartitionMove<'a>,
     /// Makes the leader the preferred one, if the first change could not. Otherwise Kafka would soon elect another leader.
     pub(super) then: Option<PartitionMove<'a>>,
 }
 
-/// Plans the removal of a broker from all ISRs where that is safe. `targets` are the new leaders of its partitions,
-/// unless it `keeps_leadership`.
+/// Plans the removal of the failed brokers from all ISRs where that is safe. `targets` are the new leaders of their partitions,
+/// unless the broker `keeps_leadership`.
 pub(super) fn removals<'a>(
-    broker: BrokerId,
+    failed: &BTreeSet<BrokerId>,
     targets: &[Target<'a>],
     keeps_leadership: bool,
     snapshot: &'a Snapshot,
@@ -42,18 +44,32 @@ pub(super) fn removals<'a>(
 ) -> Removals<'a> {
     let new_leaders: BTreeMap<PartitionId, BrokerId> =
         targets.iter().map(|target| (target.id, target.leader)).collect();
-    let for_all = objection_to_all(broker, snapshot, policy);
-    let (mut removals, mut left) = (Vec::new(), BTreeMap::<NoFastFailover, Vec<PartitionId>>::new());
-    for row @ (id, partition, _) in shared_isrs(broker, snapshot) {
-        if keeps_leadership && partition.leader == Some(broker) {
+    let for_all = failed.iter().find_map(|broker| objection_to_all(*broker, snapshot, policy));
+    let brokers = snapshot.topology.brokers.keys().copied();
+    let dead: BTreeSet<BrokerId> = brokers
+        .filter(|broker| is_unreachable(*broker, snapshot, policy) && !follows_metadata(*broker, snapshot, policy))
+        .collect();
+    let mut removals = Vec::new();
+    let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
+
+    for row @ (id, partition, _) in snapshot.topology.partitions_with_topics() {
+        let mut failed_members = partition.isr.iter().copied().filter(|member| failed.contains(member));
+        let Some(broker) = failed_members.next() else { continue };
+        if partition.isr.len() == 1 || keeps_leadership && partition.leader == Some(broker) {
             continue;
         }
+
+        // The first list of the request would name a broker that is about to leave the ISR (see `objection_to`).
+        let has_second_failure = failed_members.next().is_some()
+            || partition.isr.iter().any(|member| *member != broker && dead.contains(member));
+        let second_failure = has_second_failure.then_some(NoFastFailover::OtherReplicaFailed);
         let leader = new_leaders.get(id).copied().or(partition.leader).filter(|leader| *leader != broker);
-        match (for_all.or_else(|| objection_to(broker, row, snapshot)), leader) {
+        match (for_all.or(second_failure).or_else(|| objection_to(broker, row, snapshot)), leader) {
             (None, Some(leader)) => removals.push(removal(broker, row, leader)),
             (why, _) => left.entry(why.unwrap_or(NoFastFailover::NoOtherLeader)).or_default().push(*id),
         }
     }
+
     let left_in_isr = left.into_iter().map(|(why, ids)| LeftInIsr { why, partitions: ids.into_iter().collect() });
     Removals { removals, left_in_isr: left_in_isr.collect() }
 }
@@ -74,12 +90,12 @@ fn removal(broker: BrokerId, (id, partition, topic): PartitionWithTopic<'_>, lea
     // Electing the first replica must not change the leader.
     let keeps_order = partition.leader == Some(leader) && partition.replicas.first() == Some(&leader);
     let order = if keeps_order { partition.replicas.clone() } else { reorder(&partition.replicas, leader, broker) };
-    Removal::new(first, order)
+    Removal::new(broker, first, order)
 }
 
 impl<'a> Removal<'a> {
     /// `order` is the order that the replicas should have in the end.
-    fn new(first: PartitionMove<'a>, order: Vec<BrokerId>) -> Self {
+    fn new(broker: BrokerId, first: PartitionMove<'a>, order: Vec<BrokerId>) -> Self {
         let is_preferred = first.to.first() == Some(&first.new_leader);
         let then = (!is_preferred).then(|| PartitionMove {
             leader: Some(first.new_leader),
@@ -87,7 +103,7 @@ impl<'a> Removal<'a> {
             to: Cow::Owned(order),
             ..first.clone()
         });
-        Self { first, then }
+        Self { broker, first, then }
     }
 }
 

@@ -59,6 +59,7 @@ pub(super) fn restore(
     let moved: BTreeSet<PartitionId> = changes.iter().map(|change| change.id).collect();
     Ok(Plan {
         parent: None,
+        also_failed: [].into(),
         origin,
         risk: Risk::Reversible,
         steps: steps.finish(),

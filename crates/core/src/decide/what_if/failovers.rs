@@ -1,12 +1,14 @@
-//! Invents what the nodes would observe of failed brokers, and lets Tanist decide about one broker after the other.
+//! Invents what the nodes would observe of failed brokers, and lets Tanist decide about them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::{DryRun, Failure};
-use crate::decide::evaluate::{Evaluation, conclusion, evaluate_broker};
+use crate::decide::detect::detect_broker;
+use crate::decide::evaluate::{Evaluation, conclusion, evaluate_finding, evaluate_together};
 use crate::decide::review::{build_brief, plan_rule_check, skipped_review};
+use crate::decide::together::group;
 use tanist_model::checkup::BrokerFailure;
 use tanist_model::finding::{FindingKind, GrayFailure};
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
@@ -53,6 +55,7 @@ impl Failovers {
         snapshot.log_ends.extend(awaited.into_iter().map(|((id, broker), end)| (id, broker, end)));
         let mut waiting: Vec<BrokerId> =
             failure.brokers.iter().copied().filter(|broker| !dry_run.is_down(*broker)).collect();
+        failovers.decide_together(&mut waiting, dry_run, question, &mut snapshot);
         loop {
             let decided =
                 waiting.iter().map(|broker| failovers.decide_about(*broker, dry_run, question, &mut snapshot));
@@ -68,6 +71,37 @@ impl Failovers {
         }
     }
 
+    /// Decides about the brokers that share a plan, and takes them out of `waiting`.
+    fn decide_together(
+        &mut self,
+        waiting: &mut Vec<BrokerId>,
+        dry_run: &DryRun<'_>,
+        question: &WhatIf,
+        snapshot: &mut Snapshot,
+    ) {
+        let policy = &dry_run.cluster.policy;
+        let findings = waiting.iter().filter_map(|broker| detect_broker(*broker, snapshot, policy)).collect();
+
+        for group in group(findings, snapshot, policy).into_iter().filter(|group| group.len() > 1) {
+            let brokers: Vec<BrokerId> = group.iter().map(|finding| finding.broker).collect();
+            snapshot.topology = Arc::new(self.topology_of(&brokers, dry_run));
+            let Some(joint) = evaluate_together(&group, snapshot, policy) else { continue };
+
+            let first = self.forecast(joint.finding.broker, Some(joint), dry_run, question, snapshot);
+            let conclusion = first.conclusion.clone();
+            self.decisions.push(first);
+            for &broker in brokers.iter().skip(1) {
+                self.decisions.push(ForecastDecision {
+                    broker,
+                    conclusion: conclusion.clone(),
+                    left_in_isr: Vec::new(),
+                    plan: None,
+                });
+            }
+            waiting.retain(|broker| !brokers.contains(broker));
+        }
+    }
+
     fn decide_about(
         &mut self,
         broker: BrokerId,
@@ -76,9 +110,24 @@ impl Failovers {
         snapshot: &mut Snapshot,
     ) -> ForecastDecision {
         let policy = &dry_run.cluster.policy;
-        snapshot.topology = Arc::new(self.topology_of(broker, dry_run));
-        let (finding, plan, ruling, inaction) = match evaluate_broker(broker, snapshot, policy).map(without_shutdown) {
-            Some(Evaluation { finding, plan, ruling, inaction }) => (Some(finding), plan, ruling, inaction),
+        snapshot.topology = Arc::new(self.topology_of(&[broker], dry_run));
+        let evaluation =
+            detect_broker(broker, snapshot, policy).map(|finding| evaluate_finding(finding, snapshot, policy));
+        self.forecast(broker, evaluation.map(without_shutdown), dry_run, question, snapshot)
+    }
+
+    /// Sums up a decision, and carries out its plan on the snapshot.
+    fn forecast(
+        &mut self,
+        broker: BrokerId,
+        evaluation: Option<Evaluation>,
+        dry_run: &DryRun<'_>,
+        question: &WhatIf,
+        snapshot: &mut Snapshot,
+    ) -> ForecastDecision {
+        let policy = &dry_run.cluster.policy;
+        let (finding, plan, ruling, inaction) = match evaluation {
+            Some(Evaluation { finding, plan, ruling, inaction, .. }) => (Some(finding), plan, ruling, inaction),
             None => (None, None, None, None),
         };
         let reaction = Reaction::of(policy.mode, ruling.as_ref(), inaction.as_ref());
@@ -100,9 +149,12 @@ impl Failovers {
         decision
     }
 
-    /// Returns the topology with only the partitions of one broker. Its decision depends on no others, and is much faster.
-    fn topology_of(&self, broker: BrokerId, dry_run: &DryRun<'_>) -> Topology {
-        let (whole, hosted) = (dry_run.topology, dry_run.hosted(broker));
+    /// Returns the topology with only the partitions of these brokers. Their decision depends on no others, and is much faster.
+    fn topology_of(&self, brokers: &[BrokerId], dry_run: &DryRun<'_>) -> Topology {
+        let whole = dry_run.topology;
+        let mut hosted: Vec<PartitionId> = brokers.iter().flat_map(|broker| dry_run.hosted(*broker)).copied().collect();
+        hosted.sort();
+
         let partition = |id: &PartitionId| Some((*id, self.changed.get(id).or(whole.partitions.get(id))?.clone()));
         let topic = |of_topic: &[PartitionId]| whole.topics.get_key_value(&of_topic.first()?.topic);
         let topics = hosted.chunk_by(|one, next| one.topic == next.topic).filter_map(topic);

@@ -14,7 +14,6 @@ use tanist_model::operator::{
 };
 use tanist_model::record::{Body, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus};
 use tanist_model::ruling::{Objection, Ruling};
-use tanist_model::time::LogTime;
 
 #[test]
 fn audit_list_has_one_row_per_record() {

@@ -96,6 +96,7 @@ fn plan(choices: Vec<LeaderChoice>) -> Plan {
     let action = Action::Unregister { broker: BrokerId(1) };
     Plan {
         parent: None,
+        also_failed: [].into(),
         origin: Origin::Finding { kind: FindingKind::BrokerCrashed, broker: BrokerId(1) },
         risk: Risk::Costly,
         steps: vec![elect, Step { number: 2, when: StepCondition::Immediately, action, preconditions: Vec::new() }],
