@@ -26,6 +26,7 @@ pub mod score;
 mod settings;
 pub mod tanist_settings;
 pub mod throttled_copies;
+pub mod timing;
 pub mod together;
 pub mod tracker;
 pub mod transfer_target;

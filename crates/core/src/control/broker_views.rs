@@ -1,17 +1,14 @@
 //! Each broker as the nodes see it, for `status` and for the alerts.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
+use crate::decide::timing::FENCED_WITHIN;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::impact::BrokerTrouble;
 use tanist_model::operator::view::{BrokerView, ObservationView};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::BrokerState;
-
-/// Kafka fences a broker without heartbeats after 9 s.
-const FENCED_AFTER: Duration = Duration::from_secs(10);
 
 /// Returns each broker as the nodes see it.
 pub(super) fn observed_brokers(snapshot: &Snapshot) -> Vec<BrokerView> {
@@ -50,7 +47,7 @@ fn trouble(broker: &BrokerView, snapshot: &Snapshot) -> Option<BrokerTrouble> {
     let lasts = outage.map(|outage| snapshot.taken_at.since(outage.failed_at)).unwrap_or_default();
     // It answers and sends heartbeats, but no longer stores Kafka's metadata. If it were only cut off from the controllers,
     // Kafka would have fenced it by now.
-    let hangs = lasts > FENCED_AFTER && broker.state == BrokerState::Active && broker.is_lagging();
+    let hangs = lasts > FENCED_WITHIN && broker.state == BrokerState::Active && broker.is_lagging();
     match outage.map(|outage| outage.cause) {
         Some(FindingKind::MetadataLagging) if hangs => Some(BrokerTrouble::DiskHangs),
         Some(FindingKind::DiskStalled) if broker.state == BrokerState::Active && broker.is_lagging() => {

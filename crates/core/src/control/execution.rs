@@ -12,6 +12,7 @@ use super::context::{Now, StepContext};
 use super::event::{Effect, OperationId, ReadBackResult, StepResult};
 use super::state::returns_leadership;
 use crate::decide::guard::recheck;
+use crate::decide::timing::TRIAL_TIMEOUT;
 use tanist_model::broker_record::Phase;
 use tanist_model::operator::incident::silence_before;
 
@@ -41,10 +42,6 @@ const UNANSWERED_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same if Kafka has confirmed all steps, so that the brokers only show them late. On a busy machine with thousands of
 /// partitions, they take more than 5 s. Another plan would then be based on outdated metadata.
 const LATE_METADATA_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// How long the followers of a new leader may take to copy a record from it. If they contact it too early, they wait for a
-/// second (`replica.fetch.backoff.ms`).
-pub(super) const TRIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long after the removal of a broker the first read-back starts, for each changed partition. Before that, hardly any
 /// has its new leader, and a read-back costs the brokers time that they need for the failover.

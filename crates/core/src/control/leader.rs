@@ -28,6 +28,7 @@ use super::requests::operators::{Answered, RequestContext, needs_committed_recor
 use super::requests::restart::watch_restart;
 use super::state::Intent;
 use crate::decide::evaluate::evaluate;
+use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::together::awaits_neighbour;
 use tanist_model::chain::ChainHead;
 use tanist_model::change::{ChangeId, ChangeStatus};
@@ -43,9 +44,6 @@ use tanist_model::review::Review;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
-
-/// How often the leader decides if nothing changes.
-const DECISION_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long the leader does not decide after it made a plan, for each partition of the cluster. Planning takes 0.4 µs
 /// per partition, and after a failure in a large cluster, many reports arrive at once.
@@ -408,7 +406,7 @@ impl Leader {
             return false;
         }
         let may_decide = self.decide_not_before <= now;
-        self.decision_due_at = if may_decide { now.plus(DECISION_INTERVAL) } else { self.decide_not_before };
+        self.decision_due_at = if may_decide { now.plus(ROUND_INTERVAL) } else { self.decide_not_before };
         may_decide
     }
 

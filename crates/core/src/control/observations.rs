@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::event::{Changed, PauseFile, PeerReport};
 use super::state::State;
+use crate::decide::timing::ROUND_INTERVAL;
 use crate::decide::tracker::BrokerTracker;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{Digest, NodeId};
@@ -14,9 +15,6 @@ use tanist_model::record::{ChangesDenied, RECORD_VERSION, StepRefusal, StepStatu
 use tanist_model::time::Timestamp;
 use tanist_text::render::groups::GroupAlerts;
 use tanist_text::render::probe_error_line;
-
-/// How often a node sends its report if nothing changes.
-const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long `status` shows a report. For decisions, the policy sets a shorter limit.
 const REPORT_KEPT_FOR: Duration = Duration::from_secs(10);
@@ -70,7 +68,7 @@ impl Observations {
 
     /// Returns this node's report for the other nodes, and drops the reports of nodes that are silent.
     pub(super) fn next_report(&mut self, now: Timestamp, head: ChainHead, policy: Digest) -> PeerReport {
-        self.report_due_at = now.plus(REPORT_INTERVAL);
+        self.report_due_at = now.plus(ROUND_INTERVAL);
         self.reports.retain(|_, (at, _)| now.since(*at) < REPORT_KEPT_FOR);
         let report = self.own_report(now, head, policy);
         self.reports.insert(self.me, (now, report.clone()));

@@ -13,6 +13,7 @@ use std::time::Duration;
 use super::policy::Policy;
 pub use super::votes::slow_answers;
 use super::votes::{self, VoteCount};
+use crate::decide::timing::FENCED_WITHIN;
 use tanist_model::broker_record::BrokerOutage;
 use tanist_model::finding::{CatchUpResult, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -43,10 +44,6 @@ struct BrokerEvidence {
 /// So a broker that is out of all ISRs by then has completed a controlled shutdown, even if older metadata first made
 /// it look crashed. Before Kafka 4.0, brokers learn of a change up to half a second late.
 const KAFKA_FENCE_DELAY_MIN: Duration = Duration::from_secs(2);
-
-/// By default, Kafka has fenced a broker this long after its process has ended. Until then, the registration may be that of the
-/// old process.
-const KAFKA_FENCE_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// A broker that has fetched this many metadata records in time has run for some seconds.
 const RUNNING_RECORDS_MIN: u32 = 6;
@@ -199,7 +196,7 @@ impl BrokerEvidence {
             && !self.is_just_unfenced
             && self.catch_up.state == MetadataLagState::CaughtUp
             && RUNNING_RECORDS_MIN <= self.catch_up.caught_up_records
-            && KAFKA_FENCE_DELAY_MAX <= self.votes.unreachable_for
+            && FENCED_WITHIN <= self.votes.unreachable_for
     }
 
     /// Whether Kafka has unfenced a follower while it refused connections.

@@ -12,10 +12,11 @@ use super::partitions::{
     broker_lost_replicas_problem, cluster_problem, lacks_only, lost_records_problem, lost_replicas_problem,
     responsible_alert, spare_copy_problem,
 };
-use super::problem::{AlertProblem, LOGIN, Outages, PERSISTENT_AFTER, Situation, has_login_failures};
+use super::problem::{AlertProblem, LOGIN, Outages, Situation, has_login_failures};
 use super::tanist::{login_problems, tanist_problems};
 use crate::control::state::Incident;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
+use crate::decide::timing::PERSISTENT_AFTER;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::observation::ProbeError;
 use tanist_model::operator::impact::Availability;

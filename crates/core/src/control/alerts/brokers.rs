@@ -4,10 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::partitions::affected_partitions;
-use super::problem::{
-    AlertProblem, KAFKA_CONTROLLERS, KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX,
-    REPORTED_AFTER, Situation,
-};
+use super::problem::{AlertProblem, KAFKA_CONTROLLERS, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation};
 use crate::control::state::{Incident, State};
 use crate::decide::detect::{
     answers, current_kind, detect_broker, has_lost_followers, has_paused, is_unreachable, keeps_pausing, led_alone,
@@ -15,6 +12,7 @@ use crate::decide::detect::{
 };
 use crate::decide::partition_health::{UnhealthyPartition, is_in_sync};
 use crate::decide::plan::is_all_restored;
+use crate::decide::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
 use tanist_model::broker_record::Suspicion;
 use tanist_model::exact::Minus;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
@@ -130,7 +128,7 @@ fn failed_broker<'a>(id: IncidentId, incident: &'a Incident, situation: Situatio
 
     let recovery = match found.filter(|finding| !has_returned || has_other_problem(finding)) {
         // If it has paused again, it will answer soon.
-        Some(finding) if !keeps_pausing || KAFKA_FENCE_TIME < finding.unreachable_for => Recovery::Down,
+        Some(finding) if !keeps_pausing || FENCED_WITHIN < finding.unreachable_for => Recovery::Down,
         _ if keeps_pausing => Recovery::Pausing,
         _ if awaits_proof || still_lags || unreplicated_records.is_some() => Recovery::Down,
         _ if is_in_sync(broker, &snapshot.topology) && !state.lacks_replicas(broker, &snapshot.topology) => {
@@ -284,7 +282,7 @@ fn outage_levels(
         levels.push((AlertLevel::Page, by_plan(PLANNED_OFFLINE_MAX, FAILOVER_TIME)));
     }
     if !partitions.under_min_isr.is_empty() {
-        levels.push((AlertLevel::Page, by_plan(PLANNED_UNDER_MIN_ISR_MAX, KAFKA_FENCE_TIME)));
+        levels.push((AlertLevel::Page, by_plan(PLANNED_UNDER_MIN_ISR_MAX, FENCED_WITHIN)));
         if is_planned {
             // Somebody must prevent that the next restart interrupts clients too.
             levels.push((AlertLevel::Ticket, PERSISTENT_AFTER));
@@ -294,7 +292,7 @@ fn outage_levels(
         let no_other_can_lead = brokers.iter().any(|failed| {
             matches!(failed.response, Response::DoesNotAct(Inaction::NoPlan(NoPlan::NoEligibleReplica(_))))
         });
-        let kafka_may_help = if no_other_can_lead { FAILOVER_TIME } else { KAFKA_FENCE_TIME };
+        let kafka_may_help = if no_other_can_lead { FAILOVER_TIME } else { FENCED_WITHIN };
         levels.push((AlertLevel::Page, by_plan(PLANNED_OFFLINE_MAX, kafka_may_help)));
     }
     let is_any_down = brokers.iter().any(|failed| failed.recovery == Recovery::Down);

@@ -3,14 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::problem::{
-    AlertProblem, KAFKA_FENCE_TIME, Outages, PERSISTENT_AFTER, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation,
-    has_login_failures,
-};
+use super::problem::{AlertProblem, Outages, PLANNED_UNDER_MIN_ISR_MAX, REPORTED_AFTER, Situation, has_login_failures};
 use crate::control::changes::lost_replicas::replica_requests;
 use crate::decide::detect::detect_broker;
 use crate::decide::forecast::topic_counts;
 use crate::decide::partition_health::{FreshFailures, UnhealthyPartition};
+use crate::decide::timing::{FENCED_WITHIN, PERSISTENT_AFTER};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
 use tanist_model::notification::AlertLevel;
@@ -120,7 +118,7 @@ pub(super) fn cluster_problem(
     let stuck = stuck_followers(unexplained, failures, situation);
     let mut levels = Vec::new();
     if !partitions.offline.is_empty() {
-        levels.push((AlertLevel::Page, KAFKA_FENCE_TIME));
+        levels.push((AlertLevel::Page, FENCED_WITHIN));
     }
     if !partitions.under_min_isr.is_empty() {
         // A broker that shuts down has no incident yet.
@@ -133,14 +131,14 @@ pub(super) fn cluster_problem(
         levels.push(match is_planned {
             true => (AlertLevel::Page, PLANNED_UNDER_MIN_ISR_MAX),
             false if unexplained.iter().any(waits) => (AlertLevel::Page, REPORTED_AFTER),
-            false => (AlertLevel::Page, KAFKA_FENCE_TIME),
+            false => (AlertLevel::Page, FENCED_WITHIN),
         });
     }
     if outages.is_empty()
         && let Some(error) = error
     {
         let level = if error == ProbeError::NoAnswer { AlertLevel::Page } else { AlertLevel::Ticket };
-        levels.push((level, KAFKA_FENCE_TIME));
+        levels.push((level, FENCED_WITHIN));
     }
     if levels.is_empty() {
         return None;

@@ -24,14 +24,8 @@ pub(super) const KAFKA_CONTROLLERS: &str = "kafka-controllers";
 /// After this time, the result of a failover is known.
 pub(super) const REPORTED_AFTER: Duration = Duration::from_secs(5);
 
-/// Kafka fences a dead broker within this time, and then its partitions get new leaders.
-pub(super) const KAFKA_FENCE_TIME: Duration = Duration::from_secs(10);
-
 /// How long a broker that was shut down may leave partitions below `min.insync.replicas` before somebody is paged.
 pub(super) const PLANNED_UNDER_MIN_ISR_MAX: Duration = Duration::from_secs(50);
-
-/// After which time other problems do not pass by themselves.
-pub(super) const PERSISTENT_AFTER: Duration = Duration::from_secs(10);
 
 /// How long a problem must be over before its alert ends. If it returns earlier, it is the same alert.
 pub(super) const END_AFTER: Duration = Duration::from_mins(1);

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::brokers::controller_problem;
-use super::problem::{AlertProblem, KAFKA_CONTROLLERS, LOGIN, PERSISTENT_AFTER, Situation};
+use super::problem::{AlertProblem, KAFKA_CONTROLLERS, LOGIN, Situation};
 use crate::decide::policy::Mode;
+use crate::decide::timing::PERSISTENT_AFTER;
 use tanist_model::ids::NodeId;
 use tanist_model::login::LoginProblems;
 use tanist_model::notification::AlertLevel;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::decide::change::ThrottleWatch;
+use crate::decide::timing::PERSISTENT_AFTER;
 use tanist_model::ids::IncidentId;
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{Body, Inaction, Outcome, OutcomeStatus};
@@ -25,9 +26,6 @@ const REPEAT_AFTER: [Duration; 3] = [Duration::from_mins(1), Duration::from_mins
 
 /// How often it is recorded after that.
 const REPEAT_INTERVAL: Duration = Duration::from_hours(24);
-
-/// If a reason returns, it is recorded again once it has lasted this long.
-const PERSISTENT_AFTER: Duration = Duration::from_secs(10);
 
 /// A shorter time without action adds nothing to the other records of a closed incident.
 const UNWRITTEN_MIN: Duration = Duration::from_secs(1);

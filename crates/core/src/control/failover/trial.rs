@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::decision::{DecisionContext, Proposal};
 use crate::control::event::Effect;
-use crate::control::execution::{TRIAL_TIMEOUT, VERIFY_INTERVAL};
+use crate::control::execution::VERIFY_INTERVAL;
 use crate::control::records::IncidentRef;
 use crate::decide::detect::{has_lost_followers, is_reachable};
 use crate::decide::plan::plan_undo;
 use crate::decide::readings::IDLE_AFTER;
+use crate::decide::timing::TRIAL_TIMEOUT;
 use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::observation::ProbeRequest;

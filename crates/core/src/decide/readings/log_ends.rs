@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::decide::timing::READING_GAP_MIN;
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
 use tanist_model::per_replica::BrokerValues;
@@ -25,10 +26,6 @@ pub struct BrokerLogEnds {
     /// Only replicas that are not idle.
     records_per_s: BrokerValues<u64>,
 }
-
-/// A log that stands still for this long does not grow steadily. That is a little less than the time between two regular
-/// readings.
-const STEADY_GAP_MAX: Duration = LOG_END_INTERVAL.saturating_sub(RATE_INTERVAL_MIN);
 
 /// A log without a record for this long is idle. A shorter gap can come from a failure, which stalls producers.
 pub const IDLE_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(6);
@@ -81,7 +78,7 @@ impl ReplicaLogEnd {
             return Growth { is_of_present_epoch: self.growth.is_of_present_epoch && is_same_epoch, ..self.growth };
         }
 
-        let is_steady = self.growth.grew_after.is_some() && self.still_for() < STEADY_GAP_MAX;
+        let is_steady = self.growth.grew_after.is_some() && self.still_for() < READING_GAP_MIN;
         Growth {
             steady_since: if is_steady { self.growth.steady_since } else { self.requested_at },
             grew_after: Some(self.requested_at),

@@ -2,17 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::BrokerLogEnds;
+use crate::decide::timing::READING_GAP_MIN;
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::lost_records::LostRecords;
 use tanist_model::observation::OffsetsReading;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::Topology;
-
-/// Offsets are read every 5 s. A leader that has not answered for this time has missed a reading.
-const MISSED_READING: Duration = Duration::from_secs(4);
 
 /// The high watermarks that each leader returned last. All records below them are on every in-sync replica.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -56,7 +53,7 @@ impl Acknowledged {
                 continue;
             };
             let end_now = reading.log_ends.get(id).filter(|_| read_at < reading.sent_at).map(|end| end.offset);
-            let end_before = log_ends.get(id).filter(|(_, at)| read_at.plus(MISSED_READING) <= *at);
+            let end_before = log_ends.get(id).filter(|(_, at)| read_at.plus(READING_GAP_MIN) <= *at);
             let end = end_now.into_iter().chain(end_before.map(|(end, _)| end.offset)).min();
             let records = end.map_or(0, |end| acknowledged.0.saturating_sub(end.0));
             if 0 < records {

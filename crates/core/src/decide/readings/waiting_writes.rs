@@ -6,17 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::BrokerLogEnds;
+use crate::decide::timing::{COPIED_WITHIN, STOPPED_AFTER};
 use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::observation::{LOG_END_INTERVAL, LogEnd, OffsetsReading};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, Topology};
-
-/// A follower fetches at least every 0.5 s, and so moves the high watermark. High watermarks are read every 5 s, and
-/// every second while they stand still.
-pub(in crate::decide) const STOPPED_AFTER: Duration = Duration::from_secs(3);
-
-/// A follower that copies has every record after this time.
-const COPIED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Log ends are read every 5 s. A broker whose disk hangs does not answer.
 const LOG_ENDS_READ_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(2);

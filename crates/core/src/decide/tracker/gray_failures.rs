@@ -13,21 +13,13 @@ use std::time::Duration;
 
 use super::TrackerUpdate;
 use crate::decide::readings::{Readings, WaitingPartition};
+use crate::decide::timing::{COPIED_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
 use rules::{Judgement, LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
 use tanist_model::finding::{FindingKind, GrayFailure};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
 use tanist_model::time::{Timestamp, truncate_to_ms};
 use tanist_model::topology::Topology;
-
-/// How often the brokers are judged.
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The shortest time between two samples.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long followers may need to find a few new leaders. They wait for a second after each refused request.
-const SETTLES_WITHIN: Duration = Duration::from_secs(7);
 
 /// How long healthy brokers may hold back high watermarks after a start, or after [`MANY_LEADERS`] have changed.
 const RECOVERS_WITHIN: Duration = Duration::from_secs(60);
@@ -133,7 +125,7 @@ impl GrayFailures {
         if now < self.check_due_at {
             return TrackerUpdate::default();
         }
-        self.check_due_at = now.plus(CHECK_INTERVAL);
+        self.check_due_at = now.plus(ROUND_INTERVAL);
         let signs: BTreeMap<BrokerId, BrokerSigns> = signs.collect();
         self.note_lags(now, &signs);
         let judged = self.judge(now, &signs, readings);
@@ -237,7 +229,7 @@ impl GrayFailures {
         }
         sample.retain(|broker, _| answers(broker));
         if !sample.is_empty() {
-            self.sample_due_at = now.plus(SAMPLE_INTERVAL);
+            self.sample_due_at = now.plus(COPIED_WITHIN);
             probes.push(ProbeRequest::Sample(sample));
         }
         probes

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::decide::partition_health::FreshFailures;
-use crate::decide::readings::{Readings, ReplicaLogEnd, STOPPED_AFTER, WaitingPartition};
+use crate::decide::readings::{Readings, ReplicaLogEnd, WaitingPartition};
+use crate::decide::timing::{COPIED_WITHIN, STILL_MIN, STOPPED_AFTER};
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, PartitionId, TopicId};
 use tanist_model::observation::{LOG_END_INTERVAL, ProbeError, ProbeKind};
@@ -16,22 +17,16 @@ const LAG_SUSPICIOUS_AFTER: Duration = Duration::from_millis(500);
 /// How long a broker must lag before its disk counts as stalled.
 pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
 
-/// How long its busy logs must have the same end. Samples are a second apart, give or take some milliseconds.
-const LOGS_STILL_MIN: Duration = Duration::from_millis(900);
-
 /// A log counts as busy at some time if it has grown within this time before. That covers two regular readings.
 const BUSY_WITHIN: Duration = LOG_END_INTERVAL.saturating_mul(3);
 
-/// Records that were on their way when replication stopped have arrived after this time.
-const ARRIVED_WITHIN: Duration = Duration::from_secs(1);
-
 /// How long a node looks for traffic that proves whose fault it is, before it lets a person decide.
-const PROOF_AWAITED_FOR: Duration = LOG_END_INTERVAL.saturating_add(ARRIVED_WITHIN);
+const PROOF_AWAITED_FOR: Duration = LOG_END_INTERVAL.saturating_add(COPIED_WITHIN);
 
 /// Writes count as stopped if they had flowed steadily for the first time, and have been missing for the second. Producers with
 /// little traffic leave single partitions out for many seconds.
-const STEADY_WRITES_MIN: Duration = LOG_END_INTERVAL.saturating_mul(4).saturating_sub(ARRIVED_WITHIN);
-pub(super) const WRITES_STOPPED_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2).saturating_sub(ARRIVED_WITHIN);
+const STEADY_WRITES_MIN: Duration = LOG_END_INTERVAL.saturating_mul(4).saturating_sub(COPIED_WITHIN);
+pub(super) const WRITES_STOPPED_AFTER: Duration = LOG_END_INTERVAL.saturating_mul(2).saturating_sub(COPIED_WITHIN);
 
 /// A broker reads no further request of a producer with acks=all while one waits, so its logs soon stop growing. Producers that
 /// write rarely can still add this many records. More of them, in logs that keep growing, come from producers with acks=1.
@@ -90,8 +85,7 @@ pub(super) fn stalled_disk(
         return None;
     }
     let is_unreadable = readings.broker_probe_errors.get(&(ProbeKind::Offsets, broker)) == Some(&ProbeError::NoAnswer);
-    let stands_still =
-        |replica: &ReplicaLogEnd| lag.since <= replica.requested_at && LOGS_STILL_MIN <= replica.still_for();
+    let stands_still = |replica: &ReplicaLogEnd| lag.since <= replica.requested_at && STILL_MIN <= replica.still_for();
     let busy = readings.replicas_of(broker).filter(|replica| was_busy(replica, lag.began_at));
     let partitions = busy.filter(|replica| is_unreadable || stands_still(replica)).count();
     (0 < partitions).then_some(Judgement {
@@ -167,7 +161,7 @@ fn followers_cut_off(
     let followers: BTreeSet<BrokerId> = led.iter().flat_map(|waiting| &waiting.followers).copied().collect();
     let since = led.iter().map(|waiting| waiting.since).min()?;
     let sources = |follower: BrokerId| -> BTreeSet<BrokerId> {
-        readings.copied_by(follower, since.plus(ARRIVED_WITHIN)).map(|(_, leader)| leader).collect()
+        readings.copied_by(follower, since.plus(COPIED_WITHIN)).map(|(_, leader)| leader).collect()
     };
     let is_copied = readings.log_ends.keys().any(|follower| sources(*follower).contains(&broker));
     // A follower that fails with other leaders too is the more likely cause, unless these are cut off themselves.

@@ -8,17 +8,12 @@ use std::time::Duration;
 
 use super::rules::{LagEpisode, leader_of, was_busy};
 use crate::decide::readings::{Readings, ReplicaLogEnd, UncopiedRecords};
+use crate::decide::timing::{COPIED_WITHIN, STILL_MIN};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::time::Timestamp;
 
 /// The partitions to read from each broker.
 type Sample = BTreeMap<BrokerId, BTreeSet<PartitionId>>;
-
-/// A high watermark is read again after this time. A follower that works has moved it by then.
-const READ_AGAIN_AFTER: Duration = Duration::from_secs(1);
-
-/// It stands still if two readings show it that are at least this far apart.
-const STILL_MIN: Duration = Duration::from_millis(900);
 
 /// After this time, the regular readings are enough.
 pub(super) const SAMPLED_FOR: Duration = Duration::from_secs(12);
@@ -53,7 +48,7 @@ pub(super) fn of_high_watermarks(
     };
     let mut open: Vec<UncopiedRecords> = readings.uncopied_records().filter(is_open).collect();
     let stands_still = open.iter().any(|uncopied| STILL_MIN <= uncopied.still_for);
-    open.retain(|uncopied| stands_still || uncopied.is_regular && READ_AGAIN_AFTER <= now.since(uncopied.since));
+    open.retain(|uncopied| stands_still || uncopied.is_regular && COPIED_WITHIN <= now.since(uncopied.since));
     open.sort_by_key(|uncopied| (uncopied.leader, uncopied.since));
     let of_each_leader = open.chunk_by(|one, next| one.leader == next.leader);
     for UncopiedRecords { id, leader, .. } in of_each_leader.flat_map(|own| own.iter().take(PARTITIONS_MAX)) {
