@@ -153,6 +153,8 @@ pub enum Expectation {
     LedBy(u32, BrokerId),
     /// All partitions accept acks=all writes.
     AllServe,
+    /// The same for the partitions that clients write to.
+    BusyServe,
     /// The partition does not accept acks=all writes.
     Blocked(u32),
     /// No acks=all record is lost, and no record that a consumer has read.
@@ -247,6 +249,7 @@ impl fmt::Display for Expectation {
             Self::LeadsNothing(broker) => write!(f, "{broker} leads nothing"),
             Self::LedBy(partition, broker) => write!(f, "p{partition} led by {broker}"),
             Self::AllServe => f.write_str("all serve"),
+            Self::BusyServe => f.write_str("busy serve"),
             Self::Blocked(partition) => write!(f, "p{partition} blocked"),
             Self::NothingLost => f.write_str("nothing lost"),
             Self::NothingSent => f.write_str("nothing sent"),

@@ -281,6 +281,7 @@ impl CommandParser {
             }
             [partition, "blocked"] => Expectation::Blocked(self.partition(at, partition)?),
             ["all", "serve"] => Expectation::AllServe,
+            ["busy", "serve"] => Expectation::BusyServe,
             ["nothing", "lost"] => Expectation::NothingLost,
             ["nothing", "sent"] => Expectation::NothingSent,
             ["never", "worse"] => Expectation::NeverWorse,

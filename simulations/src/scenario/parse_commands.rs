@@ -19,11 +19,12 @@ use super::command::{ChangeAction, Command, NodeAction, OperatorAction};
 use super::parse::{ScenarioError, parse_error};
 
 /// Examples of all conditions for `expect`.
-pub(super) const EXPECTATIONS: [&str; 14] = [
+pub(super) const EXPECTATIONS: [&str; 15] = [
     "b1 leads nothing",
     "p0 led by b2",
     "p0 blocked",
     "all serve",
+    "busy serve",
     "nothing lost",
     "nothing sent",
     "never worse",

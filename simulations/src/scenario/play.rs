@@ -421,6 +421,10 @@ impl Player {
             Expectation::AllServe => {
                 truth.partitions().all(|id| truth.accepts_writes(id, Acks::All, Listener::Clients))
             }
+            Expectation::BusyServe => truth
+                .partitions()
+                .filter(|id| truth.is_written(*id))
+                .all(|id| truth.accepts_writes(id, Acks::All, Listener::Clients)),
             Expectation::Blocked(partition) => {
                 !truth.accepts_writes(partition_of(topic, *partition), Acks::All, Listener::Clients)
             }
