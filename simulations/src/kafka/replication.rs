@@ -105,11 +105,16 @@ impl Kafka {
         let committed =
             if all { whole_records(&mut partition.partial_records.0, flow.acks_all_per_s, span) } else { 0 };
         let acknowledged_by_leader = whole_records(&mut partition.partial_records.1, flow.acks_one_per_s, span);
+        // A follower can have stopped after it had copied the record that waits. The clients' next one shows that it lags.
+        let log_end = |broker: &BrokerId| partition.replica(*broker).map(|replica| replica.log.end());
+        let hides_a_lag = !all
+            && partition.in_sync_end(leader).is_none()
+            && partition.state.isr.iter().all(|member| log_end(member) == log_end(&leader));
         if let Some(replica) = partition.replica_mut(leader) {
             // Clients have sent one `acks=all` record, which the leader has written. From now on, a follower that does
             // not fetch lags.
             let adds_waiting_record =
-                !all && accepts_acks_all && 0 < flow.acks_all_per_s && !replica.has_waiting_records();
+                !all && accepts_acks_all && 0 < flow.acks_all_per_s && (hides_a_lag || !replica.has_waiting_records());
             replica.log.append(
                 committed.saturating_add(acknowledged_by_leader).saturating_add(u64::from(adds_waiting_record)),
             );
