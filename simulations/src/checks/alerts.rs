@@ -39,7 +39,18 @@ impl Checks {
     pub(super) fn check_alerts(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         self.check_pages(scene)?;
         self.check_alert_ends(scene)?;
-        if !scene.trio_healthy_for(ONE_SENDER_AFTER) {
+        // A broker that fails anew just after its alert has ended can need an approval at once.
+        let has_new_fault = scene
+            .fault_history
+            .of_brokers
+            .last()
+            .is_some_and(|fault| scene.now.since(fault.began_at) < REPEATED_WITHIN);
+        let is_new_page = has_new_fault
+            && scene.inbox.active().any(|alert| {
+                alert.level == AlertLevel::Page
+                    && scene.inbox.repeated.as_ref().is_some_and(|(key, _)| *key == alert.key)
+            });
+        if !scene.trio_healthy_for(ONE_SENDER_AFTER) || is_new_page {
             self.alerts.excused_repetition.clone_from(&scene.inbox.repeated);
         }
         if scene.inbox.repeated == self.alerts.excused_repetition {

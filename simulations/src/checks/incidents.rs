@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::node::ISOLATE_AFTER;
 use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Body, Record};
 use tanist_model::time::Timestamp;
@@ -28,6 +28,7 @@ const FAILBACKS_MAX: u32 = 1;
 pub(super) struct MoveCounts {
     away: u32,
     back: u32,
+    was_taken_back: bool,
 }
 
 fn fault_count(scene: Scene<'_>, broker: BrokerId) -> u32 {
@@ -175,6 +176,9 @@ impl Checks {
             if next(FindingKind::FollowersCutOff) && has_lost_all_followers(scene, *broker) {
                 return false;
             }
+            if next(FindingKind::SlowFollower) && was_dropped_by_kafka_first(scene, *broker) {
+                return false;
+            }
             undisturbed && !is_ignored && local_health.quorum_votes() && !needs_no_warning && !may_go_unreported
         });
     }
@@ -228,6 +232,12 @@ impl Checks {
         let (count, most) = match origin {
             Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
             Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
+            // The partition of a failed trial is returned once more after a proof, and never a third time.
+            Origin::Undo { by, .. } if *by == Person::tanist() && !moved.was_taken_back => {
+                moved.was_taken_back = true;
+                moved.back = moved.back.saturating_sub(1);
+                return Ok(());
+            }
             // Operators may undo and change as often as they like.
             Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. } => return Ok(()),
         };
@@ -279,6 +289,14 @@ impl Checks {
 fn has_lost_all_followers(scene: Scene<'_>, leader: BrokerId) -> bool {
     let truth = scene.kafka.truth();
     truth.replica_lag_max() <= Duration::from_secs(5) && truth.partitions().any(|id| truth.isr(id) == Some(&[leader]))
+}
+
+/// Returns whether a leader with `replica.lag.time.max.ms=5000` has dropped this follower by itself. That is as fast as Tanist.
+fn was_dropped_by_kafka_first(scene: Scene<'_>, follower: BrokerId) -> bool {
+    let truth = scene.kafka.truth();
+    let mut partitions = truth.partitions().filter_map(|id| truth.partition(id));
+    truth.replica_lag_max() <= Duration::from_secs(5)
+        && partitions.any(|partition| partition.replicas.contains(&follower) && !partition.isr.contains(&follower))
 }
 
 /// Returns whether a partition of this broker has no leader, and only former replicas in its ELR. Kafka then never elects one by
