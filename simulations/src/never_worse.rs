@@ -3,7 +3,7 @@
 //! It needs no list of mistakes. Each written partition is compared with itself, so a gain on one partition never excuses harm
 //! to another. Check S10 covers replicas, because Kafka alone never removes one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::checks::{AFTEREFFECTS_MAX, BrokerFault};
@@ -37,9 +37,14 @@ pub(crate) struct Experience<'a> {
     pub(crate) lost_acks_one: u64,
 }
 
-/// What people have had Tanist do. The run with Kafka alone has nothing like it.
+/// What Tanist has done. The run with Kafka alone has nothing like it.
 #[derive(Debug, Default)]
 pub(crate) struct Interventions {
+    /// When plans have begun that name each partition, oldest first.
+    planned_at: BTreeMap<PartitionId, Vec<Timestamp>>,
+    /// When each plan has begun, except for those that changed nothing. Before the first, the two runs differ only by chance.
+    effective_plans: Vec<Timestamp>,
+    isolations: Vec<(BrokerId, Timestamp)>,
     /// When a person first changed the cluster, or approved a step that cannot be undone. From then on, the two runs have
     /// different clusters.
     cluster_changed_at: Option<Timestamp>,
@@ -48,8 +53,17 @@ pub(crate) struct Interventions {
 
 impl Interventions {
     pub(crate) fn note(&mut self, record: &Record, now: Timestamp) {
+        if matches!(&record.body, Body::Outcome(outcome) if outcome.changed_nothing()) {
+            self.effective_plans.pop();
+        }
         let Body::Decided(decision) = &record.body else { return };
         let (DecisionVerdict::Act { .. }, Some(plan)) = (&decision.verdict, &decision.plan) else { return };
+
+        self.effective_plans.push(now);
+        self.isolations.extend(plan.isolated_broker().map(|broker| (broker, now)));
+        for id in plan.partitions_in_undo() {
+            self.planned_at.entry(id).or_default().push(now);
+        }
 
         let is_approved = matches!(decision.ruling, Some(Ruling::NeedsApproval { .. }));
         let is_requested = matches!(&plan.origin, Origin::Change { by, .. } if *by != Person::tanist());
@@ -57,6 +71,10 @@ impl Interventions {
             self.cluster_changed_at.get_or_insert(now);
         }
         self.has_approved_failover |= is_approved && matches!(plan.origin, Origin::Finding { .. });
+    }
+
+    fn last_plan_for(&self, id: &PartitionId, until: Timestamp) -> Option<Timestamp> {
+        self.planned_at.get(id)?.iter().copied().rfind(|at| *at <= until)
     }
 }
 
@@ -71,6 +89,10 @@ pub enum Verdict {
     WorseByLaterFault,
     /// Worse only because an elected broker had a fault that shows only while it leads.
     WorseByHiddenFault,
+    /// Worse only because an isolated broker had to start again, while with Kafka alone it just went on.
+    WorseByIsolation,
+    /// Worse only while a throttled replica was joining the ISR. Which partitions that hits is chance, also with Kafka alone.
+    WorseByThrottle,
     /// Worse only after a person has changed the cluster.
     WorseAfterPerson,
     /// The check fails.
@@ -85,7 +107,7 @@ pub struct Judgement {
     /// For how long all written partitions together have refused writes.
     pub refused_with_tanist: Duration,
     pub refused_with_kafka_alone: Duration,
-    /// The acks=1 records that only the run with Tanist has lost, by whether a person had approved a failover.
+    /// The acks=1 records that only the run with Tanist has lost, by whether a person had approved a failover or a change.
     pub acks_one_lost_within_limit: u64,
     pub acks_one_lost_with_approval: u64,
 }
@@ -99,6 +121,8 @@ struct RefusedTimes {
     /// The parts of `with_tanist` that are counted apart. Kafka alone accepted writes in these times.
     later_fault: Duration,
     hidden_fault: Duration,
+    isolation: Duration,
+    throttle: Duration,
     after_person: Duration,
 }
 
@@ -119,7 +143,7 @@ pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) ->
     }
 
     let acks_one = with_tanist.lost_acks_one.saturating_sub(kafka_alone.lost_acks_one);
-    if with_tanist.interventions.has_approved_failover {
+    if with_tanist.interventions.has_approved_failover || with_tanist.interventions.cluster_changed_at.is_some() {
         judgement.acks_one_lost_with_approval = acks_one;
     } else if acks_one <= ACKS_ONE_LOSS_MAX {
         judgement.acks_one_lost_within_limit = acks_one;
@@ -147,6 +171,8 @@ impl RefusedTimes {
             (CLEAR_DIFFERENCE + self.allowance, Verdict::Equal),
             (self.later_fault, Verdict::WorseByLaterFault),
             (self.hidden_fault, Verdict::WorseByHiddenFault),
+            (self.isolation, Verdict::WorseByIsolation),
+            (self.throttle, Verdict::WorseByThrottle),
             (self.after_person, Verdict::WorseAfterPerson),
         ] {
             excess = excess.saturating_sub(explained);
@@ -167,15 +193,23 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
     let mut times = RefusedTimes::default();
     let mut previous = own_states.first().map(|(_, service)| *service);
     let mut elected_at = Timestamp(0);
+    let mut led_since = Timestamp(0);
+    let mut bad_luck = None;
     for (&at, &until) in moments.iter().zip(moments.iter().skip(1)) {
         let (Some(own), Some(other)) = (state_at(own_states, at), state_at(other_states, at)) else { continue };
         if previous.is_some_and(|previous| previous.leader != own.leader) {
-            elected_at = at;
+            led_since = at;
+            // If Kafka elects by itself, it follows the order of replicas that the last plan has left.
+            elected_at = with_tanist.interventions.last_plan_for(id, at).unwrap_or(at);
         }
         if previous.is_some_and(|previous| previous.leader_epoch != own.leader_epoch) {
             times.allowance += LEADER_CHANGE_PAUSE + metadata_delay(with_tanist.faults, at);
         }
         previous = Some(own);
+
+        // Before Tanist has done anything, it gets neither credit nor blame.
+        let has_acted = with_tanist.interventions.effective_plans.first().is_some_and(|first| *first <= at);
+        let other = if has_acted { other } else { own };
 
         let span = until.since(at);
         if own.refuses_writes {
@@ -184,20 +218,34 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
         if other.refuses_writes {
             times.kafka_alone += span;
         }
-        if !own.refuses_writes || other.refuses_writes {
+        if !own.refuses_writes {
+            bad_luck = None;
             continue;
         }
 
-        // A fault is bad luck only if another broker led the partition in the run with Kafka alone.
-        let mut faults = faults_of(own.leader, with_tanist.faults, at).filter(|fault| {
-            state_at(other_states, fault.began_at.max(elected_at)).is_some_and(|then| then.leader != own.leader)
+        // An outage keeps its cause until the partition works again.
+        let mut faults = with_tanist.faults.iter().filter(|fault| {
+            let alone = state_at(other_states, fault.began_at.max(led_since));
+            fault.is_recent_at(at, AFTEREFFECTS_MAX)
+                && alone.is_some_and(|alone| hits_only_with_tanist(fault, own, alone))
         });
         if faults.clone().any(|fault| fault.began_at >= elected_at) {
-            times.later_fault += span;
+            bad_luck = Some(Verdict::WorseByLaterFault);
         } else if faults.any(|fault| was_hidden_at(fault, elected_at)) {
-            times.hidden_fault += span;
-        } else if with_tanist.interventions.cluster_changed_at.is_some_and(|changed_at| changed_at <= at) {
-            times.after_person += span;
+            bad_luck = bad_luck.or(Some(Verdict::WorseByHiddenFault));
+        } else if !other.refuses_writes && restarts_isolated_broker(with_tanist, at) {
+            bad_luck = bad_luck.or(Some(Verdict::WorseByIsolation));
+        }
+
+        let is_changed = with_tanist.interventions.cluster_changed_at.is_some_and(|changed_at| changed_at <= at);
+        match bad_luck {
+            _ if other.refuses_writes => {}
+            Some(Verdict::WorseByLaterFault) => times.later_fault += span,
+            Some(Verdict::WorseByIsolation) => times.isolation += span,
+            Some(_) => times.hidden_fault += span,
+            None if is_changed => times.after_person += span,
+            None if own.waits_for_throttled_replica => times.throttle += span,
+            None => {}
         }
     }
     times
@@ -208,19 +256,30 @@ fn state_at(states: &[(Timestamp, PartitionService)], at: Timestamp) -> Option<P
     states.get(known.checked_sub(1)?).map(|(_, service)| *service)
 }
 
-/// Returns the faults that can keep a leader from taking writes at this time.
-fn faults_of(
-    leader: Option<BrokerId>,
-    faults: &[BrokerFault],
-    at: Timestamp,
-) -> impl Iterator<Item = &BrokerFault> + Clone {
-    faults.iter().filter(move |fault| Some(fault.broker) == leader && fault.is_recent_at(at, AFTEREFFECTS_MAX))
+/// Returns whether a fault stops a partition only because it has another leader than with Kafka alone.
+fn hits_only_with_tanist(fault: &BrokerFault, with_tanist: PartitionService, kafka_alone: PartitionService) -> bool {
+    // A broker that cannot fetch does no harm to the partitions that it leads.
+    let leads_in = if fault.kind == FaultKind::FetchFreeze { kafka_alone } else { with_tanist };
+    with_tanist.leader != kafka_alone.leader && leads_in.leader == Some(fault.broker)
 }
 
 /// Returns whether a broker had this fault when it was elected, and Tanist had not found it yet.
 fn was_hidden_at(fault: &BrokerFault, elected_at: Timestamp) -> bool {
     fault.is_recent_at(elected_at, Duration::ZERO)
         && fault.reported_at.is_none_or(|reported_at| reported_at > elected_at)
+}
+
+/// Returns whether the hang of an isolated broker has just ended.
+fn restarts_isolated_broker(run: Experience<'_>, at: Timestamp) -> bool {
+    let mut just_ended = run.faults.iter().filter(|fault| {
+        fault.ended_at.is_some_and(|ended_at| ended_at <= at) && fault.is_recent_at(at, AFTEREFFECTS_MAX)
+    });
+    just_ended.any(|fault| {
+        run.interventions
+            .isolations
+            .iter()
+            .any(|(broker, isolated_at)| *broker == fault.broker && fault.is_recent_at(*isolated_at, Duration::ZERO))
+    })
 }
 
 fn metadata_delay(faults: &[BrokerFault], at: Timestamp) -> Duration {

@@ -62,6 +62,7 @@ pub(crate) struct PartitionService {
     pub(crate) leader: Option<BrokerId>,
     pub(crate) leader_epoch: Option<LeaderEpoch>,
     pub(crate) refuses_writes: bool,
+    pub(crate) waits_for_throttled_replica: bool,
 }
 
 /// Since when partitions are unavailable, and how long they were before.
@@ -132,6 +133,7 @@ impl OutageMeter {
                 leader: truth.leader(*id).or(last.and_then(|last| last.leader)),
                 leader_epoch: truth.leader_epoch(*id),
                 refuses_writes: refusing.contains(id),
+                waits_for_throttled_replica: refusing.contains(id) && truth.waits_for_throttled_replica(*id),
             };
             if last != Some(service) {
                 states.push((at, service));

@@ -63,13 +63,15 @@ rows = [
     ("equal", verdicts["equal"]),
     ("worse, because a fault hit a broker after it was rightly elected", verdicts["worse_by_later_fault"]),
     ("worse, because an elected broker had a fault that Tanist had not found", verdicts["worse_by_hidden_fault"]),
+    ("worse, because a broker that `isolate.command` had killed had to start again", verdicts["worse_by_isolation"]),
+    ("worse, because writes waited for a throttled replica that was joining the ISR", verdicts["worse_by_throttle"]),
     ("worse only after a person had changed the cluster through Tanist", verdicts["worse_after_person"]),
     ("worse for another reason, which fails the check", verdicts["worse"]),
     ("not compared, because another check failed", len(runs) - len(compared)),
     ("seconds in which partitions refused writes, with Tanist", summed("refused_with_tanist_s")),
     ("the same with Kafka alone", summed("refused_with_kafka_alone_s")),
     ("further `acks=1` records lost within the guard's limit", summed("acks_one_lost_within_limit")),
-    ("further `acks=1` records lost where a person approved a failover", summed("acks_one_lost_with_approval")),
+    ("further `acks=1` records lost where a person approved a failover or a change", summed("acks_one_lost_with_approval")),
     ("fast failovers that lost a replica in the known race", sum(run["unavoidable_losses"] for run in runs)),
 ]
 table = f"| {len(runs):,} worlds with {minutes} min of faults | number |\n| --- | ---: |\n"

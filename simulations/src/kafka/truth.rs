@@ -197,6 +197,13 @@ impl Truth<'_> {
         self.kafka.partitions.iter().any(led)
     }
 
+    /// Returns whether the leader holds its high watermark back for a throttled replica that is about to join the ISR.
+    pub(crate) fn waits_for_throttled_replica(&self, id: PartitionId) -> bool {
+        self.find(id).zip(self.leader(id)).is_some_and(|(partition, leader)| {
+            self.kafka.high_watermark_held_until(partition, leader, self.kafka.now).is_some()
+        })
+    }
+
     /// Returns whether clients write several records a second to the partition, with acks=all.
     pub fn is_written(&self, id: PartitionId) -> bool {
         self.find(id).is_some_and(|partition| 1 < partition.write_rate.acks_all_per_s)
