@@ -51,8 +51,8 @@ pub(in crate::decide) struct Growth {
     pub(in crate::decide) still_since: Timestamp,
     /// Whether it last grew between two readings of its present leader epoch. Other growth may be the work of an earlier leader.
     is_of_present_epoch: bool,
-    /// Whether it last grew by several records a second.
-    pub(in crate::decide) was_fast: bool,
+    /// Like `grew_after`, for several records a second. The very last growth can be slower, if writes stop just after a reading.
+    pub(in crate::decide) grew_fast_after: Option<Timestamp>,
 }
 
 impl ReplicaLogEnd {
@@ -85,7 +85,11 @@ impl ReplicaLogEnd {
             still_since: fresh.requested_at,
             is_of_present_epoch: is_same_epoch,
             // Slower logs have a rate of 1, too.
-            was_fast: growth_rate(self, fresh) > 1,
+            grew_fast_after: if growth_rate(self, fresh) > 1 {
+                Some(self.requested_at)
+            } else {
+                self.growth.grew_fast_after
+            },
         }
     }
 }
@@ -104,7 +108,7 @@ impl BrokerLogEnds {
                 grew_after: None,
                 still_since: requested_at,
                 is_of_present_epoch: false,
-                was_fast: false,
+                grew_fast_after: None,
             },
         });
         let mut fresh = rows.peekable();

@@ -7,7 +7,7 @@
 mod rules;
 mod samples;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -161,7 +161,10 @@ impl GrayFailures {
 
         for (broker, stopped) in &self.without_writes {
             let leads_since = self.leaders_settled_at.get(broker).copied().unwrap_or_default();
-            if settled_at(*broker).is_some_and(|at| now.since(at.max(leads_since)) >= WRITES_STOPPED_AFTER) {
+            // Writes with acks=all also stop while a follower is disturbed.
+            let disturbed_until =
+                followers_of(*broker, readings).into_iter().filter_map(settled_at).fold(leads_since, Ord::max);
+            if settled_at(*broker).is_some_and(|at| now.since(at.max(disturbed_until)) >= WRITES_STOPPED_AFTER) {
                 judged.insert(*broker, *stopped);
             }
         }
@@ -245,4 +248,10 @@ impl GrayFailures {
     pub(super) fn ago(&self, broker: BrokerId, now: Timestamp) -> Option<Duration> {
         self.last_seen_at.get(&broker).map(|at| truncate_to_ms(now.since(*at)))
     }
+}
+
+fn followers_of(leader: BrokerId, readings: &Readings) -> BTreeSet<BrokerId> {
+    let partitions = readings.topology().into_iter().flat_map(|topology| topology.partitions.values());
+    let led = partitions.filter(|partition| partition.leader == Some(leader));
+    led.flat_map(|partition| partition.isr.iter().copied()).filter(|member| *member != leader).collect()
 }

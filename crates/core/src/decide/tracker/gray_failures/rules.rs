@@ -60,7 +60,7 @@ impl LagEpisode {
 
 /// Returns whether clients wrote to a replica so often before this time that a second without a record is no chance.
 pub(super) fn was_busy(replica: &ReplicaLogEnd, before: Timestamp) -> bool {
-    replica.growth.was_fast && replica.has_grown_after(before.minus(BUSY_WITHIN))
+    replica.growth.grew_fast_after.is_some_and(|after| after >= before.minus(BUSY_WITHIN))
 }
 
 /// Judges a broker that lags in the metadata log.
@@ -123,7 +123,8 @@ pub(super) fn replication_failures(
         return BTreeMap::new();
     }
     let culprits = FreshFailures::of([], readings).culprits;
-    let slow = culprits.followers.iter().filter_map(|broker| Some((*broker, slow_follower(*broker, &waiting)?)));
+    let slow =
+        culprits.followers.iter().filter_map(|broker| Some((*broker, slow_follower(*broker, &waiting, readings)?)));
     let cut_off = culprits.leaders.iter();
     let cut_off = cut_off
         .filter_map(|broker| Some((*broker, followers_cut_off(*broker, &waiting, &culprits.leaders, now, readings)?)));
@@ -132,8 +133,18 @@ pub(super) fn replication_failures(
 }
 
 /// The broker alone holds back the high watermarks of at least two leaders.
-fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>]) -> Option<Judgement> {
-    let held_back: Vec<_> = waiting.iter().filter(|waiting| waiting.followers == [broker]).collect();
+///
+/// If it is the only follower of a partition, the leader can be the cause as well. So another broker must copy from that leader.
+fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>], readings: &Readings) -> Option<Judgement> {
+    let mut held_back: Vec<_> = waiting.iter().filter(|waiting| waiting.followers == [broker]).collect();
+    let stopped_at = held_back.iter().map(|waiting| waiting.since).min()?.plus(COPIED_WITHIN);
+    let others = readings.log_ends.keys().filter(|other| **other != broker);
+    let copied: BTreeSet<BrokerId> =
+        others.flat_map(|other| readings.copied_by(*other, stopped_at)).map(|(_, leader)| leader).collect();
+    held_back.retain(|WaitingPartition { partition, .. }| {
+        partition.isr.len() > 2 || partition.leader.is_some_and(|leader| copied.contains(&leader))
+    });
+
     let leaders: BTreeSet<_> = held_back.iter().map(|waiting| waiting.partition.leader).collect();
     let since = held_back.iter().map(|waiting| waiting.since).min()?;
     let judgement = Judgement {
@@ -164,15 +175,14 @@ fn followers_cut_off(
         readings.copied_by(follower, since.plus(COPIED_WITHIN)).map(|(_, leader)| leader).collect()
     };
     let is_copied = readings.log_ends.keys().any(|follower| sources(*follower).contains(&broker));
-    // A follower that fails with other leaders too is the more likely cause, unless these are cut off themselves.
-    if readings
-        .broken_pairs()
-        .iter()
-        .any(|(leader, follower)| !blamed_leaders.contains(leader) && followers.contains(follower))
-    {
+    let is_certain = followers.iter().all(|follower| !sources(*follower).is_empty());
+
+    // A follower that fails with other leaders too is the more likely cause, unless it does copy, and these are cut off themselves.
+    let is_excused = |leader: &BrokerId| *leader == broker || is_certain && blamed_leaders.contains(leader);
+    if readings.broken_pairs().iter().any(|(leader, follower)| !is_excused(leader) && followers.contains(follower)) {
         return None;
     }
-    let is_certain = followers.iter().all(|follower| !sources(*follower).is_empty());
+
     let is_due = is_certain || PROOF_AWAITED_FOR <= now.since(since);
     let added_records = led.iter().map(|waiting| waiting.added_records).fold(0, u64::saturating_add);
     let acks_one_records = if added_records > WAITING_RECORDS_MAX { added_records } else { 0 };
