@@ -82,7 +82,7 @@ async fn fails_back_only_when_healed(testbed: &Testbed, fault: &Fault) {
 }
 
 async fn await_failed_trial(testbed: &Testbed) {
-    let is_ticket = |alert: &Notification| alert.details.iter().any(|line| line.contains("and took it back"));
+    let is_ticket = |alert: &Notification| alert.details.iter().any(|line| line.contains("has failed its trial"));
     testbed.await_status("the failed trial", |status| status.alerts.iter().any(is_ticket)).await;
 }
 

@@ -117,7 +117,12 @@ impl Controller {
         }
 
         if is_tick {
-            let (role, mut notifications) = (self.role, std::mem::take(&mut self.notifications));
+            // A leader sends only committed alerts. If it can commit nothing, people must hear of failures all the same.
+            let role = match &self.leader {
+                Some(leader) if leader.records.is_stuck(now.at) => NodeRole::Leaderless(leader.records.term),
+                _ => self.role,
+            };
+            let mut notifications = std::mem::take(&mut self.notifications);
             notifications.update(&mut self.parts(now).0, role);
             self.notifications = notifications;
         }

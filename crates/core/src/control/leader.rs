@@ -168,7 +168,7 @@ impl Leader {
     ///
     /// It waits for the next tick, because Raft refuses all proposals while leadership is transferred.
     pub(super) fn proposal_dropped(&mut self, context: &mut StepContext<'_>) -> Changed {
-        self.records.forget_batch();
+        self.records.batch_dropped();
         self.records.answer_unknown(context, |_| true);
         Changed::Nothing
     }

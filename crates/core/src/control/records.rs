@@ -34,6 +34,8 @@ pub(super) struct RecordWriter {
     /// Log time when this node became the leader, and the same moment on its own clock.
     started_at: (LogTime, Timestamp),
     batch: Option<RecordBatch>,
+    /// When the first batch since the last commit was proposed. It may have been given up since.
+    uncommitted_since: Option<Timestamp>,
     queue: VecDeque<QueuedRecord>,
     intent: Option<PredecodedIntent>,
     waiting_operators: Vec<WaitingOperator>,
@@ -98,6 +100,7 @@ impl RecordWriter {
             term,
             started_at: (log_time, now),
             batch: None,
+            uncommitted_since: None,
             queue: VecDeque::new(),
             intent: None,
             waiting_operators: Vec::new(),
@@ -237,12 +240,14 @@ impl RecordWriter {
         }
         if 0 < count {
             self.batch = Some(RecordBatch { records_left: count, proposed_at: context.now.at });
+            self.uncommitted_since.get_or_insert(context.now.at);
             context.effects.push(Effect::Propose(entries));
         }
     }
 
     /// Notes that a record of this leader is committed.
     pub(super) fn committed(&mut self) {
+        self.uncommitted_since = None;
         if let Some(batch) = self.batch.as_mut() {
             batch.records_left = batch.records_left.minus(1);
         }
@@ -293,9 +298,20 @@ impl RecordWriter {
         self.batch.as_ref().is_some_and(|batch| BATCH_COMMIT_TIMEOUT <= now.since(batch.proposed_at))
     }
 
+    /// Returns whether this leader cannot record anything, for example because its disk hangs.
+    pub(super) fn is_stuck(&self, now: Timestamp) -> bool {
+        self.uncommitted_since.is_some_and(|since| now.since(since) >= BATCH_COMMIT_TIMEOUT)
+    }
+
     /// Stops waiting for the commit of the current batch.
     pub(super) fn forget_batch(&mut self) {
         (self.batch, self.intent) = (None, None);
+    }
+
+    /// Notes that Raft has refused the current batch. That is an answer, so this leader is not stuck.
+    pub(super) fn batch_dropped(&mut self) {
+        self.forget_batch();
+        self.uncommitted_since = None;
     }
 
     /// Decodes the proposed intent, if there is one. Errors are reported when it is committed.

@@ -443,7 +443,9 @@ fn responses(outage: &Outage<'_>, clients_suffer: bool) -> Vec<Text> {
             continue;
         }
         let Some(sentence) = response(failed, outage.topology) else { continue };
-        match sentences.iter_mut().find(|(known, _)| *known == sentence) {
+        // "Its 2 partitions" is not true of two brokers together.
+        let has_own_count = matches!(failed.response, Response::FailedOver { partitions: 1.., .. });
+        match sentences.iter_mut().find(|(known, _)| *known == sentence && !has_own_count) {
             Some((_, brokers)) => brokers.push(failed.broker),
             None => sentences.push((sentence, vec![failed.broker])),
         }
@@ -500,10 +502,10 @@ fn response(failed: &FailedBroker, topology: &Topology) -> Option<Text> {
             actions::undo(failed.incident)
         ),
         Response::FailbackFailed if failed.recovery == Recovery::Down => {
-            "Tanist returned one partition and took it back.".into()
+            "It has failed its trial with one partition.".into()
         }
         Response::FailbackFailed => text!(
-            "Tanist returned one partition and took it back. {NOT_COPYING_CAUSES} Then run: {}",
+            "It has failed its trial with one partition. {NOT_COPYING_CAUSES} Then run: {}",
             actions::undo(failed.incident)
         ),
         Response::WillFailBack { stable_time } => text!(
@@ -861,6 +863,14 @@ pub fn new_connections_fail(
     let details =
         [consequence, next_step].map(str::to_owned).into_iter().chain(login_failures).map(Text::from).collect();
     AlertText::new(title, details)
+}
+
+/// Describes a node that reaches a majority, but gets no record committed.
+pub fn nothing_recorded(node: NodeId) -> AlertText {
+    AlertText::new(format!("the Tanist node {node} cannot record anything"), vec![
+"Unless another node has taken over, Tanist cannot act. Kafka then replaces failed leaders itself, after about 10 s.".into(),
+text!("Check the disk of {node}, and start the Tanist nodes that are down."),
+])
 }
 
 /// Describes a node that knows no leader. `reachable` are the nodes that it reaches, including itself. It cannot know

@@ -22,7 +22,7 @@ use tanist_model::observation::ProbeError;
 use tanist_model::operator::impact::Availability;
 use tanist_model::restart::RestartStatus;
 use tanist_model::topology::Topology;
-use tanist_text::render::alerts::{no_majority, stopped_restart};
+use tanist_text::render::alerts::{no_majority, nothing_recorded, stopped_restart};
 
 /// How long a rolling restart may stay stopped before that is a ticket. A person who watches it reacts sooner.
 const RESTART_STOPPED_MAX: Duration = Duration::from_mins(5);
@@ -94,7 +94,10 @@ pub(super) fn problems(situation: Situation<'_>, judged: &JudgedTopology) -> Vec
         situation.group_alerts.iter().map(|(key, text)| AlertProblem::ticket(*key, text.clone(), Duration::ZERO)),
     );
     if let Some(reachable) = minority {
-        problems.push(AlertProblem::ticket("no-majority", no_majority(reachable), PERSISTENT_AFTER));
+        let snapshot = situation.snapshot;
+        let reaches_majority = reachable.len() > snapshot.voters.len() / 2;
+        let text = if reaches_majority { nothing_recorded(snapshot.taken_by) } else { no_majority(reachable) };
+        problems.push(AlertProblem::ticket("no-majority", text, PERSISTENT_AFTER));
     }
     problems
 }

@@ -129,7 +129,7 @@ fn failed_failback_names_the_broker_and_what_to_check() {
         Response::FailbackFailed,
         expect![[r#"
             b2 cannot lead its partitions again, because other brokers do not copy from it
-            - Tanist returned one partition and took it back. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
+            - It has failed its trial with one partition. Check the network between these brokers. If the address of the leader has changed, restart the brokers that still use the old one. Then run: tanist undo inc-4
             - Details: tanist why inc-4
         "#]],
     );
@@ -247,7 +247,7 @@ fn alert_about_offline_partitions_names_the_last_copy() {
         expect![[r#"
             8 partitions have no leader: all 4 brokers are down
             - Kafka knows no broker with a complete copy. Bring back all brokers that are down.
-            - Details: tanist why inc-4
+            - Details: tanist why inc-2; tanist why inc-4; tanist why inc-6
         "#]],
     );
 }
@@ -288,7 +288,7 @@ fn alert_says_why_tanist_does_not_act() {
         expect![[r#"
             b3 lags in the metadata log
             - Check the broker's disk and its connection to the controllers.
-            - Details: tanist why inc-4
+            - Details: tanist why inc-6
         "#]],
     );
 }

@@ -109,7 +109,7 @@ fn plan_show_contains_the_complete_plan() {
 
             Guard: stops the plan (3 objections)
               Paused: Tanist is paused
-              CoolDown: Tanist has just changed b1 in inc-2, and waits up to 5 minutes before it does so again
+              Suspected: b1 has failed as a leader, and nothing has shown that it is repaired
               Collateral: orders-0..1 would stop working, which Kafka alone would not cause
             Reason: b1 is unreachable
             Risk: reversible (can be undone in seconds)
