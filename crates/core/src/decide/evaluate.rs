@@ -15,7 +15,7 @@ use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::operator::dry_run::{Conclusion, Reaction};
 use tanist_model::plan::{Plan, PlanDigest};
-use tanist_model::record::{Inaction, NoPlan};
+use tanist_model::record::Inaction;
 use tanist_model::ruling::{Objection, Ruling};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{PartitionSet, Topology};
@@ -122,11 +122,6 @@ pub(super) fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &P
     }
     let plan = match plan_for(&finding, snapshot, policy) {
         Ok(plan) => plan,
-        // If the other replicas seem to have failed too, people should first look at the network (invariant 5).
-        Err(reason @ NoPlan::NoEligibleReplica { .. }) => {
-            let held = too_many_unreachable(snapshot, policy).map(|objection| Inaction::Held(vec![objection]));
-            return nothing(finding, held.unwrap_or(Inaction::NoPlan(reason)));
-        }
         Err(reason) => return nothing(finding, Inaction::NoPlan(reason)),
     };
     let (plan, ruling, inaction) = apply_guard(plan, Some(&finding), snapshot, policy);
