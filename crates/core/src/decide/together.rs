@@ -28,14 +28,16 @@ pub(super) fn group(findings: Vec<Finding>, snapshot: &Snapshot, policy: &Policy
     }
 
     let mut groups = Vec::new();
-    let mut by_rack: BTreeMap<(Option<&Rack>, Remedy), Vec<Finding>> = BTreeMap::new();
+    let mut by_rack: BTreeMap<_, Vec<Finding>> = BTreeMap::new();
     for finding in findings {
         let Some(remedy) = remedy(finding.kind).filter(|remedy| can_share_plan(&finding, *remedy, snapshot, policy))
         else {
             groups.push(vec![finding]);
             continue;
         };
-        let group = by_rack.entry((rack_of(finding.broker, snapshot), remedy)).or_default();
+        // The plan for a gray failure can need an approval, for which a dead neighbour must not wait.
+        let gray_kind = finding.kind.is_gray().then_some(finding.kind);
+        let group = by_rack.entry((rack_of(finding.broker, snapshot), remedy, gray_kind)).or_default();
         let loads = group.iter().chain([&finding]).filter_map(|member| snapshot.loads.get(&member.broker));
         let partitions: u32 = loads.map(|load| load.shared_isrs).sum();
         if !group.is_empty() && partitions > PARTITIONS_MAX {

@@ -176,19 +176,30 @@ pub(crate) fn reconciled_outcome(plan: &Plan, digest: PlanDigest, topology: &Top
         };
         steps.push(StepOutcome { step: step.number, status, kafka_message: None });
     }
-    let open_requests = possible_request(plan, topology).into_iter().collect();
+    let open_requests = possible_requests(plan, topology);
     Outcome { plan: digest, status: outcome_status(&steps), steps, timeline: Vec::new(), open_requests }
 }
 
-/// Returns the fast failover that an earlier leader may have sent. Only that leader knew through which broker, and whether
-/// Kafka has answered.
-fn possible_request(plan: &Plan, topology: &Topology) -> Option<OpenRequest> {
+/// Returns the fast failovers that an earlier leader may have sent, one for each failed broker. Only that leader knew through
+/// which broker, and whether Kafka has answered.
+fn possible_requests(plan: &Plan, topology: &Topology) -> Vec<OpenRequest> {
     let failed: BTreeSet<BrokerId> = plan.failed_brokers().map(|(broker, _)| broker).collect();
-    let fast = plan.steps.iter().filter(|step| matches!(step.action, Action::RemoveFromIsr { .. }));
-    let partitions: PartitionSet =
-        fast.flat_map(|step| step.action.moves()).flat_map(|moved| moved.partitions.iter()).collect();
-    let held_by = topology.brokers.keys().copied().filter(|broker| !failed.contains(broker)).collect();
-    (!partitions.is_empty()).then_some(OpenRequest { partitions, held_by })
+    let held_by: BTreeSet<BrokerId> =
+        topology.brokers.keys().copied().filter(|broker| !failed.contains(broker)).collect();
+
+    let mut requests = Vec::new();
+    for removed in failed {
+        let fast = plan
+            .steps
+            .iter()
+            .filter(|step| matches!(step.action, Action::RemoveFromIsr { broker, .. } if broker == removed));
+        let partitions: PartitionSet =
+            fast.flat_map(|step| step.action.moves()).flat_map(|moved| moved.partitions.iter()).collect();
+        if !partitions.is_empty() {
+            requests.push(OpenRequest { partitions, held_by: held_by.clone() });
+        }
+    }
+    requests
 }
 
 /// Returns how a plan ended, according to the results of its steps.

@@ -11,6 +11,7 @@ use super::choose::{Target, kafka_accepts, kind_of_topic, reorder};
 use super::steps::PartitionMove;
 use crate::decide::detect::{follows_metadata, is_unreachable};
 use crate::decide::policy::Policy;
+use crate::decide::votes::is_lagging;
 use tanist_model::exact::Minus;
 use tanist_model::fast_failover::{FastFailover, LeftInIsr, NoFastFailover};
 use tanist_model::ids::{BrokerId, PartitionId};
@@ -46,6 +47,11 @@ pub(super) fn removals<'a>(
         targets.iter().map(|target| (target.id, target.leader)).collect();
     let for_all = failed.iter().find_map(|broker| objection_to_all(*broker, snapshot, policy));
     let brokers = snapshot.topology.brokers.keys().copied();
+    // The request elects the leader again, which the guard allows only for a healthy broker.
+    let unfit_leaders: BTreeSet<BrokerId> = brokers
+        .clone()
+        .filter(|broker| is_unreachable(*broker, snapshot, policy) || is_lagging(*broker, snapshot, policy))
+        .collect();
     let dead: BTreeSet<BrokerId> = brokers
         .filter(|broker| is_unreachable(*broker, snapshot, policy) && !follows_metadata(*broker, snapshot, policy))
         .collect();
@@ -59,11 +65,12 @@ pub(super) fn removals<'a>(
             continue;
         }
 
+        let leader = new_leaders.get(id).copied().or(partition.leader).filter(|leader| *leader != broker);
         // The first list of the request would name a broker that is about to leave the ISR (see `objection_to`).
         let has_second_failure = failed_members.next().is_some()
-            || partition.isr.iter().any(|member| *member != broker && dead.contains(member));
+            || partition.isr.iter().any(|member| *member != broker && dead.contains(member))
+            || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
         let second_failure = has_second_failure.then_some(NoFastFailover::OtherReplicaFailed);
-        let leader = new_leaders.get(id).copied().or(partition.leader).filter(|leader| *leader != broker);
         match (for_all.or(second_failure).or_else(|| objection_to(broker, row, snapshot)), leader) {
             (None, Some(leader)) => removals.push(removal(broker, row, leader)),
             (why, _) => left.entry(why.unwrap_or(NoFastFailover::NoOtherLeader)).or_default().push(*id),
