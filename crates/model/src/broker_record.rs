@@ -77,6 +77,8 @@ pub struct Trial {
     pub replicas_before: Vec<BrokerId>,
     /// Whether the trial fails unless followers copy a new record. Otherwise, it fails only if they stay behind.
     pub needs_copy: bool,
+    /// Tanist takes the partition back only once. If the broker leads it again, somebody wanted that.
+    pub is_taken_back: bool,
 }
 
 /// A failure that may last although nothing shows it.

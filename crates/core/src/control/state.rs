@@ -479,11 +479,21 @@ impl State {
         self.end_outage(broker, resolution);
     }
 
+    /// Returns the plan that waits for an approval and answers an incident. It can be the plan for a whole rack.
+    pub(super) fn pending_plan_for(&self, id: IncidentId) -> Option<(&PlanDigest, &PendingApproval)> {
+        let broker = self.broker_of(id);
+        self.pending_approvals.iter().find(|(_, pending)| {
+            pending.incident == id || pending.plan.failed_brokers().any(|(failed, _)| Some(failed) == broker)
+        })
+    }
+
     fn reject_plan(&mut self, record: &Record, digest: PlanDigest, by: &Person) {
-        let origin = self.pending_approvals.remove(&digest).map(|pending| pending.plan.origin);
-        // The person was asked whether the producers have just stopped.
-        if let Some(Origin::Finding { kind: FindingKind::ClientWritesStopped, broker }) = origin {
-            self.apply_transition(broker, &Transition::Cleared(Proof::PersonAgrees(by.clone())), record.at);
+        let rejected = self.pending_approvals.remove(&digest);
+        for (broker, kind) in rejected.iter().flat_map(|pending| pending.plan.failed_brokers()) {
+            // The person was asked whether the producers have just stopped.
+            if kind == FindingKind::ClientWritesStopped {
+                self.apply_transition(broker, &Transition::Cleared(Proof::PersonAgrees(by.clone())), record.at);
+            }
         }
         self.update_incident(record.incident, |incident| {
             incident.rejected_plans.insert(digest);

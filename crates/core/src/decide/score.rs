@@ -305,7 +305,7 @@ fn broker_candidate(
     let load = snapshot.loads.get(&broker).copied().unwrap_or_default();
     let failed_rack = failed.first().and_then(|failed| snapshot.topology.brokers.get(failed)?.rack.clone());
     let configured = policy.score.promotion.get(&broker).copied().unwrap_or(PromotionRule::Neutral);
-    // Even a suspected broker stays eligible, because it may be the only one left.
+    // A suspected broker may be the only one left.
     let promotion = match (snapshot.may_lead(broker), configured) {
         (Eligibility::AfterTrial | Eligibility::AfterApproval, _) => Promotion::LastResort,
         _ if snapshot.constraints.demoted.contains(&broker) => Promotion::PreferNot,
@@ -331,7 +331,7 @@ fn broker_candidate(
 /// Kafka keeps a failed broker in the ISRs for some seconds, so the ISR does not show that a broker can lead now. A
 /// leader that is unreachable, or learns late of its election, would prolong the outage. These rules can also exclude a
 /// broker that is well. If they exclude all replicas, Tanist elects no leader and leaves the partition to Kafka.
-fn ineligible_broker(
+pub fn ineligible_broker(
     broker: BrokerId,
     failed: &BTreeSet<BrokerId>,
     snapshot: &Snapshot,
@@ -355,9 +355,20 @@ fn ineligible_broker(
         Some(Ineligible::Maintenance)
     } else if snapshot.cordoned.contains(&broker) {
         Some(Ineligible::Cordoned)
+    } else if snapshot.may_lead(broker).is_suspected()
+        && !failed.iter().all(|failed| will_be_fenced(*failed, snapshot, policy))
+    {
+        // If its failure lasts, Kafka shrinks the ISR to it, and the old leader cannot take over again when it recovers.
+        Some(Ineligible::Suspected)
     } else {
         None
     }
+}
+
+/// Returns whether Kafka misses a broker too, and will elect other leaders by itself.
+fn will_be_fenced(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    votes::count_votes(broker, snapshot, policy).is_unreachable_for_majority()
+        && votes::is_lagging(broker, snapshot, policy)
 }
 
 /// Returns the longest silence relative to the timeout, among the nodes that do not see the broker as healthy.

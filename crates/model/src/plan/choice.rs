@@ -64,7 +64,13 @@ pub struct Score {
 
 impl Score {
     /// Returns the sort key: the best candidate comes first, and the broker ID resolves ties.
+    ///
+    /// Among suspected brokers, it is the one that Kafka would elect. Nothing shows which of them works, so any other choice
+    /// could be worse than Kafka alone.
     pub fn key(&self, broker: BrokerId) -> (Promotion, FailedRack, u32, u16, BrokerId) {
+        if self.promotion == Promotion::LastResort {
+            return (self.promotion, FailedRack::No, 0, self.position, broker);
+        }
         (self.promotion, self.shares_failed_rack, self.weighted_permille, self.position, broker)
     }
 }
@@ -102,6 +108,8 @@ pub enum Ineligible {
     MetadataLagging,
     /// The broker answers, but a majority of the nodes sees that it does not do its work.
     GrayFailure,
+    /// The broker is suspected, and Kafka alone would leave the partition with its present leader.
+    Suspected,
     NotActive,
     /// The operator has excluded the broker (`never`).
     ExcludedBySetting,

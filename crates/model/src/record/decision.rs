@@ -99,6 +99,8 @@ impl Inaction {
                 | NoPlan::LeftInIsr(_)
                 | NoPlan::ReplicaUnregistered(..)
                 | NoPlan::NotProven
+                | NoPlan::ReplicaDoesNotCopy(_)
+                | NoPlan::ThrottleExhausted(_)
                 | NoPlan::NotCopied,
             )
             | Self::RetriesExhausted => true,
@@ -125,5 +127,9 @@ pub enum NoPlan {
     NotCopied,
     /// The broker is suspected, and no trial can show whether it is repaired.
     NotProven,
+    /// This broker is in the ISR of partitions that a failback would move, but does not copy.
+    ReplicaDoesNotCopy(BrokerId),
+    /// The replication throttle of this broker would stall partitions after a change of their leader.
+    ThrottleExhausted(BrokerId),
     NothingToRestore,
 }

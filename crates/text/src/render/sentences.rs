@@ -217,6 +217,12 @@ pub fn inaction(why: &Inaction, names: &TopicNames) -> Text {
             names.partitions(set),
             actions::change(&ChangeRequest::Drain { broker: *broker })
         ),
+        Inaction::NoPlan(NoPlan::ReplicaDoesNotCopy(broker)) => {
+            text!("a new leader would wait for {broker}, which does not copy: repair {broker}")
+        }
+        Inaction::NoPlan(NoPlan::ThrottleExhausted(broker)) => text!(
+            "a new leader would wait for {broker}, whose follower.replication.throttled.rate is below its traffic: raise or remove it"
+        ),
         Inaction::NoPlan(NoPlan::NotProven) => {
             "nothing has shown yet that the broker is repaired: see the alert".into()
         }
@@ -271,6 +277,7 @@ pub(super) fn ineligible(why: Ineligible) -> &'static str {
         Ineligible::Unreachable => "a majority of the Tanist nodes could not reach it",
         Ineligible::MetadataLagging => "it lagged in the metadata log",
         Ineligible::GrayFailure => "it answered, but did not do its work",
+        Ineligible::Suspected => "it had failed as a leader, and nothing had shown that it was repaired",
         Ineligible::NotActive => "it was fenced, shutting down or unregistered",
         Ineligible::ExcludedBySetting => "the settings exclude it from leadership",
         Ineligible::Maintenance => "it was in maintenance",

@@ -213,7 +213,7 @@ fn response<'a>(id: IncidentId, incident: &'a Incident, recovery: Recovery, situ
     let broker = incident.finding.broker;
     let is_down = recovery == Recovery::Down;
 
-    if let Some((plan, pending)) = state.pending_approvals.iter().find(|(_, pending)| pending.incident == id) {
+    if let Some((plan, pending)) = state.pending_plan_for(id) {
         let is_failover = matches!(pending.plan.origin, Origin::Finding { kind: FindingKind::FollowersCutOff, .. });
         return Response::AwaitsApproval(*plan, if is_failover { incident.finding.acks_one_records() } else { 0 });
     }
@@ -223,15 +223,18 @@ fn response<'a>(id: IncidentId, incident: &'a Incident, recovery: Recovery, situ
     {
         return Response::DoesNotAct(why);
     }
-    if state.brokers.get(&broker).is_some_and(|record| record.failed_trial().is_some()) {
+    let record = state.brokers.get(&broker);
+    if record.is_some_and(|record| record.failed_trial().is_some()) {
         return Response::FailbackFailed;
     }
     // Once the broker is back, only a failback that has just failed matters. Every later decision sets `inaction`.
     if incident.has_plan_failed && (is_down || incident.inaction.is_none()) {
         return Response::PlanFailed;
     }
-    // If partitions have lost replicas, the failback waits for those, and they have an alert of their own.
+    // If partitions have lost replicas, the failback waits for those, and they have an alert of their own. It also waits
+    // for open requests, and so would an undo.
     if !is_down
+        && record.is_none_or(|record| record.open_requests.is_empty())
         && !is_all_restored(&state.original_orders_of(broker), snapshot)
         && !state.has_lost_replicas_with(broker, &snapshot.topology)
     {

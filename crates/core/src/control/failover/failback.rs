@@ -1,15 +1,19 @@
 //! Returns leadership to a recovered broker, and closes its incident.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::decision::{DecisionContext, Proposal, record_waiting};
 use crate::control::records::IncidentRef;
 use crate::control::state::{Incident, Restored};
-use crate::decide::detect::{has_lost_followers, keeps_pausing};
+use crate::decide::detect::{detect_broker, has_lost_followers, keeps_pausing};
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
+use crate::decide::throttled_copies::exhausted_throttle;
 use tanist_model::broker_record::Phase;
-use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::finding::FindingKind;
+use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::plan::Plan;
 use tanist_model::record::{Inaction, NoPlan, Resolution};
 
 const LOST_REPLICAS_REMEMBERED_FOR: Duration = Duration::from_hours(24);
@@ -58,7 +62,10 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
     match plan_failback(broker, id, &original, snapshot, policy) {
         // A failover waits for new metadata too. A failback that did not would always get the next turn.
         Ok(_) if round.predates_last_plan() => {}
-        Ok(plan) => round.decide(IncidentRef::Open(id), &Proposal::guarded(plan, snapshot, policy)),
+        Ok(plan) => match stalling_follower(&plan, round) {
+            Some(why) => record_waiting(round, id, Inaction::NoPlan(why)),
+            None => round.decide(IncidentRef::Open(id), &Proposal::guarded(plan, snapshot, policy)),
+        },
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected)
             if !is_in_sync || awaits_lost_replicas(round, broker) => {}
         Err(NoPlan::NothingToRestore | NoPlan::NothingAffected) => {
@@ -69,6 +76,27 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
             close_unless_suspected(round, id, broker, if is_failback { Resolution::FailedBack } else { resolution });
         }
         Err(why) => record_waiting(round, id, Inaction::NoPlan(why)),
+    }
+}
+
+/// Returns why a follower would not copy from the new leaders of a plan.
+///
+/// A new leader gives each follower the whole `replica.lag.time.max.ms` again, so writes would wait for longer than with Kafka
+/// alone. A trial would also blame the wrong broker.
+fn stalling_follower(plan: &Plan, round: &DecisionContext<'_, '_>) -> Option<NoPlan> {
+    let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
+    let moved: BTreeSet<PartitionId> = plan.partitions_in_undo().collect();
+    let partitions = moved.iter().filter_map(|id| snapshot.topology.partitions.get(id));
+    let members: BTreeSet<BrokerId> = partitions.flat_map(|partition| partition.isr.iter().copied()).collect();
+
+    let does_not_copy = |member: &BrokerId| {
+        detect_broker(*member, snapshot, policy).is_some_and(|finding| {
+            matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower)
+        })
+    };
+    match members.into_iter().find(does_not_copy) {
+        Some(member) => Some(NoPlan::ReplicaDoesNotCopy(member)),
+        None => exhausted_throttle(&moved, round.step.observations.tracker.readings()).map(NoPlan::ThrottleExhausted),
     }
 }
 

@@ -72,7 +72,7 @@ impl IncidentMemory {
         let (min, max) = if matches!(origin, Origin::Failback { .. }) && outcome.status == OutcomeStatus::Unknown {
             BACKOFF_UNKNOWN
         } else if !outcome.changed_nothing()
-            && (outcome.status == OutcomeStatus::Done || !matches!(origin, Origin::Change { .. }))
+            && (outcome.status == OutcomeStatus::Done || !matches!(origin, Origin::Change { .. } | Origin::Undo { .. }))
         {
             self.backoff = None;
             return;

@@ -12,6 +12,7 @@ use crate::control::records::IncidentRef;
 use crate::decide::detect::{has_lost_followers, is_reachable};
 use crate::decide::plan::plan_undo;
 use crate::decide::readings::IDLE_AFTER;
+use crate::decide::score::ineligible_broker;
 use crate::decide::timing::TRIAL_TIMEOUT;
 use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
 use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
@@ -35,7 +36,7 @@ pub(crate) fn judge_brokers(round: &mut DecisionContext<'_, '_>, failing: &[Brok
             round
                 .records
                 .write(IncidentRef::Open(outage.incident), Body::BrokerChanged { broker: *broker, transition });
-        } else if let Some(trial) = record.failed_trial() {
+        } else if let Some(trial) = record.failed_trial().filter(|trial| !trial.is_taken_back) {
             take_back(round, *broker, outage.incident, trial);
         }
     }
@@ -160,8 +161,13 @@ fn take_back(round: &mut DecisionContext<'_, '_>, broker: BrokerId, incident: In
     let can_lead = |replica: BrokerId| {
         replica != broker && partition.isr.contains(&replica) && is_reachable(replica, snapshot, policy)
     };
-    let mut replicas = trial.replicas_before.clone();
-    replicas.sort_by_key(|replica| (!can_lead(*replica), snapshot.may_lead(*replica).is_suspected()));
+    // Somebody may have changed the replicas during the trial.
+    let mut replicas = partition.replicas.clone();
+    replicas.sort_by_key(|replica| {
+        let is_unfit = ineligible_broker(*replica, &[broker].into(), snapshot, policy).is_some();
+        let place_before = trial.replicas_before.iter().position(|before| before == replica).unwrap_or(usize::MAX);
+        (!can_lead(*replica), is_unfit, place_before)
+    });
     let Some(leader) = replicas.first().copied().filter(|first| can_lead(*first)) else { return };
 
     let before =

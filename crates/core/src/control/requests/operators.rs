@@ -262,6 +262,7 @@ impl<'b> RequestContext<'_, 'b> {
         if let Some(broker) = broker
             && snapshot.may_lead(broker).is_suspected()
             && planned == Err(NoPlan::NothingToRestore)
+            && self.ongoing_incident(broker, &snapshot).is_none()
         {
             let transition = Transition::Cleared(Proof::PersonAgrees(self.request.by.clone()));
             return self.record(IncidentRef::Open(id), Body::BrokerChanged { broker, transition }, None);

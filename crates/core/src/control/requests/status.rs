@@ -200,7 +200,7 @@ fn failback_view(context: &StepContext<'_>, broker: BrokerId, snapshot: &Snapsho
 /// Returns what Tanist last did or decided in an incident.
 fn latest_action(context: &StepContext<'_>, id: IncidentId, incident: &Incident) -> Option<IncidentState> {
     let running = context.state.intents.iter().find(|(_, intent)| intent.incident == id);
-    let pending = context.state.pending_approvals.iter().find(|(_, pending)| pending.incident == id);
+    let pending = context.state.pending_plan_for(id);
     running
         .map(|(plan, _)| IncidentState::InFlight(*plan))
         // In mode `observe`, Kafka replaces the leaders later. Then there is nothing more to do, which explains nothing.

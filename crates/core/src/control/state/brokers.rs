@@ -172,6 +172,12 @@ impl State {
             outcome.open_requests.iter().filter(|request| request.partitions.iter().any(|id| sent.contains(&id)));
         record.open_requests.extend(own_requests.cloned());
 
+        if let Phase::TrialFailed(trial) = &mut outage.phase
+            && !returns_leadership(&plan.origin)
+        {
+            trial.is_taken_back |= outcome.changed_something() && plan.partitions_in_undo().eq([trial.partition]);
+        }
+
         // If the outcome is unknown, the original orders stay. The next failback finds out which are restored. They also stay
         // while Tanist may still take back the partition of a trial.
         let is_on_trial = matches!(outage.phase, Phase::OnTrial(_) | Phase::TrialFailed(_));
@@ -258,7 +264,12 @@ fn trial_of(plan: &Plan, broker: BrokerId, snapshot: &Snapshot) -> Option<Trial>
 
     // After a failover by Kafka, the leader is not the first replica.
     let followers = moved.old_replicas.iter().copied().filter(|replica| Some(*replica) != moved.leader);
-    Some(Trial { partition, replicas_before: moved.leader.into_iter().chain(followers).collect(), needs_copy })
+    Some(Trial {
+        partition,
+        replicas_before: moved.leader.into_iter().chain(followers).collect(),
+        needs_copy,
+        is_taken_back: false,
+    })
 }
 
 fn isolation_after(status: &StepStatus) -> Option<Isolation> {

@@ -250,7 +250,10 @@ impl State {
                     change.steps_done = change.steps_done.max(index.saturating_add(1));
                     // Otherwise, Tanist would add these replicas again after an incident.
                     for moved in change.plan.replica_changes().filter(|moved| moved.to.len() < moved.from.len()) {
-                        self.original_orders.remove(&moved.partition);
+                        let original = self.original_orders.get(&moved.partition);
+                        if original.is_some_and(|original| !has_same_brokers(&original.replicas, &moved.to)) {
+                            self.original_orders.remove(&moved.partition);
+                        }
                     }
                 }
                 // If the outcome is unknown, Kafka may have carried the step out.
