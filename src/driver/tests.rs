@@ -137,6 +137,9 @@ async fn large_record_is_decoded_on_another_thread() {
 async fn node_stops_at_a_record_of_a_newer_version() {
     let entry = |version: u16| format!(r#"{{"body":"from_the_future","version":{version}}}"#).into_bytes();
     let committed = |index, version| LedgerEvent::Committed { index: RaftIndex(index), entry: entry(version) };
-    let reason = stop_reason(None, vec![committed(2, 999), committed(1, 0)]).await;
-    assert!(matches!(&reason, StopReason::Faulted(why) if why.contains("entry 2")), "{reason}");
+    let reason = stop_reason(None, vec![committed(1, 999)]).await;
+    assert!(
+        matches!(&reason, StopReason::Faulted(why) if why.contains("entry 1") && why.ends_with("upgrade Tanist")),
+        "{reason}"
+    );
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::fixtures::{UNSTABLE, approve, failed_over, quick_failback};
 use super::world::{VICTIM, World};
 use crate::decide::policy::{ApprovalPolicy, Mode, Policy};
-use tanist_model::finding::FindingKind;
+use tanist_model::broker_record::Suspicion;
 use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::plan::Origin;
@@ -45,7 +45,7 @@ fn failback_has_failed() -> World {
 }
 
 #[test]
-fn failed_failback_ends_if_the_partitions_have_moved_to_other_brokers() {
+fn person_ends_a_failed_trial_whose_partitions_have_moved_to_other_brokers() {
     let mut world = failback_has_failed();
     assert_eq!(endings(&world), []);
     for partition in world.topology.partitions.values_mut() {
@@ -53,6 +53,10 @@ fn failed_failback_ends_if_the_partitions_have_moved_to_other_brokers() {
         partition.replicas.push(BrokerId(4));
         partition.isr.remove(&VICTIM);
     }
+    world.live(Duration::from_secs(15));
+    assert_eq!(endings(&world), [], "nothing has shown that the broker is repaired");
+
+    world.request_body(1, RequestBody::Undo { incident: world.first_incident() });
     world.live(Duration::from_secs(15));
     assert_eq!(endings(&world).len(), 1, "{:?}", world.kinds());
 }
@@ -84,18 +88,20 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
 
 #[test]
 fn cut_off_leader_must_show_that_followers_copy() {
-    let failback_without_writes = |kind| {
+    let failback_without_writes = |suspicion: Option<Suspicion>| {
         let mut world = failed_over(quick_failback(Mode::Auto));
         world.growing = [2, 3].map(BrokerId).into();
         world.live(Duration::from_secs(2));
         world.growing.clear();
         world.revive();
-        world.controller.state_mut().incidents.values_mut().for_each(|incident| incident.finding.kind = kind);
+        let state = world.controller.state_mut();
+        let at = state.last_record_at;
+        state.brokers.get_mut(&VICTIM).unwrap().suspicions.extend(suspicion.map(|suspicion| (suspicion, at)));
         world.live(Duration::from_secs(30));
         (endings(&world), waits(&world).contains(&"not copied"))
     };
-    assert_eq!(failback_without_writes(FindingKind::BrokerCrashed), (vec![Resolution::FailedBack], false));
-    assert_eq!(failback_without_writes(FindingKind::FollowersCutOff), (vec![], true));
+    assert_eq!(failback_without_writes(None), (vec![Resolution::FailedBack], false));
+    assert_eq!(failback_without_writes(Some(Suspicion::FollowersCutOff)), (vec![], true));
 }
 
 fn waits(world: &World) -> Vec<&'static str> {

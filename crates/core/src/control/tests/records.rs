@@ -10,7 +10,7 @@ use crate::decide::policy::Policy;
 use tanist_model::ids::RaftIndex;
 use tanist_model::observation::{Fact, ProbeError, ProbeKind};
 use tanist_model::operator::RequestBody;
-use tanist_model::record::Body;
+use tanist_model::record::{Body, RECORD_VERSION};
 
 /// The broker was killed while Tanist is paused.
 fn held() -> World {
@@ -46,17 +46,16 @@ fn state_survives_encoding_and_decoding() {
 
 #[test]
 fn node_stops_at_a_record_that_it_cannot_read() {
-    let mut world = auto();
-    let before = world.controller.state().clone();
-    let commit = |world: &mut World, entry: &str| {
-        let index = RaftIndex(world.controller.state().applied.0 + 1);
-        world.event(Event::Committed { index, entry: entry.as_bytes().to_vec() });
-    };
-    commit(&mut world, r#"{"body":{"from_the_future":{}},"version":2}"#);
-    assert_eq!(world.stopped, None, "all nodes skip a damaged entry");
-    commit(&mut world, r#"{"body":{"from_the_future":{}},"version":999}"#);
-    assert!(world.stopped.unwrap().ends_with("upgrade Tanist"));
-    assert_eq!(world.controller.state().head, before.head);
+    for (version, advice) in [(2, "empty data folders"), (RECORD_VERSION, "on all nodes"), (999, "upgrade Tanist")] {
+        let mut world = auto();
+        let before = world.controller.state().clone();
+        let entry = format!(r#"{{"body":{{"from_the_future":{{}}}},"version":{version}}}"#);
+
+        world.event(Event::Committed { index: RaftIndex(before.applied.0 + 1), entry: entry.into_bytes() });
+
+        assert_eq!(world.controller.state().head, before.head);
+        assert!(world.stopped.unwrap().ends_with(advice), "version {version}");
+    }
 }
 
 #[test]
@@ -65,7 +64,6 @@ fn state_of_another_version_is_read_if_its_records_are_known() {
     let bytes = world.controller.state().encode_snapshot().unwrap();
     let mut document: serde_json::Value = serde_json::from_slice(&bytes).unwrap();
     document["state"]["from_the_future"] = 7.into();
-    document["state"].as_object_mut().unwrap().remove("settings").unwrap();
     let decode = |document: &serde_json::Value| State::decode_snapshot(&serde_json::to_vec(document).unwrap());
     assert_eq!(&decode(&document).unwrap(), world.controller.state());
     document["state"]["record_version"] = 999.into();

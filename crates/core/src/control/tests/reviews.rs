@@ -176,9 +176,9 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
         Statements:
         S1 2 of 3 nodes cannot reach b1.
         S2 Writes to 6 partitions wait for b1.
-        S3 b2 and b3 are in sync and at most 0 records behind.
-        S4 It is not known whether b1 follows Kafka's metadata log.
-        S5 It is not known whether clients write to b1.
+        S3 No client writes to b1.
+        S4 b2 and b3 are in sync and at most 0 records behind.
+        S5 It is not known whether b1 follows Kafka's metadata log.
         S6 The plan moves 6 partitions.
 
         House rules:

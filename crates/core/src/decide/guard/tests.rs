@@ -280,7 +280,8 @@ fn objections_to_unregistration(change: &str) -> Vec<Objection> {
 
 /// Returns the ruling about the isolation of b1, which hangs and leads nothing, if `change` is added to the fixture.
 fn isolation_ruling(change: &str) -> Ruling {
-    let votes: String = (1..=3).map(|node| format!("n{node} sees b1 timed-out 20s\n")).collect();
+    let votes: String =
+        (1..=3).map(|node| format!("n{node} sees b1 timed-out 20s\nn{node} metadata b1 lagging 40\n")).collect();
     let hung = format!("{}p0..p5 led b2 of 2,3,1 isr 2,3 min 2\n{votes}isolate 10s 1,2,3\n", refused(""));
     let (snapshot, policy) = parse(&format!("{hung}{change}"));
     let origin = Origin::Isolation { broker: BrokerId(1), by: Person("alice".to_owned()) };
@@ -302,6 +303,8 @@ fn isolation_needs_a_person_if_it_can_do_harm() {
         "p7 led b2 of 1,2 isr 2 elr 1",
         "broker b3 rack c fenced",
         "isolate 10s 2,3",
+        "isolate 30s 1,2,3",
+        "p7 led b2 of 1,2 isr 1,2",
     ] {
         assert!(matches!(isolation_ruling(&format!("{harmful}\n")), Ruling::NeedsApproval { .. }), "{harmful}");
     }

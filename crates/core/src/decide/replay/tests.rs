@@ -139,8 +139,6 @@ fn differences_and_mistakes_are_explained() {
     let Body::Decided(decision) = &mut entries[1].record.body else { panic!("no decision") };
     decision.snapshot.constraints.paused = true;
     texts.push(text(&entries, ""));
-    entries[1].record.version = 4;
-    texts.push(text(&entries, ""));
     expect![[r#"
         cannot try act.failback_after, because the records do not show its effect. These settings work: act.mode, act.fast_failover, approval.second_person,
           detect.timeout, guard.blast_radius and score.promotion.BROKER
@@ -160,13 +158,5 @@ fn differences_and_mistakes_are_explained() {
           replayed: Tanist does not act: Tanist is paused
           Evidence and settings are the recorded ones. If the same release of Tanist has written the record, report this as a bug, with the output of
             `tanist audit show 5 -o json`.
-        ----
-        inc-4: the replay differs for 1 of 1 decision.
-
-        record 5, 1970-01-01 00:00:00 UTC, BrokerCrashed: differs
-          recorded: Tanist acts: take b1 out of the ISR of 6 partitions and elect new leaders immediately
-          replayed: Tanist does not act: Tanist is paused
-          The record has version 4, and this Tanist decides by the rules of version 7. It lacks the signs of gray failures, the release of Kafka, and the
-            requests that brokers may still hold.
     "#]].assert_eq(&texts.join("----\n"));
 }

@@ -58,10 +58,9 @@ fn second_broker_of_a_rack_sees_the_plan_for_the_first() {
             Most leaders on one broker       10           6
 
             What Tanist decides
-              b1: Tanist acts: take b1 out of the ISR of 6 partitions and elect new leaders immediately; restore the order of the
-                replicas of 2 partitions after the previous step.
-              b4: Tanist acts: take b4 out of the ISR of 6 partitions and elect new leaders immediately; restore the order of the
-                replicas of 2 partitions after the previous step.
+              b1 and b4: Tanist acts: take b1 out of the ISR of 6 partitions and elect new leaders immediately; take b4 out of the
+                ISR of 6 partitions and elect new leaders immediately; restore the order of the replicas of 4 partitions after the
+                previous step.
 
             PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  SCORES (LOWER IS BETTER)
             t1-1..3     b1   b2           b3           b3: 0, b2: 181
@@ -93,10 +92,10 @@ fn new_replica_is_eligible_before_its_log_end_is_read() {
 }
 
 #[test]
-fn held_plan_gets_another_try_after_the_others() {
+fn brokers_that_share_a_partition_are_replaced_together() {
     let view = view(&cluster(&format!("{SIX}p12 led b4 of 4,1,2 isr 4,1,2")), "rack:a", BrokerFailure::Crash);
     let decided = view.decisions.iter().map(|decision| (decision.broker.0, &decision.conclusion.reaction));
-    assert_eq!(decided.collect::<Vec<_>>(), [(4, &Reaction::Acts), (1, &Reaction::Acts)]);
+    assert_eq!(decided.collect::<Vec<_>>(), [(1, &Reaction::Acts), (4, &Reaction::Acts)]);
 }
 
 #[test]
@@ -120,10 +119,8 @@ fn guard_holds_back_if_two_racks_fail() {
             t1     0               6
 
             What Tanist decides
-              b1: Tanist does not act: 2 brokers are unreachable at once, in different racks (a and b), so the network may be the
-                reason: check the network first; b2 is not in sync for t1-8..9.
-              b2: Tanist does not act: 2 brokers are unreachable at once, in different racks (a and b), so the network may be the
-                reason: check the network first; b1 is not in sync for t1-0..3.
+              b1 and b2: Tanist does not act: 2 brokers are unreachable at once, in different racks (a and b), so the network may be
+                the reason: check the network first.
 
             PARTITIONS  NOW  KAFKA ALONE  WITH TANIST  SCORES (LOWER IS BETTER)
             t1-0..2     b1   b3           b3           b3: 0
@@ -327,7 +324,7 @@ fn file_gives_the_same_cluster_or_says_why_not() {
     assert_eq!(read(&text), Ok(cluster));
     assert_eq!(read(&text[..text.len() / 2]), Err(SnapshotFileError::Damaged));
     assert_eq!(read(&text.replace("\"min_isr\":2", "\"min_isr\":1")), Err(SnapshotFileError::Damaged));
-    assert_eq!(read(&text.replacen("\"version\":", "\"version\":9", 1)), Err(SnapshotFileError::OtherVersion(97)));
+    assert_eq!(read(&text.replacen("\"version\":", "\"version\":9", 1)), Err(SnapshotFileError::OtherVersion(98)));
     for other in ["", "{}", "\u{0}\n\n"] {
         assert_eq!(read(other), Err(SnapshotFileError::OtherFormat));
     }
