@@ -262,13 +262,15 @@ impl Checks {
         let all = scene.kafka.truth().registered_count().max(snapshot.topology.brokers.len());
         let share = all.saturating_mul(usize::try_from(scene.policy.guard.blast_radius.0).unwrap_or(0));
         let ids = snapshot.topology.brokers.keys().filter(|id| !self.is_in_maintenance(**id, snapshot.taken_at));
-        // Brokers that Kafka has fenced and that have been gone for long do not count.
+        // Brokers that have been gone for long do not count, if Kafka has fenced them or they lead nothing any more.
         let gone = |id: &BrokerId| {
             let state = snapshot.topology.brokers.get(id).map(|known| known.state);
             let observations = snapshot.reports.values().filter_map(|received| received.report.brokers.get(id));
             let is_long_gone =
                 |observation: &&BrokerObservation| IGNORE_FENCED_AFTER <= observation.unchanged_for + VOTE_AGE_MAX;
-            state.is_some_and(BrokerState::is_out_of_service)
+            let is_replaced =
+                snapshot.outage(*id).is_some() && snapshot.loads.get(id).is_some_and(|load| load.partitions_led == 0);
+            (state.is_some_and(BrokerState::is_out_of_service) || is_replaced)
                 && 2 <= observations
                     .filter(|observation| observation.reachability.is_unreachable())
                     .filter(is_long_gone)

@@ -13,9 +13,9 @@ use tanist_model::ruling::Objection;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::BrokerState;
 
-/// A broker that Kafka has fenced no longer counts towards the blast radius after this time, so that Tanist can act when
+/// A broker that has been replaced no longer counts towards the blast radius after this time, so that Tanist can act when
 /// the next one fails. Kafka fences a dead broker within 10 s, and failures within 30 s may have the same cause.
-const IGNORE_FENCED_AFTER: Duration = Duration::from_secs(30);
+const IGNORE_REPLACED_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
 pub(super) struct GuardContext<'a> {
@@ -120,15 +120,19 @@ impl GuardContext<'_> {
         self.is_lagging(broker) && self.count(broker, |own| own.metadata_lag.stalled_for >= span) > 0
     }
 
-    /// Returns `true` if the broker has been unreachable for a long time and Kafka does not use it either. It then does
-    /// not count towards the blast radius.
-    fn is_long_fenced(&self, broker: BrokerId) -> bool {
+    /// Returns `true` if the broker has been unreachable for a long time, and Kafka has fenced it or Tanist has replaced it.
+    /// Kafka never fences a broker that has only lost its clients. It then does not count towards the blast radius.
+    fn is_long_replaced(&self, broker: BrokerId) -> bool {
         let state = self.snapshot.topology.brokers.get(&broker).map(|registration| registration.state);
         let unreachable_for_long = |(_, observation, age): &(&Report, &BrokerObservation, Duration)| {
             observation.reachability.is_unreachable()
-                && IGNORE_FENCED_AFTER <= observation.unchanged_for.saturating_add(*age)
+                && IGNORE_REPLACED_AFTER <= observation.unchanged_for.saturating_add(*age)
         };
-        state.is_some_and(BrokerState::is_out_of_service)
+        let is_replaced = self.snapshot.outage(broker).is_some_and(|outage| outage.has_had_plan())
+            && self.snapshot.loads.get(&broker).is_some_and(|load| load.partitions_led == 0)
+            && !self.is_lagging(broker);
+
+        (state.is_some_and(BrokerState::is_out_of_service) || is_replaced)
             && usize::from(self.votes_needed()) <= self.all_observations(broker).filter(unreachable_for_long).count()
     }
 
@@ -205,7 +209,7 @@ fn brokers_where(context: &GuardContext<'_>, unreachable: impl Fn(BrokerId) -> u
     brokers
         .filter(|broker| !context.snapshot.constraints.maintenance.contains(broker))
         .filter(|broker| {
-            usize::from(context.votes_needed()) <= unreachable(*broker) && !context.is_long_fenced(*broker)
+            usize::from(context.votes_needed()) <= unreachable(*broker) && !context.is_long_replaced(*broker)
         })
         .collect()
 }
