@@ -112,7 +112,7 @@ pub(super) fn write() -> anyhow::Result<()> {
         Ok(())
     })?;
     measure("`whatif b7`", &|| what_if(&["b7"]))?;
-    measure("`whatif rack:r1`, with plans for 67 brokers", &|| what_if(&["rack:r1"]))?;
+    measure("`whatif rack:r1`, with 67 brokers", &|| what_if(&["rack:r1"]))?;
     measure("`whatif --all`", &|| what_if(&[]))?;
     measure("`snapshot`", &|| {
         black_box(cluster.to_text()?);

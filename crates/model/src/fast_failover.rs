@@ -97,6 +97,8 @@ pub enum NoFastFailover {
     ReplicaOutOfSync,
     /// Another replica is on a failed broker too, and is about to leave the ISR.
     OtherReplicaFailed,
+    /// The request begins a new leader epoch, in which a throttle would hold another follower back.
+    ThrottleExhausted,
     /// Fewer than `min.insync.replicas` would be left.
     TooFewReplicas,
     MinIsrUnknown,

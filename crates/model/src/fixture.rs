@@ -189,6 +189,7 @@ fn snapshot() -> Snapshot {
         known_directories: BTreeMap::new(),
         untested_releases: BTreeSet::new(),
         just_unfenced: BTreeSet::new(),
+        exhausted_throttles: BTreeMap::new(),
         constraints: ActiveConstraints::default(),
         missing: BTreeSet::new(),
     }

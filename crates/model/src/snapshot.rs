@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::broker_record::{BrokerOutage, BrokerRecord, Eligibility};
 use super::fast_failover::KafkaRelease;
-use super::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId};
+use super::ids::{BrokerId, ControllerId, IncidentId, NodeId, PartitionId, TopicId};
 use super::json::is_default;
 use super::observation::{LogEnd, ProbeError, ProbeKind, Report};
 use super::per_replica::PerReplica;
@@ -60,12 +60,20 @@ pub struct Snapshot {
     /// Brokers that Kafka has unfenced some seconds ago. They may not have opened their client ports yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub just_unfenced: BTreeSet<BrokerId>,
+    /// Brokers whose throttle as a follower is below their traffic, with the topics that it applies to.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub exhausted_throttles: BTreeMap<BrokerId, BTreeSet<TopicId>>,
     /// Constraints from Tanist's own replicated state.
     pub constraints: ActiveConstraints,
     pub missing: BTreeSet<MissingData>,
 }
 
 impl Snapshot {
+    /// Returns whether a throttle would keep this follower from fetching in a new leader epoch of the partition.
+    pub fn throttle_would_stall(&self, follower: BrokerId, id: &PartitionId) -> bool {
+        self.exhausted_throttles.get(&follower).is_some_and(|topics| topics.contains(&id.topic))
+    }
+
     pub fn outage(&self, broker: BrokerId) -> Option<&BrokerOutage> {
         self.constraints.brokers.get(&broker)?.outage.as_ref()
     }

@@ -56,6 +56,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         reassigning: readings.moving_partitions(),
         cordoned: cordoned(readings),
         just_unfenced: just_unfenced(readings, inputs.now),
+        exhausted_throttles: readings.exhausted_throttles(),
         known_directories: known_directories(readings),
         untested_releases: untested_releases(readings),
         constraints: inputs.constraints.clone(),

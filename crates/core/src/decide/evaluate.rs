@@ -220,6 +220,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         loads: snapshot.loads.clone(),
         cordoned: snapshot.cordoned.clone(),
         just_unfenced: snapshot.just_unfenced.clone(),
+        exhausted_throttles: snapshot.exhausted_throttles.clone(),
         known_directories: snapshot.known_directories.iter().map(known_directories).collect(),
         untested_releases: snapshot.untested_releases.clone(),
         constraints: snapshot.constraints.clone(),

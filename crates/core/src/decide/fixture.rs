@@ -145,6 +145,7 @@ impl SnapshotBuilder {
             known_directories: BTreeMap::new(),
             untested_releases: BTreeSet::new(),
             just_unfenced: BTreeSet::new(),
+            exhausted_throttles: BTreeMap::new(),
             constraints: ActiveConstraints::default(),
             missing: BTreeSet::new(),
         };

@@ -5,6 +5,7 @@ mod disks;
 mod log_dirs;
 mod log_ends;
 mod lost_records;
+mod throttles;
 mod waiting_writes;
 
 #[cfg(test)]
@@ -72,6 +73,7 @@ pub struct Readings {
     /// The settings that people can change through Tanist. Contains only values that a topic itself has.
     pub own_topic_settings: TopicSettings,
     pub broker_settings: BTreeMap<BrokerId, Arc<BrokerSettings>>,
+    throttled_fetches: BTreeMap<BrokerId, throttles::ThrottledFetches>,
     /// The release that each broker ran when it last answered.
     pub releases: BTreeMap<BrokerId, KafkaRelease>,
     /// When this node last saw each broker become active. Brokers that were active from the start are missing.
@@ -131,7 +133,10 @@ impl Readings {
             Fact::Sample(reading) => self.note_sample(reading),
             Fact::LogDirs(reading) => self.note_log_dirs(reading),
             Fact::Reassignments { sent_at, partitions } => self.note_reassignments(*sent_at, partitions),
-            Fact::TopicSettings { effective, own } => self.note_topic_settings(effective, own),
+            Fact::TopicSettings { effective, own } => {
+                self.note_topic_settings(effective, own);
+                self.throttled_fetches = self.sum_throttled_fetches();
+            }
             Fact::BrokerSettings { broker, settings } => {
                 self.broker_settings.insert(*broker, Arc::clone(settings));
                 if let Some(current) = &self.topology {

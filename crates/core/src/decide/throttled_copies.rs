@@ -65,42 +65,6 @@ pub fn throttled_copies(readings: &Readings, is_planned: impl Fn(&PartitionId) -
     })
 }
 
-/// Returns a broker that has a throttled replica of these partitions, and whose throttle is used up by what producers write.
-///
-/// Kafka does not throttle a follower that is in sync. But after a change of leader, a follower knows that only from its first
-/// fetch, and the throttle holds that fetch back (`RemoteLeaderEndPoint.shouldFollowerThrottle`). Writes with acks=all then wait
-/// until the follower leaves the ISR.
-pub fn exhausted_throttle(partitions: &BTreeSet<PartitionId>, readings: &Readings) -> Option<BrokerId> {
-    let topology = readings.topology()?;
-    let ([_, replicas_setting], [_, rate_setting]) = (THROTTLED_REPLICAS, THROTTLE_RATES);
-
-    let mut fetched_bytes_per_s: BTreeMap<BrokerId, u64> = BTreeMap::new();
-    let mut affected = BTreeSet::new();
-    for (topic, settings) in readings.topic_settings.iter() {
-        let Some(named) = settings.get(replicas_setting).filter(|named| !named.is_empty()) else { continue };
-        for (id, partition) in topology.partitions_of(*topic) {
-            let growth = partition.leader.and_then(|leader| readings.log_dirs.get(&leader)?.rate(&id)).unwrap_or(0);
-            for broker in partition.isr.iter().copied().filter(|broker| names_replica(named, id, *broker)) {
-                if partition.leader != Some(broker) {
-                    let fetched = fetched_bytes_per_s.entry(broker).or_default();
-                    *fetched = fetched.saturating_add(growth);
-                }
-                if partitions.contains(&id) {
-                    affected.insert(broker);
-                }
-            }
-        }
-    }
-
-    affected.into_iter().find(|broker| {
-        let limit = readings
-            .broker_settings
-            .get(broker)
-            .and_then(|known| known.effective.get(rate_setting)?.parse::<u64>().ok());
-        limit.zip(fetched_bytes_per_s.get(broker)).is_some_and(|(limit, fetched)| *fetched >= limit)
-    })
-}
-
 impl LimitedCopies {
     fn takes(&self) -> Option<Duration> {
         let left = self.bytes_per_s.saturating_sub(self.new_bytes_per_s);

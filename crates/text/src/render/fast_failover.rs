@@ -30,6 +30,7 @@ pub(super) fn reason(why: NoFastFailover) -> &'static str {
         NoFastFailover::ReplicaRefused => "a broker is cordoned or not registered",
         NoFastFailover::ReplicaOutOfSync => "another replica is out of sync",
         NoFastFailover::OtherReplicaFailed => "another replica has failed too",
+        NoFastFailover::ThrottleExhausted => "a replication throttle is below the traffic of another replica",
         NoFastFailover::TooFewReplicas => "fewer than min.insync.replicas would be left",
         NoFastFailover::MinIsrUnknown => "Tanist does not know min.insync.replicas",
         NoFastFailover::DirectoriesUnknown => "Kafka's controllers may not know the log directories yet",

@@ -212,18 +212,21 @@ fn response<'a>(id: IncidentId, incident: &'a Incident, recovery: Recovery, situ
     let Situation { state, snapshot, policy, .. } = situation;
     let broker = incident.finding.broker;
     let is_down = recovery == Recovery::Down;
+    let record = state.brokers.get(&broker);
+    let has_open_requests = record.is_some_and(|record| !record.open_requests.is_empty());
 
     if let Some((plan, pending)) = state.pending_plan_for(id) {
         let is_failover = matches!(pending.plan.origin, Origin::Finding { kind: FindingKind::FollowersCutOff, .. });
         return Response::AwaitsApproval(*plan, if is_failover { incident.finding.acks_one_records() } else { 0 });
     }
     if let Some(why) = &incident.inaction
-        && is_down
+        && (is_down
+            || has_open_requests && matches!(why, Inaction::Held(_))
+            || matches!(why, Inaction::NoPlan(NoPlan::ThrottleExhausted(_))))
         && why.needs_alert()
     {
         return Response::DoesNotAct(why);
     }
-    let record = state.brokers.get(&broker);
     if record.is_some_and(|record| record.failed_trial().is_some()) {
         return Response::FailbackFailed;
     }
@@ -234,7 +237,7 @@ fn response<'a>(id: IncidentId, incident: &'a Incident, recovery: Recovery, situ
     // If partitions have lost replicas, the failback waits for those, and they have an alert of their own. It also waits
     // for open requests, and so would an undo.
     if !is_down
-        && record.is_none_or(|record| record.open_requests.is_empty())
+        && !has_open_requests
         && !is_all_restored(&state.original_orders_of(broker), snapshot)
         && !state.has_lost_replicas_with(broker, &snapshot.topology)
     {

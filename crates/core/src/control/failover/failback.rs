@@ -9,10 +9,9 @@ use crate::control::state::{Incident, Restored};
 use crate::decide::detect::{detect_broker, has_lost_followers, keeps_pausing};
 use crate::decide::partition_health::is_in_sync;
 use crate::decide::plan::{healthy_for, is_all_restored, is_stable, plan_failback};
-use crate::decide::throttled_copies::exhausted_throttle;
 use tanist_model::broker_record::Phase;
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId};
+use tanist_model::ids::{BrokerId, IncidentId};
 use tanist_model::plan::Plan;
 use tanist_model::record::{Inaction, NoPlan, Resolution};
 
@@ -85,19 +84,22 @@ fn restore_or_close(round: &mut DecisionContext<'_, '_>, id: IncidentId, inciden
 /// alone. A trial would also blame the wrong broker.
 fn stalling_follower(plan: &Plan, round: &DecisionContext<'_, '_>) -> Option<NoPlan> {
     let (snapshot, policy) = (round.snapshot, &round.step.options.policy);
-    let moved: BTreeSet<PartitionId> = plan.partitions_in_undo().collect();
-    let partitions = moved.iter().filter_map(|id| snapshot.topology.partitions.get(id));
-    let members: BTreeSet<BrokerId> = partitions.flat_map(|partition| partition.isr.iter().copied()).collect();
+    let mut members = BTreeSet::new();
+    for id in plan.partitions_in_undo() {
+        for member in snapshot.topology.partitions.get(&id).into_iter().flat_map(|partition| &partition.isr) {
+            if snapshot.throttle_would_stall(*member, &id) {
+                return Some(NoPlan::ThrottleExhausted(*member));
+            }
+            members.insert(*member);
+        }
+    }
 
     let does_not_copy = |member: &BrokerId| {
         detect_broker(*member, snapshot, policy).is_some_and(|finding| {
             matches!(finding.kind, FindingKind::MetadataLagging | FindingKind::DiskStalled | FindingKind::SlowFollower)
         })
     };
-    match members.into_iter().find(does_not_copy) {
-        Some(member) => Some(NoPlan::ReplicaDoesNotCopy(member)),
-        None => exhausted_throttle(&moved, round.step.observations.tracker.readings()).map(NoPlan::ThrottleExhausted),
-    }
+    members.into_iter().find(does_not_copy).map(NoPlan::ReplicaDoesNotCopy)
 }
 
 /// A failure that Tanist cannot judge is not over. Its incident and its alert stay until there is a proof.

@@ -71,7 +71,12 @@ pub(super) fn removals<'a>(
             || partition.isr.iter().any(|member| *member != broker && dead.contains(member))
             || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
         let second_failure = has_second_failure.then_some(NoFastFailover::OtherReplicaFailed);
-        match (for_all.or(second_failure).or_else(|| objection_to(broker, row, snapshot)), leader) {
+        let mut followers = partition.isr.iter().copied().filter(|member| *member != broker && Some(*member) != leader);
+        let throttled = followers
+            .any(|follower| snapshot.throttle_would_stall(follower, id))
+            .then_some(NoFastFailover::ThrottleExhausted);
+
+        match (for_all.or(second_failure).or_else(|| objection_to(broker, row, snapshot)).or(throttled), leader) {
             (None, Some(leader)) => removals.push(removal(broker, row, leader)),
             (why, _) => left.entry(why.unwrap_or(NoFastFailover::NoOtherLeader)).or_default().push(*id),
         }
@@ -87,7 +92,13 @@ pub(super) fn why_writes_wait(broker: BrokerId, left_in_isr: Vec<LeftInIsr>, sna
         partition.min_isr(*topic).is_some_and(|min_isr| partition.isr.len() <= min_isr)
     };
     let needed: PartitionSet = shared_isrs(broker, snapshot).filter(needs_broker).map(|(id, ..)| *id).collect();
-    if needed.is_empty() { NoPlan::LeftInIsr(left_in_isr) } else { NoPlan::BrokerNeeded(needed) }
+    if left_in_isr.is_empty() {
+        NoPlan::NothingAffected
+    } else if needed.is_empty() {
+        NoPlan::LeftInIsr(left_in_isr)
+    } else {
+        NoPlan::BrokerNeeded(needed)
+    }
 }
 
 /// Returns the changes of one partition. `leader` leads it afterwards.
