@@ -23,6 +23,9 @@ const LEADER_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 /// sooner or later.
 const CLEAR_DIFFERENCE: Duration = Duration::from_secs(5);
 
+/// Tanist reads the settings and the growth of the logs every 30 s, and needs both to judge a throttle.
+const THROTTLE_KNOWN_AFTER: Duration = Duration::from_secs(60);
+
 /// The guard lets a plan lose this many acks=1 records of a topic.
 const ACKS_ONE_LOSS_MAX: u64 = 10_000;
 
@@ -45,6 +48,8 @@ pub(crate) struct Interventions {
     /// When each plan has begun, except for those that changed nothing. Before the first, the two runs differ only by chance.
     effective_plans: Vec<Timestamp>,
     isolations: Vec<(BrokerId, Timestamp)>,
+    /// When other tools have set replication throttles.
+    pub(crate) throttled_at: Vec<Timestamp>,
     /// When a person first changed the cluster, or approved a step that cannot be undone. From then on, the two runs have
     /// different clusters.
     cluster_changed_at: Option<Timestamp>,
@@ -73,6 +78,13 @@ impl Interventions {
         self.has_approved_failover |= is_approved && matches!(plan.origin, Origin::Finding { .. });
     }
 
+    /// Returns whether the partition's last plan came before Tanist could know of a throttle.
+    fn has_missed_throttle(&self, id: &PartitionId, at: Timestamp) -> bool {
+        self.last_plan_for(id, at).is_some_and(|planned_at| {
+            self.throttled_at.iter().any(|set_at| *set_at <= at && planned_at < set_at.plus(THROTTLE_KNOWN_AFTER))
+        })
+    }
+
     fn last_plan_for(&self, id: &PartitionId, until: Timestamp) -> Option<Timestamp> {
         self.planned_at.get(id)?.iter().copied().rfind(|at| *at <= until)
     }
@@ -92,6 +104,7 @@ pub enum Verdict {
     /// Worse only because an isolated broker had to start again, while with Kafka alone it just went on.
     WorseByIsolation,
     /// Worse only while a throttled replica was joining the ISR. Which partitions that hits is chance, also with Kafka alone.
+    /// Or a throttle that was too new for Tanist to know has held a follower back.
     WorseByThrottle,
     /// Worse only after a person has changed the cluster.
     WorseAfterPerson,
@@ -229,7 +242,14 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
             fault.is_recent_at(at, AFTEREFFECTS_MAX)
                 && alone.is_some_and(|alone| hits_only_with_tanist(fault, own, alone))
         });
-        if faults.clone().any(|fault| fault.began_at >= elected_at) {
+        // After another fault, Kafka alone can happen to elect a broker that cannot fetch. That cures the partition.
+        let is_cured_by_chance = with_tanist.faults.iter().any(|fault| {
+            fault.kind == FaultKind::FetchFreeze
+                && fault.is_recent_at(at, Duration::ZERO)
+                && hits_only_with_tanist(fault, own, other)
+                && state_at(other_states, fault.began_at).is_some_and(|then| then.leader != other.leader)
+        });
+        if is_cured_by_chance || faults.clone().any(|fault| fault.began_at >= elected_at) {
             bad_luck = Some(Verdict::WorseByLaterFault);
         } else if faults.any(|fault| was_hidden_at(fault, elected_at)) {
             bad_luck = bad_luck.or(Some(Verdict::WorseByHiddenFault));
@@ -244,7 +264,11 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
             Some(Verdict::WorseByIsolation) => times.isolation += span,
             Some(_) => times.hidden_fault += span,
             None if is_changed => times.after_person += span,
-            None if own.waits_for_throttled_replica => times.throttle += span,
+            None if own.waits_for_throttled_replica
+                || own.has_throttled_follower && with_tanist.interventions.has_missed_throttle(id, at) =>
+            {
+                times.throttle += span
+            }
             None => {}
         }
     }

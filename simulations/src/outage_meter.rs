@@ -63,6 +63,7 @@ pub(crate) struct PartitionService {
     pub(crate) leader_epoch: Option<LeaderEpoch>,
     pub(crate) refuses_writes: bool,
     pub(crate) waits_for_throttled_replica: bool,
+    pub(crate) has_throttled_follower: bool,
 }
 
 /// Since when partitions are unavailable, and how long they were before.
@@ -134,6 +135,7 @@ impl OutageMeter {
                 leader_epoch: truth.leader_epoch(*id),
                 refuses_writes: refusing.contains(id),
                 waits_for_throttled_replica: refusing.contains(id) && truth.waits_for_throttled_replica(*id),
+                has_throttled_follower: refusing.contains(id) && truth.has_throttled_follower(*id),
             };
             if last != Some(service) {
                 states.push((at, service));

@@ -64,7 +64,7 @@ rows = [
     ("worse, because a fault hit a broker after it was rightly elected", verdicts["worse_by_later_fault"]),
     ("worse, because an elected broker had a fault that Tanist had not found", verdicts["worse_by_hidden_fault"]),
     ("worse, because a broker that `isolate.command` had killed had to start again", verdicts["worse_by_isolation"]),
-    ("worse, because writes waited for a throttled replica that was joining the ISR", verdicts["worse_by_throttle"]),
+    ("worse, because a replication throttle held a follower back", verdicts["worse_by_throttle"]),
     ("worse only after a person had changed the cluster through Tanist", verdicts["worse_after_person"]),
     ("worse for another reason, which fails the check", verdicts["worse"]),
     ("not compared, because another check failed", len(runs) - len(compared)),

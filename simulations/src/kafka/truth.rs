@@ -204,6 +204,12 @@ impl Truth<'_> {
         })
     }
 
+    pub(crate) fn has_throttled_follower(&self, id: PartitionId) -> bool {
+        self.find(id).is_some_and(|partition| {
+            partition.replicas.iter().any(|replica| matches!(replica.fetch_state, FetchState::Throttled(_)))
+        })
+    }
+
     /// Returns whether clients write several records a second to the partition, with acks=all.
     pub fn is_written(&self, id: PartitionId) -> bool {
         self.find(id).is_some_and(|partition| 1 < partition.write_rate.acks_all_per_s)

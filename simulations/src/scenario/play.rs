@@ -401,7 +401,12 @@ impl Player {
                 vec![Request::ElectLeaders { kind: *kind, partitions }.into()]
             }
             ExternalChange::Delete => vec![ClusterRequest::DeleteTopic(topic)],
-            ExternalChange::Throttle(per_s) => throttle_requests(world, topic, *per_s),
+            ExternalChange::Throttle(per_s) => {
+                if per_s.is_some() {
+                    world.note_throttle();
+                }
+                throttle_requests(world, topic, *per_s)
+            }
             ExternalChange::Unregister(broker) => vec![Request::UnregisterBroker(*broker).into()],
             ExternalChange::MinIsr(min_isr) => vec![ClusterRequest::SetMinIsr { topic, min_isr: *min_isr }],
         };
