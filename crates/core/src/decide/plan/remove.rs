@@ -52,9 +52,8 @@ pub(super) fn removals<'a>(
         .clone()
         .filter(|broker| is_unreachable(*broker, snapshot, policy) || is_lagging(*broker, snapshot, policy))
         .collect();
-    let dead: BTreeSet<BrokerId> = brokers
-        .filter(|broker| is_unreachable(*broker, snapshot, policy) && !follows_metadata(*broker, snapshot, policy))
-        .collect();
+    let unfit_followers: BTreeSet<BrokerId> =
+        brokers.filter(|broker| may_have_stopped_copying(*broker, snapshot, policy)).collect();
     let mut removals = Vec::new();
     let mut left = BTreeMap::<NoFastFailover, Vec<PartitionId>>::new();
 
@@ -68,7 +67,7 @@ pub(super) fn removals<'a>(
         let leader = new_leaders.get(id).copied().or(partition.leader).filter(|leader| *leader != broker);
         // The first list of the request would name a broker that is about to leave the ISR (see `objection_to`).
         let has_second_failure = failed_members.next().is_some()
-            || partition.isr.iter().any(|member| *member != broker && dead.contains(member))
+            || partition.isr.iter().any(|member| *member != broker && unfit_followers.contains(member))
             || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
         let second_failure = has_second_failure.then_some(NoFastFailover::OtherReplicaFailed);
         let mut followers = partition.isr.iter().copied().filter(|member| *member != broker && Some(*member) != leader);
@@ -84,6 +83,15 @@ pub(super) fn removals<'a>(
 
     let left_in_isr = left.into_iter().map(|(why, ids)| LeftInIsr { why, partitions: ids.into_iter().collect() });
     Removals { removals, left_in_isr: left_in_isr.collect() }
+}
+
+/// Returns whether a follower is dead, or lags in the metadata log as it does when its disk hangs.
+///
+/// Writes wait for such a follower in any case. A new leader epoch would only restart the time after which its leader drops it
+/// (`replica.lag.time.max.ms`).
+fn may_have_stopped_copying(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> bool {
+    let is_dead = is_unreachable(broker, snapshot, policy) && !follows_metadata(broker, snapshot, policy);
+    is_dead || is_lagging(broker, snapshot, policy)
 }
 
 /// Returns why there is no plan for a broker that leads nothing, but is still in ISRs.
