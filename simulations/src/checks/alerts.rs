@@ -39,18 +39,7 @@ impl Checks {
     pub(super) fn check_alerts(&mut self, scene: Scene<'_>) -> Result<(), Violation> {
         self.check_pages(scene)?;
         self.check_alert_ends(scene)?;
-        // A broker that fails anew just after its alert has ended can need an approval at once.
-        let has_new_fault = scene
-            .fault_history
-            .of_brokers
-            .last()
-            .is_some_and(|fault| scene.now.since(fault.began_at) < REPEATED_WITHIN);
-        let is_new_page = has_new_fault
-            && scene.inbox.active().any(|alert| {
-                alert.level == AlertLevel::Page
-                    && scene.inbox.repeated.as_ref().is_some_and(|(key, _)| *key == alert.key)
-            });
-        if !scene.trio_healthy_for(ONE_SENDER_AFTER) || is_new_page {
+        if !scene.trio_healthy_for(ONE_SENDER_AFTER) || self.repeats_for_new_fault(scene) {
             self.alerts.excused_repetition.clone_from(&scene.inbox.repeated);
         }
         if scene.inbox.repeated == self.alerts.excused_repetition {
@@ -59,6 +48,19 @@ impl Checks {
         let repeated = scene.inbox.repeated.as_ref();
         let Some((key, after)) = repeated.filter(|(_, after)| *after < REPEATED_WITHIN) else { return Ok(()) };
         scene.fail("L8", None, format!("alert {key} began again after {after:?}"))
+    }
+
+    /// Returns whether the repeated alert is a page about a broker that has just failed anew, which can need an approval at once.
+    fn repeats_for_new_fault(&self, scene: Scene<'_>) -> bool {
+        let Some((key, _)) = &scene.inbox.repeated else { return false };
+        let page = scene.inbox.active().find(|alert| alert.key == *key && alert.level == AlertLevel::Page);
+        let Some((broker, _)) = page.and_then(|page| self.incident_faults.get(&page.incident?)) else { return false };
+
+        scene
+            .fault_history
+            .of_brokers
+            .iter()
+            .any(|fault| fault.broker == *broker && scene.now.since(fault.began_at) < REPEATED_WITHIN)
     }
 
     /// Checks that somebody is paged while partitions do not work.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
+use tanist_model::broker_record::Transition;
 use tanist_model::chain::ChainHead;
 use tanist_model::ids::{BrokerId, NodeId, PartitionId, Person};
 use tanist_model::plan::{ExpectedState, Origin, Plan};
@@ -107,6 +108,9 @@ impl Checks {
                 self.maintenance.extend(brokers.iter().map(|broker| (*broker, (record.at, record.at.plus(*lasts)))));
             }
             Body::MaintenanceEnded { brokers, .. } => self.maintenance.retain(|broker, _| !brokers.contains(broker)),
+            Body::BrokerChanged { transition: Transition::Cleared(_), .. } => {
+                self.allow_failback_after_proof(record.incident)
+            }
             Body::IncidentClosed { resolution } => {
                 if *resolution == Resolution::FailedBack {
                     let broker =

@@ -268,8 +268,8 @@ impl Checks {
             let observations = snapshot.reports.values().filter_map(|received| received.report.brokers.get(id));
             let is_long_gone =
                 |observation: &&BrokerObservation| IGNORE_FENCED_AFTER <= observation.unchanged_for + VOTE_AGE_MAX;
-            let is_replaced =
-                snapshot.outage(*id).is_some() && snapshot.loads.get(id).is_some_and(|load| load.partitions_led == 0);
+            let is_replaced = snapshot.outage(*id).is_some_and(|outage| outage.has_had_plan())
+                && snapshot.loads.get(id).is_some_and(|load| load.partitions_led == 0);
             (state.is_some_and(BrokerState::is_out_of_service) || is_replaced)
                 && 2 <= observations
                     .filter(|observation| observation.reachability.is_unreachable())

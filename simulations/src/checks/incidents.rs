@@ -219,6 +219,16 @@ impl Checks {
         Ok(())
     }
 
+    /// Lets the partition of a failed trial return once more, because a proof has cleared its broker.
+    pub(super) fn allow_failback_after_proof(&mut self, cleared: Option<IncidentId>) {
+        for ((incident, _), moved) in &mut self.move_counts {
+            if Some(*incident) == cleared && moved.was_taken_back {
+                moved.was_taken_back = false;
+                moved.back = moved.back.saturating_sub(1);
+            }
+        }
+    }
+
     pub(super) fn count_move(
         &mut self,
         scene: Scene<'_>,
@@ -232,10 +242,8 @@ impl Checks {
         let (count, most) = match origin {
             Origin::Finding { .. } => (&mut moved.away, MOVES_MAX),
             Origin::Failback { .. } => (&mut moved.back, FAILBACKS_MAX),
-            // The partition of a failed trial is returned once more after a proof, and never a third time.
-            Origin::Undo { by, .. } if *by == Person::tanist() && !moved.was_taken_back => {
+            Origin::Undo { by, .. } if *by == Person::tanist() => {
                 moved.was_taken_back = true;
-                moved.back = moved.back.saturating_sub(1);
                 return Ok(());
             }
             // Operators may undo and change as often as they like.
