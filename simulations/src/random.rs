@@ -13,7 +13,7 @@ mod shrink;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::never_worse::Judgement;
+use crate::never_worse::{Judgement, Verdict};
 use tanist_core::decide::policy::Mode;
 use tanist_model::ids::NodeId;
 use tanist_model::record::{Body, DecisionVerdict, OutcomeStatus};
@@ -143,7 +143,21 @@ impl RandomWorld {
         }
         run.violation = player.violation().cloned();
         run.comparison = player.judgement().cloned();
+        if run.comparison.as_ref().is_some_and(|comparison| comparison.verdict == Verdict::WorseAfterPerson) {
+            run.violation = self.violation_without_changes(episodes);
+        }
         run
+    }
+
+    /// Plays the same faults without the changes that people request. Otherwise, one change would excuse all later harm.
+    fn violation_without_changes(&self, episodes: &[Episode]) -> Option<Violation> {
+        let mut others = episodes.to_vec();
+        others.retain(|episode| !matches!(episode.begin, Command::Operator { action: OperatorAction::Change(_), .. }));
+        if others.len() == episodes.len() {
+            return None;
+        }
+
+        self.play(&others).violation
     }
 
     /// Returns all commands of a run, from `world` to the comparison with Kafka alone.
