@@ -63,7 +63,7 @@ impl GrayFailures {
                 self.without_writes.extend(stopped.map(|judgement| (reading.broker, judgement)));
             }
             Fact::Forwarded { broker, sent_at } => {
-                self.lags.entry(*broker).and_modify(|lag| lag.forwarded_at = lag.forwarded_at.max(Some(*sent_at)));
+                self.lags.entry(*broker).and_modify(|lag| lag.note_forwarded(*sent_at, observation.at));
             }
             _ => {}
         }
@@ -142,8 +142,10 @@ impl GrayFailures {
         self.lags
             .retain(|broker, _| signs.get(broker).is_some_and(|own| own.metadata_lag != MetadataLagState::CaughtUp));
         for (broker, own) in signs.iter().filter(|(_, own)| own.metadata_lag.is_lagging()) {
-            let lag = self.lags.entry(*broker).or_insert(LagEpisode { began_at: now, since: now, forwarded_at: None });
+            let lag =
+                self.lags.entry(*broker).or_insert(LagEpisode { began_at: now, since: now, forwards_since: None });
             lag.since = lag.since.max(own.answers_since.unwrap_or_default());
+            lag.forwards_since = lag.forwards_since.filter(|at| lag.is_suspicious(*at));
         }
         self.lagged_at.retain(|broker, _| signs.contains_key(broker));
         self.lagged_at

@@ -48,11 +48,17 @@ pub(super) struct LagEpisode {
     pub(super) began_at: Timestamp,
     /// The same, or the end of the broker's last pause. Only the time since then is evidence.
     pub(super) since: Timestamp,
-    /// When the newest request was sent that it has passed on to the active controller.
-    pub(super) forwarded_at: Option<Timestamp>,
+    /// When it first passed a request on to the active controller although its lag was suspicious.
+    pub(super) forwards_since: Option<Timestamp>,
 }
 
 impl LagEpisode {
+    pub(super) fn note_forwarded(&mut self, sent_at: Timestamp, answered_at: Timestamp) {
+        if self.is_suspicious(sent_at) {
+            self.forwards_since.get_or_insert(answered_at);
+        }
+    }
+
     pub(super) fn is_suspicious(&self, now: Timestamp) -> bool {
         LAG_SUSPICIOUS_AFTER <= now.since(self.since)
     }
@@ -75,7 +81,8 @@ pub(super) fn stalled_disk(
     now: Timestamp,
     readings: &Readings,
 ) -> Option<Judgement> {
-    let reaches_controller = Some(lag.since.plus(LAG_SUSPICIOUS_AFTER)) <= lag.forwarded_at;
+    // If its link to the controllers has just been repaired, it needs a moment to catch up.
+    let reaches_controller = lag.forwards_since.is_some_and(|since| now.since(since) >= LAG_SUSPICIOUS_AFTER);
     if now.since(lag.since) < STALLED_AFTER || !reaches_controller {
         return None;
     }
