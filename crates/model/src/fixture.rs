@@ -190,6 +190,7 @@ fn snapshot() -> Snapshot {
         untested_releases: BTreeSet::new(),
         just_unfenced: BTreeSet::new(),
         exhausted_throttles: BTreeMap::new(),
+        stalled_followers: BTreeMap::new(),
         constraints: ActiveConstraints::default(),
         missing: BTreeSet::new(),
     }

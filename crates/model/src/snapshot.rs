@@ -63,12 +63,20 @@ pub struct Snapshot {
     /// Brokers whose throttle as a follower is below their traffic, with the topics that it applies to.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub exhausted_throttles: BTreeMap<BrokerId, BTreeSet<TopicId>>,
+    /// In-sync followers that have lacked records for seconds, with the partitions whose writes wait for them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stalled_followers: BTreeMap<BrokerId, PartitionSet>,
     /// Constraints from Tanist's own replicated state.
     pub constraints: ActiveConstraints,
     pub missing: BTreeSet<MissingData>,
 }
 
 impl Snapshot {
+    /// Returns whether writes to the partition have waited for this follower for seconds.
+    pub fn writes_wait_for(&self, follower: BrokerId, id: &PartitionId) -> bool {
+        self.stalled_followers.get(&follower).is_some_and(|partitions| partitions.contains(id))
+    }
+
     /// Returns whether a throttle would keep this follower from fetching in a new leader epoch of the partition.
     pub fn throttle_would_stall(&self, follower: BrokerId, id: &PartitionId) -> bool {
         self.exhausted_throttles.get(&follower).is_some_and(|topics| topics.contains(&id.topic))

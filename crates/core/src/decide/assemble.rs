@@ -10,7 +10,7 @@ use super::policy::{METADATA_LAG_AGE_MAX, Policy};
 use super::readings::{BrokerLogEnds, Readings, per_replica};
 use tanist_model::fast_failover::KafkaRelease;
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, NodeId};
+use tanist_model::ids::{BrokerId, NodeId, PartitionId};
 use tanist_model::observation::{BrokerObservation, ProbeError, ProbeKind, Report};
 use tanist_model::snapshot::{ActiveConstraints, BrokerLoad, MissingData, ReceivedReport, Snapshot};
 use tanist_model::time::{LogTime, Timestamp, truncate_to_ms};
@@ -57,6 +57,7 @@ pub fn assemble(inputs: &SnapshotInputs<'_>, policy: &Policy) -> Snapshot {
         cordoned: cordoned(readings),
         just_unfenced: just_unfenced(readings, inputs.now),
         exhausted_throttles: readings.exhausted_throttles(),
+        stalled_followers: stalled_followers(readings),
         known_directories: known_directories(readings),
         untested_releases: untested_releases(readings),
         constraints: inputs.constraints.clone(),
@@ -97,6 +98,17 @@ fn round_to_ms(observation: &mut BrokerObservation) {
     observation.timeout = truncate_to_ms(observation.timeout);
     observation.last_success_sent_ago = observation.last_success_sent_ago.map(truncate_to_ms);
     observation.silent_for = observation.silent_for.map(truncate_to_ms);
+}
+
+fn stalled_followers(readings: &Readings) -> BTreeMap<BrokerId, PartitionSet> {
+    let mut stalled: BTreeMap<BrokerId, Vec<PartitionId>> = BTreeMap::new();
+    for waiting in readings.partitions_that_wait().filter(|waiting| waiting.are_behind) {
+        for follower in waiting.followers {
+            stalled.entry(follower).or_default().push(waiting.id);
+        }
+    }
+
+    stalled.into_iter().map(|(follower, ids)| (follower, ids.into_iter().collect())).collect()
 }
 
 fn loads(readings: &Readings) -> BTreeMap<BrokerId, BrokerLoad> {

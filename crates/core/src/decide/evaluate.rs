@@ -221,6 +221,7 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
         cordoned: snapshot.cordoned.clone(),
         just_unfenced: snapshot.just_unfenced.clone(),
         exhausted_throttles: snapshot.exhausted_throttles.clone(),
+        stalled_followers: snapshot.stalled_followers.clone(),
         known_directories: snapshot.known_directories.iter().map(known_directories).collect(),
         untested_releases: snapshot.untested_releases.clone(),
         constraints: snapshot.constraints.clone(),

@@ -65,8 +65,12 @@ pub(super) fn removals<'a>(
         }
 
         let leader = new_leaders.get(id).copied().or(partition.leader).filter(|leader| *leader != broker);
+        // Under a new leader, a stalled follower may copy again. Under the same one, it would only stay in the ISR for longer.
+        let waits_for_another = leader == partition.leader
+            && partition.isr.iter().any(|member| *member != broker && snapshot.writes_wait_for(*member, id));
         // The first list of the request would name a broker that is about to leave the ISR (see `objection_to`).
         let has_second_failure = failed_members.next().is_some()
+            || waits_for_another
             || partition.isr.iter().any(|member| *member != broker && unfit_followers.contains(member))
             || leader.is_some_and(|leader| unfit_leaders.contains(&leader));
         let second_failure = has_second_failure.then_some(NoFastFailover::OtherReplicaFailed);
