@@ -202,6 +202,8 @@ fn refused_times(id: &PartitionId, with_tanist: Experience<'_>, kafka_alone: Exp
         [with_tanist, kafka_alone].map(|run| run.history.get(id).map(Vec::as_slice).unwrap_or_default());
     let mut moments: BTreeSet<Timestamp> = own_states.iter().chain(other_states).map(|(at, _)| *at).collect();
     moments.insert(with_tanist.ended_at);
+    // A fault can also hit the leader of a partition that refuses writes already.
+    moments.extend(with_tanist.faults.iter().map(|fault| fault.began_at));
 
     let mut times = RefusedTimes::default();
     let mut previous = own_states.first().map(|(_, service)| *service);
