@@ -197,11 +197,16 @@ impl Truth<'_> {
         self.kafka.partitions.iter().any(led)
     }
 
-    /// Returns whether the leader holds its high watermark back for a throttled replica that is about to join the ISR.
-    pub(crate) fn waits_for_throttled_replica(&self, id: PartitionId) -> bool {
-        self.find(id).zip(self.leader(id)).is_some_and(|(partition, leader)| {
-            self.kafka.high_watermark_held_until(partition, leader, self.kafka.now).is_some()
-        })
+    /// Returns whether writes wait for a throttled replica to join the ISR: the leader holds its high watermark back for it,
+    /// or too few replicas are in sync without it.
+    pub fn waits_for_throttled_replica(&self, id: PartitionId) -> bool {
+        let (Some(partition), Some(leader), Some(isr)) = (self.find(id), self.leader(id), self.isr(id)) else {
+            return false;
+        };
+        let is_held = self.kafka.high_watermark_held_until(partition, leader, self.kafka.now).is_some();
+        let is_below_minimum = self.min_isr(id).is_some_and(|min_isr| isr.len() < min_isr);
+
+        is_held || (is_below_minimum && self.has_throttled_follower(id))
     }
 
     pub(crate) fn has_throttled_follower(&self, id: PartitionId) -> bool {
