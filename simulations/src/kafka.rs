@@ -63,6 +63,8 @@ pub struct Kafka {
     now: Timestamp,
     events: EventQueue<ModelEvent>,
     rng: SimRng,
+    /// Tanist does not influence who wins, so a world has the same active controllers with and without it.
+    controller_election_rng: SimRng,
     deliveries: Vec<Delivery>,
     last_call: u64,
     last_incarnation: u64,

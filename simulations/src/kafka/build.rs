@@ -38,6 +38,7 @@ impl Kafka {
             now: spec.start,
             events: EventQueue::default(),
             rng: SimRng::for_purpose(seed, "kafka"),
+            controller_election_rng: SimRng::for_purpose(seed, "controller elections"),
             deliveries: Vec::new(),
             last_call: 0,
             last_incarnation: 0,

@@ -49,7 +49,7 @@ impl Kafka {
             return;
         }
         let able: Vec<ControllerId> = self.controllers.keys().copied().filter(|id| self.can_vote(*id)).collect();
-        let Some(winner) = self.rng.choose(&able).copied() else { return };
+        let Some(winner) = self.controller_election_rng.choose(&able).copied() else { return };
         self.active_controller = Some(winner);
         self.quorum_epoch = QuorumEpoch(self.quorum_epoch.0.saturating_add(1));
         let now = self.now;
