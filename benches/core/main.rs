@@ -27,7 +27,7 @@ use tanist_model::observation::{
     Reachability, Report, TopologyReading,
 };
 use tanist_model::record::Inaction;
-use tanist_model::ruling::Ruling;
+use tanist_model::ruling::GuardRuling;
 use tanist_model::snapshot::{ActiveConstraints, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::{BrokerState, Partition, Registration, Topic, Topology};
@@ -156,8 +156,8 @@ fn decide(tracker: &BrokerTracker, policy: &Policy) -> Option<Inaction> {
     let mut proposals = evaluate(&snapshot(tracker, &report(BROKERS, Some(1)), policy), policy);
     assert_eq!(proposals.len(), 1, "there must be one finding");
     let proposal = proposals.remove(0);
-    assert!(proposal.inaction.is_some() || proposal.ruling == Some(Ruling::Allowed));
-    proposal.inaction
+    assert!(proposal.remedy.inaction().is_some() || proposal.remedy.ruling() == Some(&GuardRuling::Allowed));
+    proposal.remedy.inaction()
 }
 
 /// Returns the CPU time that this thread has used.

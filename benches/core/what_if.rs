@@ -15,7 +15,7 @@ use tanist_core::decide::what_if::{ClusterSnapshot, answer};
 use tanist_model::ids::{BrokerId, Offset, Rack};
 use tanist_model::observation::{Fact, LogDirState, LogDirsReading, LogEnd, Observation, OffsetsReading};
 use tanist_model::operator::OperatorResponse;
-use tanist_model::operator::dry_run::{Reaction, WhatIf};
+use tanist_model::operator::dry_run::{ActionSummary, WhatIf};
 use tanist_model::topology::{BrokerState, Registration, Topology};
 
 use super::table::replace_table;
@@ -96,7 +96,7 @@ pub(super) fn write() -> anyhow::Result<()> {
         let failed = failed.iter().map(|target| target.parse()).collect::<Result<_, _>>()?;
         match answer(&cluster, &WhatIf { failed, ..WhatIf::default() }, |_, _| ()) {
             OperatorResponse::WhatIf(view) => {
-                assert_eq!(view.reaction(), Some(&Reaction::Acts));
+                assert_eq!(view.reaction(), Some(&ActionSummary::Acts));
                 assert!(
                     view.decisions.iter().all(|decision| decision.left_in_isr.is_empty()),
                     "a failover is not fast"

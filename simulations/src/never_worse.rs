@@ -11,8 +11,8 @@ use crate::kafka::fault::FaultKind;
 use crate::outage_meter::{PartitionHistory, PartitionService};
 use tanist_model::ids::{BrokerId, PartitionId, Person};
 use tanist_model::plan::{Origin, Risk};
-use tanist_model::record::{Body, DecisionVerdict, Record};
-use tanist_model::ruling::Ruling;
+use tanist_model::record::{Body, DecidedAction, Record};
+use tanist_model::ruling::GuardRuling;
 use tanist_model::time::Timestamp;
 
 /// The allowance for each new leader epoch of a partition. A follower that asks its leader too early waits for this long
@@ -62,7 +62,7 @@ impl Interventions {
             self.effective_plans.pop();
         }
         let Body::Decided(decision) = &record.body else { return };
-        let (DecisionVerdict::Act { .. }, Some(plan)) = (&decision.verdict, &decision.plan) else { return };
+        let (DecidedAction::Act { .. }, Some(plan)) = (&decision.verdict, &decision.plan) else { return };
 
         self.effective_plans.push(now);
         self.isolations.extend(plan.isolated_broker().map(|broker| (broker, now)));
@@ -70,7 +70,7 @@ impl Interventions {
             self.planned_at.entry(id).or_default().push(now);
         }
 
-        let is_approved = matches!(decision.ruling, Some(Ruling::NeedsApproval { .. }));
+        let is_approved = matches!(decision.ruling, Some(GuardRuling::NeedsApproval { .. }));
         let is_requested = matches!(&plan.origin, Origin::Change { by, .. } if *by != Person::tanist());
         if is_requested || is_approved && plan.risk > Risk::Reversible {
             self.cluster_changed_at.get_or_insert(now);
@@ -113,7 +113,7 @@ pub enum Verdict {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Judgement {
+pub struct OutageComparison {
     pub verdict: Verdict,
     /// Why the verdict is [`Verdict::Worse`].
     pub harm: Option<String>,
@@ -139,8 +139,8 @@ struct RefusedTimes {
     after_person: Duration,
 }
 
-pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) -> Judgement {
-    let mut judgement = Judgement::default();
+pub(crate) fn judge(with_tanist: Experience<'_>, kafka_alone: Experience<'_>) -> OutageComparison {
+    let mut judgement = OutageComparison::default();
     for id in with_tanist.history.keys().filter(|id| kafka_alone.history.contains_key(id)) {
         let times = refused_times(id, with_tanist, kafka_alone);
         judgement.refused_with_tanist += times.with_tanist;

@@ -13,10 +13,10 @@ mod shrink;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::never_worse::{Judgement, Verdict};
+use crate::never_worse::{OutageComparison, Verdict};
 use tanist_core::decide::policy::Mode;
 use tanist_model::ids::NodeId;
-use tanist_model::record::{Body, DecisionVerdict, OutcomeStatus};
+use tanist_model::record::{Body, DecidedAction, OutcomeStatus};
 use tanist_model::time::Timestamp;
 
 use super::checks::{DetectionStats, Violation};
@@ -50,7 +50,7 @@ pub struct RandomRun {
     pub records: BTreeMap<String, u64>,
     pub detection: DetectionStats,
     /// The comparison with Kafka alone. `None` if another check has ended the run before.
-    pub comparison: Option<Judgement>,
+    pub comparison: Option<OutageComparison>,
     pub check_counts: BTreeMap<&'static str, u64>,
 }
 
@@ -240,7 +240,7 @@ fn count_record(sums: &mut BTreeMap<String, u64>, event: &TimelineEvent) {
         Body::IncidentOpened(finding) | Body::FailedAgain(finding) | Body::IncidentReclassified { to: finding, .. } => {
             count(sums, format!("finding {}", finding.kind));
         }
-        Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }) => {
+        Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }) => {
             let plan = decision.plan.as_ref();
             let actions = plan.into_iter().flat_map(|plan| plan.steps.iter()).map(|step| step.action.name());
             for action in actions {

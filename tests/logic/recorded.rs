@@ -11,7 +11,7 @@ use tanist_core::decide::replay::{ReplayResult, replay};
 use tanist_model::canonical_json::from_canonical_bytes;
 use tanist_model::chain::export::{from_line, read_lines, verify_export};
 use tanist_model::finding::FindingKind;
-use tanist_model::record::{Body, DecisionVerdict, Record};
+use tanist_model::record::{Body, DecidedAction, Record};
 
 fn recorded() -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/recorded");
@@ -49,7 +49,7 @@ fn recorded_decisions_give_the_same_result() {
             let policy = policy.as_ref().expect("the policy is recorded before the first decision");
             assert_eq!(replay(decision, policy), ReplayResult::Same, "{}: record {}", file.display(), index + 1);
             replayed += 1;
-            acted += u32::from(matches!(decision.verdict, DecisionVerdict::Act { .. }));
+            acted += u32::from(matches!(decision.verdict, DecidedAction::Act { .. }));
             kinds.extend(decision.finding.iter().map(|finding| finding.kind));
         }
     }

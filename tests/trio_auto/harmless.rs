@@ -10,7 +10,7 @@ use tanist::adapters::kafka::wire::TopicPartition;
 use tanist_lab::client::RawProducer;
 use tanist_lab::trio::NODE_IDS;
 use tanist_lab::{BrokerId, Fault, FaultKind, Listener, TopicPlan};
-use tanist_model::record::{Body, DecisionVerdict};
+use tanist_model::record::{Body, DecidedAction};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -32,7 +32,7 @@ async fn nothing_was_done(testbed: &Testbed, loaded: LoadedTopic) {
     testbed.await_calm().await;
     for entry in testbed.records(1, &loaded).await {
         let Body::Decided(decision) = &entry.record.body else { continue };
-        let does_nothing = matches!(decision.verdict, DecisionVerdict::DoNothing(_));
+        let does_nothing = matches!(decision.verdict, DecidedAction::DoNothing(_));
         assert!(does_nothing, "record {}: {:?} after {:?}", entry.index, decision.verdict, decision.finding);
     }
     assert_eq!(isolated(testbed), "");

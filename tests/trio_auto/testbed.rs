@@ -14,7 +14,7 @@ use tanist_model::observation::Reachability;
 use tanist_model::operator::AuditEntry;
 use tanist_model::operator::view::StatusView;
 use tanist_model::plan::Plan;
-use tanist_model::record::{Body, DecisionVerdict, Outcome};
+use tanist_model::record::{Body, DecidedAction, Outcome};
 use tanist_model::topology::BrokerState;
 
 pub(crate) const VICTIM: BrokerId = BrokerId(1);
@@ -330,7 +330,7 @@ pub(crate) fn intents(records: &[AuditEntry]) -> Vec<Intent> {
     };
     let decided = records.iter().filter_map(|entry| {
         let Body::Decided(decision) = &entry.record.body else { return None };
-        matches!(decision.verdict, DecisionVerdict::Act { .. }).then_some(())?;
+        matches!(decision.verdict, DecidedAction::Act { .. }).then_some(())?;
         Some(Intent {
             incident: entry.record.incident?,
             plan: decision.plan.clone()?,

@@ -43,7 +43,7 @@ use reassignments::Reassignments;
 use tanist_model::ids::BrokerId;
 use tanist_model::observation::{Fact, Observation, PingOutcome};
 use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{Body, DecisionVerdict, Record};
+use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::time::Timestamp;
 use trends::Trends;
 
@@ -87,7 +87,7 @@ impl Monitor {
     /// Receives each committed record.
     pub fn note_record(&mut self, record: &Record) {
         match &record.body {
-            Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }) => {
+            Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }) => {
                 let is_failover =
                     decision.plan.as_ref().is_some_and(|plan| matches!(plan.origin, Origin::Finding { .. }));
                 self.failover = decision.plan_digest.filter(|_| is_failover);

@@ -25,12 +25,12 @@ use crate::plan::{
     Precondition, Promotion, RecordsAtRisk, Risk, Score, Step, StepCondition,
 };
 use crate::record::{
-    Body, Decision, DecisionVerdict, FailoverStage, Inaction, Outcome, OutcomeStatus, Record, Resolution, StepOutcome,
+    Body, DecidedAction, Decision, FailoverStage, Inaction, Outcome, OutcomeStatus, Record, Resolution, StepOutcome,
     StepRefusal, StepStatus, TimelineEntry,
 };
 use crate::restart::{Restart, RestartOptions, RestartPhase, RestartStatus};
 use crate::review::{ProceedReason, ReviewOutcome};
-use crate::ruling::{Objection, Ruling};
+use crate::ruling::{GuardRuling, Objection};
 use crate::snapshot::{ActiveConstraints, Snapshot};
 use crate::tanist_setting::ChangedSettings;
 use crate::time::{LogTime, Timestamp};
@@ -276,9 +276,9 @@ fn acted() -> Decision {
         snapshot: Box::new(snapshot()),
         plan: Some(plan()),
         plan_digest: Some(PLAN),
-        ruling: Some(Ruling::Allowed),
+        ruling: Some(GuardRuling::Allowed),
         review: Some(ReviewOutcome::Proceed(ProceedReason::NoReviewer)),
-        verdict: DecisionVerdict::Act { valid_for: Duration::from_millis(800), cool_down_until: LogTime(427_041) },
+        verdict: DecidedAction::Act { valid_for: Duration::from_millis(800), cool_down_until: LogTime(427_041) },
     }
 }
 
@@ -290,7 +290,7 @@ fn nothing(why: Inaction) -> Decision {
         plan_digest: None,
         ruling: None,
         review: None,
-        verdict: DecisionVerdict::DoNothing(why),
+        verdict: DecidedAction::DoNothing(why),
     }
 }
 

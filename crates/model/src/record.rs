@@ -20,7 +20,7 @@ use super::plan::PlanDigest;
 use super::restart::RestartEvent;
 use super::review::Review;
 use super::time::{LogTime, Millis};
-pub use decision::{Decision, DecisionVerdict, Inaction, NoPlan};
+pub use decision::{DecidedAction, Decision, Inaction, NoPlan};
 pub use leader_fitness::{ChangesDenied, LeaderFitness, UnfitToLead};
 pub use outcome::{
     FailoverStage, JointFailover, NotSentReason, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus,

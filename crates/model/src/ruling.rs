@@ -14,7 +14,7 @@ use super::topology::PartitionSet;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[must_use]
-pub enum Ruling {
+pub enum GuardRuling {
     Allowed,
     /// The plan may run after enough people have approved it.
     NeedsApproval {

@@ -11,7 +11,7 @@ use tanist_model::chain::ChainHead;
 use tanist_model::ids::{BrokerId, NodeId, PartitionId, Person};
 use tanist_model::plan::{ExpectedState, Origin, Plan};
 use tanist_model::record::{
-    Body, DecisionVerdict, FailoverStage, Outcome, OutcomeStatus, Record, Resolution, StepStatus,
+    Body, DecidedAction, FailoverStage, Outcome, OutcomeStatus, Record, Resolution, StepStatus,
 };
 use tanist_model::time::LogTime;
 use tanist_model::topology::has_same_brokers;
@@ -120,7 +120,7 @@ impl Checks {
                 self.pending_undos.retain(|_, (incident, _)| Some(*incident) != record.incident)
             }
             Body::Decided(decision) => {
-                let (DecisionVerdict::Act { cool_down_until, .. }, Some(plan), Some(incident_id)) =
+                let (DecidedAction::Act { cool_down_until, .. }, Some(plan), Some(incident_id)) =
                     (&decision.verdict, &decision.plan, record.incident)
                 else {
                     return;
@@ -227,7 +227,7 @@ impl Checks {
 
     pub(super) fn note_decider(&mut self, kept: &CommittedRecord) {
         if let Body::Decided(decision) = &kept.record.body
-            && let (DecisionVerdict::Act { .. }, Some(digest)) = (&decision.verdict, decision.plan_digest)
+            && let (DecidedAction::Act { .. }, Some(digest)) = (&decision.verdict, decision.plan_digest)
         {
             self.decided_by.insert(digest, (kept.record.written_by, kept.record.term));
         }

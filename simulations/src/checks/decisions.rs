@@ -11,9 +11,9 @@ use tanist_model::finding::FindingKind;
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person};
 use tanist_model::observation::BrokerObservation;
 use tanist_model::plan::{ExpectedState, Origin, Plan, Risk};
-use tanist_model::record::{Decision, DecisionVerdict, Record};
+use tanist_model::record::{DecidedAction, Decision, Record};
 use tanist_model::review::{self, ProceedReason, Review, ReviewOutcome};
-use tanist_model::ruling::Ruling;
+use tanist_model::ruling::GuardRuling;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::LogTime;
 use tanist_model::topology::BrokerState;
@@ -84,7 +84,7 @@ impl Checks {
         record: &Record,
         decision: &Decision,
     ) -> Result<(), Violation> {
-        let DecisionVerdict::Act { .. } = decision.verdict else {
+        let DecidedAction::Act { .. } = decision.verdict else {
             return self.check_replay(scene, record, decision);
         };
         let node = Some(record.written_by);
@@ -145,7 +145,7 @@ impl Checks {
     ) -> Result<(), Violation> {
         let node = Some(record.written_by);
         self.count_check("3");
-        if !matches!(decision.ruling, Some(Ruling::Allowed | Ruling::NeedsApproval { .. })) {
+        if !matches!(decision.ruling, Some(GuardRuling::Allowed | GuardRuling::NeedsApproval { .. })) {
             scene.fail("3", node, format!("acts although the guard answered {:?}", decision.ruling))?;
         }
         self.count_check("S6");
@@ -161,9 +161,9 @@ impl Checks {
         let asked_for = matches!(plan.origin, Origin::Undo { .. } | Origin::Isolation { .. } | Origin::Change { .. });
         let allowed = match &decision.ruling {
             // The check for invariant 11 covers observe mode.
-            Some(Ruling::Allowed) => !matches!(self.mode(scene), Mode::Approve) || 0 < have || asked_for,
-            Some(Ruling::NeedsApproval { approvals_needed: people, .. }) => usize::from(*people) <= have,
-            Some(Ruling::Held(_)) | None => true,
+            Some(GuardRuling::Allowed) => !matches!(self.mode(scene), Mode::Approve) || 0 < have || asked_for,
+            Some(GuardRuling::NeedsApproval { approvals_needed: people, .. }) => usize::from(*people) <= have,
+            Some(GuardRuling::Held(_)) | None => true,
         };
         if !allowed {
             let what = format!("{} runs with {have} approval(s), ruling {:?}", digest.short(), decision.ruling);

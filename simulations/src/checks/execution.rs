@@ -10,7 +10,7 @@ use tanist_core::decide::policy::Mode;
 use tanist_model::change::SettingOwner;
 use tanist_model::ids::{BrokerId, NodeId, Term};
 use tanist_model::plan::{Action, Plan, Step, StepCondition};
-use tanist_model::record::{Body, DecisionVerdict, NotSentReason, Record, StepOutcome, StepStatus};
+use tanist_model::record::{Body, DecidedAction, NotSentReason, Record, StepOutcome, StepStatus};
 
 use super::kafka_requests::SentRequest;
 use super::{Checks, Machine, Scene, SendPermit, Violation};
@@ -44,7 +44,7 @@ impl Checks {
         };
         match &kept.record.body {
             Body::Decided(decision) => {
-                let (DecisionVerdict::Act { valid_for, .. }, Some(plan), Some(digest)) =
+                let (DecidedAction::Act { valid_for, .. }, Some(plan), Some(digest)) =
                     (&decision.verdict, &decision.plan, decision.plan_digest)
                 else {
                     return;
@@ -227,7 +227,7 @@ impl Checks {
 
     pub(super) fn on_plan_started(&mut self, scene: Scene<'_>, record: &Record) -> Result<(), Violation> {
         let Body::Decided(decision) = &record.body else { return Ok(()) };
-        let (DecisionVerdict::Act { .. }, Some(plan), Some(digest), Some(incident)) =
+        let (DecidedAction::Act { .. }, Some(plan), Some(digest), Some(incident)) =
             (&decision.verdict, &decision.plan, decision.plan_digest, record.incident)
         else {
             return Ok(());

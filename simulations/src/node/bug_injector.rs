@@ -15,7 +15,7 @@ use tanist_model::change::ChangeStep;
 use tanist_model::ids::{BrokerId, NodeId, Term};
 use tanist_model::notification::AlertLevel;
 use tanist_model::plan::{Action, Origin, Plan, Step, StepCondition};
-use tanist_model::record::{Body, DecisionVerdict, OutcomeStatus, Record, StepStatus};
+use tanist_model::record::{Body, DecidedAction, OutcomeStatus, Record, StepStatus};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::PartitionSet;
 
@@ -254,7 +254,7 @@ fn removes_throttle(action: &Action) -> bool {
 
 fn intent_plan(record: &Record) -> Option<(&Plan, tanist_model::plan::PlanDigest)> {
     let Body::Decided(decision) = &record.body else { return None };
-    let DecisionVerdict::Act { .. } = decision.verdict else { return None };
+    let DecidedAction::Act { .. } = decision.verdict else { return None };
     decision.plan.as_ref().zip(decision.plan_digest)
 }
 

@@ -9,7 +9,7 @@ use crate::kafka::protocol::{
     Acks, ClusterRequest, Reassignment, ReplicaSelection, ReplicationFactorChange, Request, ThrottleRates,
     ThrottledReplicas,
 };
-use crate::never_worse::{Judgement, judge};
+use crate::never_worse::{OutageComparison, judge};
 use crate::world::{NodeFaultError, TimelineEvent, World};
 use tanist_core::control::event::PauseFile;
 use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus, PartitionCount};
@@ -17,7 +17,7 @@ use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::demotion::DemotionEnd;
 use tanist_model::ids::{NodeId, PartitionId, RecordIndex, TopicId};
 use tanist_model::operator::{DigestPrefix, OperatorResponse, Reason, RequestBody, TopicName};
-use tanist_model::record::{Body, DecisionVerdict, Record};
+use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::time::Timestamp;
 use tanist_text::render::{ReadFrom, Style, add_leadership, answer, why};
 
@@ -49,7 +49,7 @@ pub struct Player {
     timeline: Timeline,
     /// For questions about the past.
     records: Vec<(RecordIndex, Record)>,
-    judgement: Option<Judgement>,
+    judgement: Option<OutageComparison>,
 }
 
 impl Player {
@@ -74,7 +74,7 @@ impl Player {
     }
 
     /// Returns the result of the last `expect never worse`.
-    pub fn judgement(&self) -> Option<&Judgement> {
+    pub fn judgement(&self) -> Option<&OutageComparison> {
         self.judgement.as_ref()
     }
 
@@ -474,7 +474,7 @@ impl Player {
 fn is_moment(moment: Moment, event: &TimelineEvent) -> bool {
     match (moment, event) {
         (Moment::Plan, TimelineEvent::RecordCommitted(_, record)) => {
-            matches!(&record.body, Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }))
+            matches!(&record.body, Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }))
         }
         (Moment::Request, TimelineEvent::ChangeRequestSent(..)) => true,
         _ => false,

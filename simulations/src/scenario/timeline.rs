@@ -14,7 +14,7 @@ use tanist_model::notification::AlertLevel;
 use tanist_model::observation::Reachability;
 use tanist_model::plan::{Action, Plan, Step, StepCondition};
 use tanist_model::record::{
-    Body, Decision, DecisionVerdict, NotSentReason, Outcome, OutcomeStatus, Record, StepStatus, Withdrawal,
+    Body, DecidedAction, Decision, NotSentReason, Outcome, OutcomeStatus, Record, StepStatus, Withdrawal,
 };
 use tanist_model::time::Timestamp;
 use tanist_text::render::formatting::{TopicNames, count_text, join_and, join_commas};
@@ -134,13 +134,13 @@ fn finding_text(incident: &str, finding: &Finding) -> String {
 
 fn decision_text(incident: &str, decision: &Decision) -> (&'static str, String) {
     match &decision.verdict {
-        DecisionVerdict::Act { .. } => ("plan", format!("{incident}{}", plan_text(decision.plan.as_ref()))),
-        DecisionVerdict::WouldAct => ("dry-run", format!("{incident}{}", plan_text(decision.plan.as_ref()))),
-        DecisionVerdict::AwaitApproval { approvals_needed, .. } => {
+        DecidedAction::Act { .. } => ("plan", format!("{incident}{}", plan_text(decision.plan.as_ref()))),
+        DecidedAction::WouldAct => ("dry-run", format!("{incident}{}", plan_text(decision.plan.as_ref()))),
+        DecidedAction::AwaitApproval { approvals_needed, .. } => {
             let approvals = count_text(*approvals_needed, "approval");
             ("pending", format!("{incident}{} (needs {approvals})", plan_text(decision.plan.as_ref())))
         }
-        DecisionVerdict::DoNothing(reason) => {
+        DecidedAction::DoNothing(reason) => {
             ("no-action", format!("{incident}{}", sentences::inaction(reason, &TopicNames::number_only()).plain()))
         }
     }

@@ -37,9 +37,7 @@ use tanist_model::notification::Notification;
 use tanist_model::observation::ProbeRequest;
 use tanist_model::operator::OperatorRequest;
 use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{
-    Body, Decision, DecisionVerdict, JointFailover, Outcome, OutcomeStatus, Record, Withdrawal,
-};
+use tanist_model::record::{Body, DecidedAction, Decision, JointFailover, Outcome, OutcomeStatus, Record, Withdrawal};
 use tanist_model::review::Review;
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::Timestamp;
@@ -220,13 +218,13 @@ impl Leader {
         match decision.verdict {
             // A batch that was given up can still be committed, and so can the one that has replaced it. Only the first intent may
             // run (invariant 9). Another plan is closed like that of an earlier leader, and the same plan ends with the first.
-            DecisionVerdict::Act { .. } if self.execution.is_some() => {
+            DecidedAction::Act { .. } if self.execution.is_some() => {
                 if self.execution.as_ref().is_some_and(|running| running.digest != digest) {
                     self.reconcile(context, digest);
                 }
                 return;
             }
-            DecisionVerdict::Act { valid_for, .. } => {
+            DecidedAction::Act { valid_for, .. } => {
                 let commit_time = context.log_time.since(record.at);
                 self.execution = Some(PlanExecution::new(
                     context,
@@ -239,8 +237,8 @@ impl Leader {
                     commit_time,
                 ));
             }
-            DecisionVerdict::AwaitApproval { .. } | DecisionVerdict::WouldAct => {}
-            DecisionVerdict::DoNothing(_) => return,
+            DecidedAction::AwaitApproval { .. } | DecidedAction::WouldAct => {}
+            DecidedAction::DoNothing(_) => return,
         }
         // People have seen the whole change.
         if !matches!(subject.plan.origin, Origin::Change { .. }) {
@@ -421,7 +419,7 @@ impl Leader {
             return; // The next plan needs the new setting.
         }
         let evaluations = evaluate(snapshot, &context.options.policy);
-        if evaluations.iter().any(|evaluation| evaluation.plan.is_some()) {
+        if evaluations.iter().any(|evaluation| evaluation.remedy.plan().is_some()) {
             self.pause_after_planning(context.now.at, snapshot.topology.partitions.len());
         }
         let found: Vec<BrokerId> = evaluations.iter().map(|evaluation| evaluation.finding.broker).collect();
@@ -441,7 +439,7 @@ impl Leader {
         // This order chooses the next plan, because only the first intent of a round is recorded (`records.rs`): failovers,
         // cancels of removals, failed trials, failbacks, and then requested changes. All of them wait for the same metadata.
         for evaluation in &evaluations {
-            let awaits_neighbour = evaluation.plan.is_some()
+            let awaits_neighbour = evaluation.remedy.plan().is_some()
                 && awaits_neighbour(&evaluation.finding, snapshot, &round.step.options.policy);
             if !awaits_neighbour && !awaits_log_ends(evaluation, snapshot) {
                 round.handle_finding(evaluation);

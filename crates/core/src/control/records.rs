@@ -18,7 +18,7 @@ use tanist_model::exact::Minus;
 use tanist_model::ids::{IncidentId, RecordIndex, Term};
 use tanist_model::operator::OperatorResponse;
 use tanist_model::plan::{Origin, PlanDigest};
-use tanist_model::record::{Body, DecisionVerdict, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, Withdrawal};
+use tanist_model::record::{Body, DecidedAction, OLDEST_RECORD_VERSION, RECORD_VERSION, Record, Withdrawal};
 use tanist_model::time::{LogTime, Timestamp};
 
 /// How long the leader waits for the commit of a batch before it decides again.
@@ -341,7 +341,7 @@ fn version_to_write(committed: u16, readable: impl Iterator<Item = u16>, support
 
 /// Returns whether a record lets a plan run.
 fn is_intent(body: &Body) -> bool {
-    matches!(body, Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }))
+    matches!(body, Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }))
 }
 
 #[cfg(test)]

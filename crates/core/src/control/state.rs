@@ -28,7 +28,7 @@ use tanist_model::notification::Notification;
 use tanist_model::operator::view::Mode;
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
-    Body, Decision, DecisionVerdict, OLDEST_RECORD_VERSION, Outcome, PauseFile, RECORD_VERSION, Record, Resolution,
+    Body, DecidedAction, Decision, OLDEST_RECORD_VERSION, Outcome, PauseFile, RECORD_VERSION, Record, Resolution,
     Withdrawal,
 };
 use tanist_model::restart::Restart;
@@ -399,16 +399,16 @@ impl State {
 
     fn apply_decision(&mut self, record: &Record, decision: &Decision) {
         self.note_finding_of(decision, record.at);
-        if matches!(decision.verdict, DecisionVerdict::Act { .. } | DecisionVerdict::AwaitApproval { .. }) {
+        if matches!(decision.verdict, DecidedAction::Act { .. } | DecidedAction::AwaitApproval { .. }) {
             self.withdrawn_plans.retain(|withdrawn| Some(withdrawn.digest) != decision.plan_digest);
         }
         match (&decision.verdict, decision.plan.as_ref().zip(decision.plan_digest), record.incident) {
-            (DecisionVerdict::Act { cool_down_until, .. }, Some((plan, digest)), Some(incident)) => {
+            (DecidedAction::Act { cool_down_until, .. }, Some((plan, digest)), Some(incident)) => {
                 let (term, node) = (record.term, record.written_by);
                 let intent = Intent { incident, plan: plan.clone(), term, node, record: self.head.index };
                 self.apply_intent(intent, digest, &decision.snapshot, *cool_down_until);
             }
-            (DecisionVerdict::AwaitApproval { expires_at, approvals_needed }, Some((plan, digest)), Some(incident)) => {
+            (DecidedAction::AwaitApproval { expires_at, approvals_needed }, Some((plan, digest)), Some(incident)) => {
                 let pending = PendingApproval {
                     incident,
                     plan: plan.clone(),
@@ -420,14 +420,14 @@ impl State {
                 self.pending_approvals.insert(digest, pending);
                 self.update_incident(Some(incident), |incident| incident.inaction = None);
             }
-            (DecisionVerdict::WouldAct, _, incident) => self.update_incident(incident, |incident| {
+            (DecidedAction::WouldAct, _, incident) => self.update_incident(incident, |incident| {
                 (incident.would_act, incident.inaction) = (decision.plan_digest, None);
             }),
-            (DecisionVerdict::DoNothing(why), _, incident) => {
+            (DecidedAction::DoNothing(why), _, incident) => {
                 self.update_incident(incident, |incident| incident.inaction = Some(why.clone()))
             }
             // Tanist never writes these decisions without a plan and an incident.
-            (DecisionVerdict::Act { .. } | DecisionVerdict::AwaitApproval { .. }, _, _) => {}
+            (DecidedAction::Act { .. } | DecidedAction::AwaitApproval { .. }, _, _) => {}
         }
     }
 

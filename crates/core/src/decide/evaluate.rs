@@ -13,79 +13,115 @@ use super::policy::Policy;
 use super::together::group;
 use tanist_model::finding::{Ballot, Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId};
-use tanist_model::operator::dry_run::{Conclusion, Reaction};
+use tanist_model::operator::dry_run::{ActionSummary, DecisionSummary};
 use tanist_model::plan::{Plan, PlanDigest};
 use tanist_model::record::Inaction;
-use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{PartitionSet, Topology};
 use tanist_text::render::step_text;
 
+/// A finding, and what the planner and the guard make of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
-pub struct Evaluation {
+pub struct EvaluatedFinding {
     pub finding: Finding,
-    pub plan: Option<(Plan, PlanDigest)>,
-    pub ruling: Option<Ruling>,
-    pub inaction: Option<Inaction>,
+    pub remedy: Remedy,
     /// The brokers whose partitions the decision depends on.
     pub depends_on: BTreeSet<BrokerId>,
 }
 
+/// A plan, or the reason why there is none.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Remedy {
+    /// The guard may hold this plan back. It is kept then too, so that the record can show it.
+    Plan(Box<GuardedPlan>),
+    NoPlan(Inaction),
+}
+
+impl Remedy {
+    /// Returns the plan, also if the guard holds it back.
+    pub fn plan(&self) -> Option<(&Plan, PlanDigest)> {
+        match self {
+            Self::Plan(guarded) => Some((&guarded.plan, guarded.digest)),
+            Self::NoPlan(_) => None,
+        }
+    }
+
+    /// Returns what the guard says about the plan. `None` without a plan.
+    pub fn ruling(&self) -> Option<&GuardRuling> {
+        match self {
+            Self::Plan(guarded) => Some(&guarded.ruling),
+            Self::NoPlan(_) => None,
+        }
+    }
+
+    /// Returns why nothing can run: there is no plan, or the guard holds it back.
+    pub fn inaction(&self) -> Option<Inaction> {
+        match self {
+            Self::Plan(guarded) => match &guarded.ruling {
+                GuardRuling::Held(objections) => Some(Inaction::Held(objections.clone())),
+                GuardRuling::Allowed | GuardRuling::NeedsApproval { .. } => None,
+            },
+            Self::NoPlan(why) => Some(why.clone()),
+        }
+    }
+}
+
+/// A plan that the guard has checked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GuardedPlan {
+    pub plan: Plan,
+    pub digest: PlanDigest,
+    pub ruling: GuardRuling,
+}
+
 /// Decides about all brokers. A plan for several brokers comes after the other findings that it answers, so that their
 /// incidents are open when it is recorded.
-pub fn evaluate(snapshot: &Snapshot, policy: &Policy) -> Vec<Evaluation> {
+pub fn evaluate(snapshot: &Snapshot, policy: &Policy) -> Vec<EvaluatedFinding> {
     let groups = group(detect(snapshot, policy), snapshot, policy);
     groups.into_iter().flat_map(|group| evaluate_group(group, snapshot, policy)).collect()
 }
 
 /// Decides about one broker. `None` if it has no problem.
-pub fn evaluate_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<Evaluation> {
+pub fn evaluate_broker(broker: BrokerId, snapshot: &Snapshot, policy: &Policy) -> Option<EvaluatedFinding> {
     let groups = group(detect(snapshot, policy), snapshot, policy);
     let own = groups.into_iter().find(|group| group.iter().any(|finding| finding.broker == broker))?;
     evaluate_group(own, snapshot, policy).into_iter().find(|evaluation| evaluation.finding.broker == broker)
 }
 
-fn evaluate_group(group: Vec<Finding>, snapshot: &Snapshot, policy: &Policy) -> Vec<Evaluation> {
+fn evaluate_group(group: Vec<Finding>, snapshot: &Snapshot, policy: &Policy) -> Vec<EvaluatedFinding> {
     let depends_on: BTreeSet<BrokerId> = group.iter().map(|finding| finding.broker).collect();
     let Some(joint) = evaluate_together(&group, snapshot, policy) else {
         let single = group.into_iter().map(|finding| evaluate_finding(finding, snapshot, policy));
-        return single.map(|evaluation| Evaluation { depends_on: depends_on.clone(), ..evaluation }).collect();
+        return single.map(|evaluation| EvaluatedFinding { depends_on: depends_on.clone(), ..evaluation }).collect();
     };
 
-    let inaction = Some(Inaction::InPlanFor(joint.finding.broker));
+    let remedy = Remedy::NoPlan(Inaction::InPlanFor(joint.finding.broker));
     let others = group.into_iter().skip(1);
     others
-        .map(|finding| Evaluation {
-            finding,
-            plan: None,
-            ruling: None,
-            inaction: inaction.clone(),
-            depends_on: depends_on.clone(),
-        })
+        .map(|finding| EvaluatedFinding { finding, remedy: remedy.clone(), depends_on: depends_on.clone() })
         .chain([joint])
         .collect()
 }
 
 /// Returns the one plan for several brokers. Returns `None` if each needs a decision of its own, because a lasting objection to
 /// one of them must not hold back the others.
-pub(super) fn evaluate_together(group: &[Finding], snapshot: &Snapshot, policy: &Policy) -> Option<Evaluation> {
+pub(super) fn evaluate_together(group: &[Finding], snapshot: &Snapshot, policy: &Policy) -> Option<EvaluatedFinding> {
     let (finding, others) = group.split_first().filter(|(_, others)| !others.is_empty())?;
     let plan = plan_for_several(finding, others, snapshot, policy)?;
-    let (plan, ruling, inaction) = apply_guard(plan, Some(finding), snapshot, policy);
+    let remedy = apply_guard(plan, Some(finding), snapshot, policy);
 
-    let is_held = matches!(&ruling, Some(Ruling::Held(objections)) if !objections.iter().all(Objection::is_temporary));
+    let is_held = matches!(remedy.ruling(), Some(GuardRuling::Held(objections)) if !objections.iter().all(Objection::is_temporary));
     let depends_on = group.iter().map(|finding| finding.broker).collect();
-    (!is_held).then(|| Evaluation { finding: finding.clone(), plan, ruling, inaction, depends_on })
+    (!is_held).then(|| EvaluatedFinding { finding: finding.clone(), remedy, depends_on })
 }
 
-pub(super) fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> Evaluation {
+pub(super) fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &Policy) -> EvaluatedFinding {
     let depends_on = BTreeSet::from([finding.broker]);
-    let nothing = |finding, inaction| Evaluation {
+    let nothing = |finding, inaction| EvaluatedFinding {
         finding,
-        plan: None,
-        ruling: None,
-        inaction: Some(inaction),
+        remedy: Remedy::NoPlan(inaction),
         depends_on: depends_on.clone(),
     };
     let kind = finding.kind;
@@ -124,26 +160,19 @@ pub(super) fn evaluate_finding(finding: Finding, snapshot: &Snapshot, policy: &P
         Ok(plan) => plan,
         Err(reason) => return nothing(finding, Inaction::NoPlan(reason)),
     };
-    let (plan, ruling, inaction) = apply_guard(plan, Some(&finding), snapshot, policy);
-    Evaluation { finding, plan, ruling, inaction, depends_on }
+    let remedy = apply_guard(plan, Some(&finding), snapshot, policy);
+    EvaluatedFinding { finding, remedy, depends_on }
 }
 
-/// The fields `plan`, `ruling` and `inaction` of an [`Evaluation`].
-pub(super) type GuardedPlan = (Option<(Plan, PlanDigest)>, Option<Ruling>, Option<Inaction>);
-
-/// Lets the guard check a plan. A plan that the guard holds back is returned too, so that the record can show it.
+/// Lets the guard check a plan.
 ///
 /// The guard sees the same snapshot as the planner. It finds mistakes of the planner, but not what has changed in the
 /// cluster since. So a ruling alone does not let a step be sent: the guard checks each step again on a new snapshot
 /// (invariant 3).
-pub(super) fn apply_guard(plan: Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
+pub(super) fn apply_guard(plan: Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> Remedy {
     let ruling = guard(&plan, finding, snapshot, policy);
-    let inaction = match &ruling {
-        Ruling::Held(objections) => Some(Inaction::Held(objections.clone())),
-        Ruling::Allowed | Ruling::NeedsApproval { .. } => None,
-    };
     let digest = plan_digest(&plan);
-    (Some((plan, digest)), Some(ruling), inaction)
+    Remedy::Plan(Box::new(GuardedPlan { plan, digest, ruling }))
 }
 
 /// Returns the objection if only abstaining nodes prevent a majority.
@@ -166,11 +195,11 @@ fn abstention_objection(finding: &Finding, snapshot: &Snapshot, policy: &Policy)
 /// decision itself was made on the whole snapshot, so a missing partition cannot harm the cluster. But a replay could
 /// then differ from the record (invariant 1). If the planner or the guard begins to read other partitions, add them to
 /// `partitions_of`.
-pub fn prune(snapshot: &Snapshot, evaluation: &Evaluation) -> Snapshot {
+pub fn prune(snapshot: &Snapshot, evaluation: &EvaluatedFinding) -> Snapshot {
     // If there is no plan, and no partition is the reason for that, the decision depends on no partition.
-    let needed = match (&evaluation.plan, &evaluation.inaction) {
-        (None, Some(Inaction::NothingToDo(_) | Inaction::WarningOnly(_))) => BTreeSet::new(),
-        (Some(_), _) | (None, _) => partitions_of(&evaluation.depends_on, &snapshot.topology),
+    let needed = match &evaluation.remedy {
+        Remedy::NoPlan(Inaction::NothingToDo(_) | Inaction::WarningOnly(_)) => BTreeSet::new(),
+        Remedy::NoPlan(_) | Remedy::Plan(_) => partitions_of(&evaluation.depends_on, &snapshot.topology),
     };
     retain_partitions(snapshot, needed)
 }
@@ -233,9 +262,9 @@ fn retain_partitions(snapshot: &Snapshot, partitions: BTreeSet<PartitionId>) -> 
 pub(super) fn conclusion(
     finding: Option<&Finding>,
     plan: Option<(&Plan, PlanDigest)>,
-    reaction: Reaction,
-) -> Conclusion {
-    Conclusion {
+    reaction: ActionSummary,
+) -> DecisionSummary {
+    DecisionSummary {
         finding: finding.map(|finding| finding.kind),
         plan: plan.map(|(_, digest)| digest),
         steps: plan.iter().flat_map(|(plan, _)| &plan.steps).map(step_text).collect(),

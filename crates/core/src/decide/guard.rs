@@ -21,7 +21,7 @@ use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{BrokerId, PartitionId, Person};
 use tanist_model::observation::ClientTraffic;
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Risk, Step};
-use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::{Partition, PartitionSet};
 
@@ -31,7 +31,7 @@ pub const DATA_LOSS_APPROVERS: u8 = 2;
 type Objections = BTreeSet<Objection>;
 
 /// Checks a whole plan before it is committed.
-pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> Ruling {
+pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy: &Policy) -> GuardRuling {
     let context = GuardContext { snapshot, policy };
     let mut objections = Objections::new();
     check_readiness(&context, &mut objections);
@@ -52,7 +52,7 @@ pub fn guard(plan: &Plan, finding: Option<&Finding>, snapshot: &Snapshot, policy
     if objections.is_empty() {
         required_approval(plan, &context)
     } else {
-        Ruling::Held(objections.into_iter().collect())
+        GuardRuling::Held(objections.into_iter().collect())
     }
 }
 
@@ -90,28 +90,31 @@ pub fn too_many_unreachable(snapshot: &Snapshot, policy: &Policy) -> Option<Obje
     blast_radius_objection(&reported_unreachable(&context), &context)
 }
 
-fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> Ruling {
+fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
     let policy = context.policy;
     let risk = plan.steps.iter().map(|step| step.action.risk()).fold(plan.risk, Risk::max);
-    let needs =
-        |approvals_needed| Ruling::NeedsApproval { risk, approvals_needed, expires_in: policy.act.approval_expires };
+    let needs = |approvals_needed| GuardRuling::NeedsApproval {
+        risk,
+        approvals_needed,
+        expires_in: policy.act.approval_expires,
+    };
     match (policy.mode, risk) {
         // People approve a change as a whole, before its first step.
-        _ if matches!(plan.origin, Origin::Change { .. }) => Ruling::Allowed,
+        _ if matches!(plan.origin, Origin::Change { .. }) => GuardRuling::Allowed,
         // It only takes back an approved failback that has stopped writes.
-        _ if matches!(&plan.origin, Origin::Undo { by, .. } if *by == Person::tanist()) => Ruling::Allowed,
+        _ if matches!(&plan.origin, Origin::Undo { by, .. } if *by == Person::tanist()) => GuardRuling::Allowed,
         (Mode::Observe | Mode::Approve | Mode::Auto, Risk::DataLoss) => needs(DATA_LOSS_APPROVERS),
         _ if policy.approval.second_person && matches!(plan.origin, Origin::Isolation { .. }) => needs(1),
         (Mode::Observe | Mode::Auto, _)
             if plan.isolated_broker().is_some_and(|broker| is_safe_to_isolate(broker, context)) =>
         {
-            Ruling::Allowed
+            GuardRuling::Allowed
         }
         (Mode::Approve, _) | (_, Risk::Costly) => needs(1),
         _ if is_doubtful(plan, context) => needs(1),
         _ if policy.approval.second_person && matches!(plan.origin, Origin::Undo { .. }) => needs(1),
         // In mode `observe`, show what `auto` would do.
-        (Mode::Observe | Mode::Auto, Risk::None | Risk::Reversible) => Ruling::Allowed,
+        (Mode::Observe | Mode::Auto, Risk::None | Risk::Reversible) => GuardRuling::Allowed,
     }
 }
 

@@ -8,18 +8,18 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use super::evaluate::{GuardedPlan, apply_guard, conclusion, evaluate_broker};
+use super::evaluate::{Remedy, apply_guard, conclusion, evaluate_broker};
 use super::plan::{plan_digest, plan_failback, plan_undo};
 use super::policy::Policy;
 use tanist_model::finding::Finding;
 use tanist_model::ids::{BrokerId, Digest, PartitionId};
 use tanist_model::operator::dry_run::{
-    Conclusion, DifferenceCause, OtherLeaders, Reaction, Replay, ReplayDifference, ReplayRefusal, ReplayView,
+    ActionSummary, DecisionSummary, DifferenceCause, OtherLeaders, Replay, ReplayDifference, ReplayRefusal, ReplayView,
     ReplayedDecision, TriedSetting,
 };
 use tanist_model::operator::{AuditEntry, OperatorResponse, RequestRefusal};
 use tanist_model::plan::{Action, Origin, Plan, PlanDigest};
-use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan};
+use tanist_model::record::{Body, DecidedAction, Decision, Inaction, NoPlan};
 use tanist_model::snapshot::Snapshot;
 
 /// The settings whose effect the records can show. The others decide when a decision is made, or belong to changes.
@@ -88,8 +88,8 @@ fn with_settings(mut policy: Policy, settings: &[TriedSetting]) -> Result<Policy
 }
 
 fn replayed(entry: &AuditEntry, decision: &Decision, policy: &Policy, tried: &Policy) -> ReplayedDecision {
-    let inaction = if let DecisionVerdict::DoNothing(why) = &decision.verdict { Some(why) } else { None };
-    let reaction = Reaction::of(policy.mode, decision.ruling.as_ref(), inaction);
+    let inaction = if let DecidedAction::DoNothing(why) = &decision.verdict { Some(why) } else { None };
+    let reaction = ActionSummary::of(policy.mode, decision.ruling.as_ref(), inaction);
     let recorded = conclusion(decision.finding.as_ref(), decision.plan.as_ref().zip(decision.plan_digest), reaction);
     let (again, plan) = conclude_again(decision, tried);
     let cause = match replay(decision, policy) {
@@ -101,11 +101,15 @@ fn replayed(entry: &AuditEntry, decision: &Decision, policy: &Policy, tried: &Po
     ReplayedDecision { record: entry.index, wall_ms: entry.record.wall_ms, recorded, difference }
 }
 
-fn conclude_again(decision: &Decision, policy: &Policy) -> (Conclusion, Option<Plan>) {
-    let (finding, (plan, ruling, inaction)) = decide_again(decision, policy);
-    let reaction = Reaction::of(policy.mode, ruling.as_ref(), inaction.as_ref());
-    let conclusion = conclusion(finding.as_ref(), plan.as_ref().map(|(plan, digest)| (plan, *digest)), reaction);
-    (conclusion, plan.map(|(plan, _)| plan))
+fn conclude_again(decision: &Decision, policy: &Policy) -> (DecisionSummary, Option<Plan>) {
+    let (finding, remedy) = decide_again(decision, policy);
+    let plan = remedy.as_ref().and_then(Remedy::plan);
+    let ruling = remedy.as_ref().and_then(Remedy::ruling);
+    let inaction = inaction_again(decision, remedy.as_ref());
+
+    let reaction = ActionSummary::of(policy.mode, ruling, inaction.as_ref());
+    let conclusion = conclusion(finding.as_ref(), plan, reaction);
+    (conclusion, plan.map(|(plan, _)| plan.clone()))
 }
 
 /// Returns the partitions for which two plans choose different leaders.
@@ -128,7 +132,11 @@ fn other_leaders(recorded: Option<&Plan>, again: Option<&Plan>) -> Vec<OtherLead
 
 /// Checks that a decision gives the same result again, in every detail (invariant 1).
 pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
-    let (finding, (plan, ruling, inaction)) = decide_again(decision, policy);
+    let (finding, remedy) = decide_again(decision, policy);
+    let plan = remedy.as_ref().and_then(Remedy::plan);
+    let ruling = remedy.as_ref().and_then(Remedy::ruling);
+    let inaction = inaction_again(decision, remedy.as_ref());
+
     if decision.finding.is_none() && decision.plan.is_none() {
         return ReplayResult::Differs { what: "the record has neither a finding nor a plan".to_owned() };
     }
@@ -137,39 +145,42 @@ pub fn replay(decision: &Decision, policy: &Policy) -> ReplayResult {
             |finding: Option<&Finding>| finding.map_or_else(|| "none".to_owned(), |finding| finding.kind.to_string());
         return differs("the finding", kind(decision.finding.as_ref()), kind(finding.as_ref()));
     }
-    let digest_again = plan.as_ref().map(|(_, digest)| *digest);
+    let digest_again = plan.map(|(_, digest)| digest);
     if digest_again != decision.plan_digest || decision.plan.as_ref().map(plan_digest) != decision.plan_digest {
         let short = |digest: &Option<PlanDigest>| digest.map_or_else(|| "none".to_owned(), |digest| digest.short());
         return differs("the plan", short(&decision.plan_digest), short(&digest_again));
     }
-    if ruling != decision.ruling {
+    if ruling != decision.ruling.as_ref() {
         return differs("the ruling", format!("{:?}", decision.ruling), format!("{ruling:?}"));
     }
     match (&decision.verdict, inaction) {
-        (DecisionVerdict::DoNothing(recorded), again) if again.as_ref() != Some(recorded) => {
+        (DecidedAction::DoNothing(recorded), again) if again.as_ref() != Some(recorded) => {
             differs("the reason for not acting", format!("{recorded:?}"), format!("{again:?}"))
         }
-        (DecisionVerdict::DoNothing(_), _) | (_, None) => ReplayResult::Same,
+        (DecidedAction::DoNothing(_), _) | (_, None) => ReplayResult::Same,
         (_, Some(again)) => differs("the verdict", "an action", format!("{again:?}")),
     }
 }
 
-fn decide_again(decision: &Decision, policy: &Policy) -> (Option<Finding>, GuardedPlan) {
-    let (finding, (plan, ruling, inaction)) = match (&decision.finding, &decision.plan) {
-        (Some(finding), _) => match evaluate_broker(finding.broker, &decision.snapshot, policy) {
-            Some(again) => (Some(again.finding), (again.plan, again.ruling, again.inaction)),
-            None => (None, (None, None, None)),
-        },
-        (None, Some(plan)) => (None, replay_restore(plan, &decision.snapshot, policy)),
-        (None, None) => (None, (None, None, None)),
-    };
+/// Returns no remedy if detection finds nothing now.
+fn decide_again(decision: &Decision, policy: &Policy) -> (Option<Finding>, Option<Remedy>) {
+    match (&decision.finding, &decision.plan) {
+        (Some(finding), _) => evaluate_broker(finding.broker, &decision.snapshot, policy)
+            .map(|again| (again.finding, again.remedy))
+            .unzip(),
+        (None, Some(plan)) => (None, Some(replay_restore(plan, &decision.snapshot, policy))),
+        (None, None) => (None, None),
+    }
+}
+
+fn inaction_again(decision: &Decision, remedy: Option<&Remedy>) -> Option<Inaction> {
     // The snapshot does not say how many attempts the incident has had.
-    let is_exhausted = decision.verdict == DecisionVerdict::DoNothing(Inaction::RetriesExhausted);
-    (finding, (plan, ruling, inaction.or(is_exhausted.then_some(Inaction::RetriesExhausted))))
+    let is_exhausted = decision.verdict == DecidedAction::DoNothing(Inaction::RetriesExhausted);
+    remedy.and_then(Remedy::inaction).or(is_exhausted.then_some(Inaction::RetriesExhausted))
 }
 
 /// The plan of a failback or undo contains the original replica order, so it can be made again.
-fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> GuardedPlan {
+fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Remedy {
     let is_change = recorded.steps.iter().any(|step| matches!(step.action, Action::Change(_)));
     let planned = match &recorded.origin {
         // The snapshot does not say which replicas a reassignment removes. Only the guard decides again.
@@ -181,7 +192,7 @@ fn replay_restore(recorded: &Plan, snapshot: &Snapshot, policy: &Policy) -> Guar
         Origin::Finding { .. } => Err(NoPlan::TopologyUnknown),
     };
     match planned {
-        Err(reason) => (None, None, Some(Inaction::NoPlan(reason))),
+        Err(reason) => Remedy::NoPlan(Inaction::NoPlan(reason)),
         Ok(plan) => apply_guard(plan, None, snapshot, policy),
     }
 }

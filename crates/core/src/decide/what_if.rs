@@ -18,8 +18,8 @@ use super::forecast::{Consequence, Forecast, brokers_of, racks, topic_counts};
 use tanist_model::checkup::{BrokerFailure, OutageFactors, Outlook};
 use tanist_model::ids::{BrokerId, ControllerId, PartitionId};
 use tanist_model::operator::dry_run::{
-    BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis, ForecastDecision, LeaderLoad, NewLeaders, Reaction,
-    SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
+    ActionSummary, BrokerFate, BrokerForecast, ControllersAfter, ForecastBasis, ForecastDecision, LeaderLoad,
+    NewLeaders, SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
 };
 use tanist_model::operator::impact::Availability;
 use tanist_model::operator::risk::{FailureTarget, TopicCounts};
@@ -103,7 +103,7 @@ impl<'a> DryRun<'a> {
             }));
         }
         failures.sort_by_key(|failure| {
-            let holds_back = !failure.reaction.as_ref().is_none_or(Reaction::has_plan_to_run);
+            let holds_back = !failure.reaction.as_ref().is_none_or(ActionSummary::has_plan_to_run);
             Reverse((failure.offline, failure.under_min_isr, holds_back, failure.leaders))
         });
         SingleFailuresView { fault, basis: self.basis.clone(), failures }
@@ -251,7 +251,7 @@ impl<'a> DryRun<'a> {
         let limits = self.cluster.snapshot.constraints.isolation.as_ref()?;
         let [ForecastDecision { broker, conclusion, .. }] = failovers.decisions.as_slice() else { return None };
         let isolates = matches!(failure.fault, BrokerFailure::Hang | BrokerFailure::DiskStalled)
-            && conclusion.reaction == Reaction::Acts
+            && conclusion.reaction == ActionSummary::Acts
             && limits.dispensable.contains(broker)
             && with_tanist.leaders.values().all(|leader| leader.is_some_and(|leader| leader != *broker))
             && !self.hosted.keys().any(|other| self.is_down(*other));
@@ -270,7 +270,7 @@ impl<'a> DryRun<'a> {
         let waits =
             loads().any(|load| 0 < load.partitions_led || 0 < load.shared_isrs && failure.fault.stops_copying());
         let reactions = || failovers.decisions.iter().map(|decision| &decision.conclusion.reaction);
-        let is_held = |reaction: &Reaction| matches!(reaction, Reaction::DoesNotAct(Inaction::Held(_)));
+        let is_held = |reaction: &ActionSummary| matches!(reaction, ActionSummary::DoesNotAct(Inaction::Held(_)));
         // The time is that of the slowest partition that works in the end.
         let stopped: BTreeSet<_> =
             with_tanist.forecast.offline.iter().chain(&with_tanist.forecast.under_min_isr).collect();
@@ -279,7 +279,7 @@ impl<'a> DryRun<'a> {
         let factors = OutageFactors {
             partitions: loads().map(|load| u64::from(load.replicas)).sum(),
             session_timeout: *session_timeout,
-            moves_leadership: reactions().any(Reaction::has_plan_to_run) && !reactions().any(is_held),
+            moves_leadership: reactions().any(ActionSummary::has_plan_to_run) && !reactions().any(is_held),
             has_fast_failover: failovers.has_fast_failover && !waits_for_kafka,
             smaller_isr_helps: kafka_alone.forecast.offline.is_empty() && kafka_alone.forecast.under_min_isr.is_empty(),
             timeout: policy.detect.timeout,

@@ -16,7 +16,7 @@ use crate::ids::{BrokerId, IdError, IncidentId, Rack, RecordIndex, TopicId};
 use crate::plan::{Plan, PlanDigest};
 use crate::record::Inaction;
 use crate::review::Review;
-use crate::ruling::Ruling;
+use crate::ruling::GuardRuling;
 use crate::time::{Millis, OptionalMillis};
 use crate::topology::PartitionSet;
 
@@ -96,7 +96,7 @@ pub enum ControllersAfter {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ForecastDecision {
     pub broker: BrokerId,
-    pub conclusion: Conclusion,
+    pub conclusion: DecisionSummary,
     /// The partitions that would get no fast failover.
     pub left_in_isr: Vec<LeftInIsr>,
     /// Only if details were requested, and only for the first brokers of a large failure.
@@ -105,17 +105,17 @@ pub struct ForecastDecision {
 
 /// The result of detection, planning and guard, in short.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Conclusion {
+pub struct DecisionSummary {
     pub finding: Option<FindingKind>,
     pub plan: Option<PlanDigest>,
     /// The steps of the plan in words.
     pub steps: Vec<String>,
-    pub reaction: Reaction,
+    pub reaction: ActionSummary,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Reaction {
+pub enum ActionSummary {
     Acts,
     AsksForApproval,
     /// The mode is `observe`.
@@ -183,7 +183,7 @@ pub struct SingleFailure {
     pub leaders: u32,
     pub outage: Option<Outlook>,
     /// See [`WhatIfView::reaction`].
-    pub reaction: Option<Reaction>,
+    pub reaction: Option<ActionSummary>,
 }
 
 /// Asks to make the decisions of an incident again.
@@ -217,7 +217,7 @@ pub struct ReplayView {
 pub struct ReplayedDecision {
     pub record: RecordIndex,
     pub wall_ms: u64,
-    pub recorded: Conclusion,
+    pub recorded: DecisionSummary,
     /// `None` if the result is the same.
     pub difference: Option<ReplayDifference>,
 }
@@ -225,7 +225,7 @@ pub struct ReplayedDecision {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplayDifference {
     pub cause: DifferenceCause,
-    pub again: Conclusion,
+    pub again: DecisionSummary,
     /// The partitions that would get another leader.
     pub leaders: Vec<OtherLeaders>,
 }
@@ -283,16 +283,16 @@ pub enum ReplayRefusal {
     },
 }
 
-impl Reaction {
+impl ActionSummary {
     /// Returns what Tanist does in this mode. `inaction` is the reason why a plan does not exist or must not run.
-    pub fn of(mode: Mode, ruling: Option<&Ruling>, inaction: Option<&Inaction>) -> Self {
+    pub fn of(mode: Mode, ruling: Option<&GuardRuling>, inaction: Option<&Inaction>) -> Self {
         match (inaction, ruling) {
             (Some(why), _) => Self::DoesNotAct(why.clone()),
             (None, None) => Self::DoesNotNotice,
-            (None, Some(Ruling::Held(objections))) => Self::DoesNotAct(Inaction::Held(objections.clone())),
+            (None, Some(GuardRuling::Held(objections))) => Self::DoesNotAct(Inaction::Held(objections.clone())),
             (None, Some(_)) if mode == Mode::Observe => Self::OnlyRecords,
-            (None, Some(Ruling::NeedsApproval { .. })) => Self::AsksForApproval,
-            (None, Some(Ruling::Allowed)) => Self::Acts,
+            (None, Some(GuardRuling::NeedsApproval { .. })) => Self::AsksForApproval,
+            (None, Some(GuardRuling::Allowed)) => Self::Acts,
         }
     }
 
@@ -305,19 +305,19 @@ impl Reaction {
 impl WhatIfView {
     /// Returns the reaction that people most need to know: first one that keeps a plan from running. `None` if Tanist has nothing to
     /// decide.
-    pub fn reaction(&self) -> Option<&Reaction> {
-        let rank = |reaction: &&Reaction| match reaction {
-            Reaction::DoesNotAct(Inaction::Held(_)) | Reaction::DoesNotNotice => 0,
-            Reaction::AsksForApproval | Reaction::OnlyRecords => 1,
-            Reaction::Acts => 2,
-            Reaction::DoesNotAct(_) => 3,
+    pub fn reaction(&self) -> Option<&ActionSummary> {
+        let rank = |reaction: &&ActionSummary| match reaction {
+            ActionSummary::DoesNotAct(Inaction::Held(_)) | ActionSummary::DoesNotNotice => 0,
+            ActionSummary::AsksForApproval | ActionSummary::OnlyRecords => 1,
+            ActionSummary::Acts => 2,
+            ActionSummary::DoesNotAct(_) => 3,
         };
         self.decisions.iter().map(|decision| &decision.conclusion.reaction).min_by_key(rank)
     }
 
     /// Returns what happens if no person does anything.
     pub fn expected(&self) -> &FailureForecast {
-        if self.reaction() == Some(&Reaction::Acts) { &self.with_tanist } else { &self.kafka_alone }
+        if self.reaction() == Some(&ActionSummary::Acts) { &self.with_tanist } else { &self.kafka_alone }
     }
 
     /// Returns `true` if it is known that no further partition stops.

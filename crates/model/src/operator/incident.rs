@@ -15,7 +15,7 @@ use crate::notification::{AlertLevel, Notification};
 use crate::observation::Reachability;
 use crate::plan::{Origin, Plan};
 use crate::record::{
-    Body, Decision, DecisionVerdict, Inaction, JointFailover, NoPlan, Outcome, OutcomeStatus, Record, Resolution,
+    Body, DecidedAction, Decision, Inaction, JointFailover, NoPlan, Outcome, OutcomeStatus, Record, Resolution,
 };
 use crate::time::{Millis, OptionalMillis, millis};
 
@@ -187,7 +187,7 @@ impl IncidentReport {
             let mut choices = decision.plan.iter().flat_map(|plan| &plan.choices);
             let no_replica = |why: &Inaction| matches!(why, Inaction::NoPlan(NoPlan::NoEligibleReplica(_)));
             choices.any(|choice| choice.chosen.is_none())
-                || matches!(&decision.verdict, DecisionVerdict::DoNothing(why) if no_replica(why))
+                || matches!(&decision.verdict, DecidedAction::DoNothing(why) if no_replica(why))
         });
         // The first decision that the broker leads nothing any more. If Tanist has not moved the leadership, Kafka did.
         let kafka_time = || {
@@ -326,19 +326,19 @@ fn response(records: &[&Record]) -> IncidentResponse {
                 return IncidentResponse::MovedLeadership { after: failover_time(decision, outcome), new_leaders };
             }
             (_, Some(outcome)) => result = Some(IncidentResponse::Failed(outcome.status)),
-            (DecisionVerdict::WouldAct, None) => result = Some(IncidentResponse::WouldHaveActed),
-            (DecisionVerdict::AwaitApproval { .. }, None) => result = Some(IncidentResponse::AwaitedApproval),
-            (DecisionVerdict::Act { .. } | DecisionVerdict::DoNothing(_), None) => {}
+            (DecidedAction::WouldAct, None) => result = Some(IncidentResponse::WouldHaveActed),
+            (DecidedAction::AwaitApproval { .. }, None) => result = Some(IncidentResponse::AwaitedApproval),
+            (DecidedAction::Act { .. } | DecidedAction::DoNothing(_), None) => {}
         }
     }
     // After Kafka has moved the leaders, or the broker has returned, Tanist has nothing more to do. That does not explain why
     // it did nothing before.
-    let was_held = |decision: &&&Decision| matches!(decision.verdict, DecisionVerdict::DoNothing(Inaction::Held(_)));
+    let was_held = |decision: &&&Decision| matches!(decision.verdict, DecidedAction::DoNothing(Inaction::Held(_)));
     let about_failure =
         |decision: &&&Decision| decision.finding.as_ref().is_some_and(|finding| finding.kind.needs_failover());
     let last = decisions.iter().find(was_held).or(decisions.iter().rev().find(about_failure)).or(decisions.first());
     let no_action = last.and_then(|decision| match &decision.verdict {
-        DecisionVerdict::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),
+        DecidedAction::DoNothing(why) => Some(IncidentResponse::NoAction(why.clone())),
         _ => None,
     });
     let in_other_plan = records.iter().find_map(|record| match &record.body {
@@ -352,7 +352,7 @@ fn response(records: &[&Record]) -> IncidentResponse {
 
 /// Returns whether a record shows that the broker of its incident leads nothing any more.
 fn shows_leaders_replaced(record: &Record) -> bool {
-    let nothing_affected = DecisionVerdict::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
+    let nothing_affected = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
     decision_of(&record.body).is_some_and(|decision| decision.verdict == nothing_affected)
 }
 
@@ -361,7 +361,7 @@ fn shows_return(record: &Record) -> bool {
     let waits = |why: &Inaction| *why == Inaction::NoPlan(NoPlan::NotStableYet);
     match &record.body {
         Body::InactionRepeated { why, .. } => waits(why),
-        Body::Decided(decision) => matches!(&decision.verdict, DecisionVerdict::DoNothing(why) if waits(why)),
+        Body::Decided(decision) => matches!(&decision.verdict, DecidedAction::DoNothing(why) if waits(why)),
         _ => false,
     }
 }

@@ -23,7 +23,7 @@ use crate::plan::{Origin, Plan, PlanDigest};
 use crate::record::{Inaction, OutcomeStatus};
 use crate::restart::Restart;
 use crate::review::Review;
-use crate::ruling::Ruling;
+use crate::ruling::GuardRuling;
 use crate::snapshot::MissingData;
 use crate::tanist_setting::ChangedSettings;
 use crate::time::{LogTime, Millis, OptionalMillis};
@@ -281,7 +281,7 @@ pub struct PlanView {
     pub decision_record: RecordIndex,
     pub state: PlanState,
     pub plan: Plan,
-    pub ruling: Option<Ruling>,
+    pub ruling: Option<GuardRuling>,
     /// What the language model said about it, or its doubt about an earlier plan of the incident.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub review: Option<Box<Review>>,

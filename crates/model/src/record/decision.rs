@@ -10,7 +10,7 @@ use crate::finding::{Finding, FindingKind};
 use crate::ids::BrokerId;
 use crate::plan::{Plan, PlanDigest};
 use crate::review::ReviewOutcome;
-use crate::ruling::{Objection, Ruling};
+use crate::ruling::{GuardRuling, Objection};
 use crate::snapshot::Snapshot;
 use crate::time::{LogTime, Millis};
 use crate::topology::PartitionSet;
@@ -23,15 +23,15 @@ pub struct Decision {
     pub snapshot: Box<Snapshot>,
     pub plan: Option<Plan>,
     pub plan_digest: Option<PlanDigest>,
-    pub ruling: Option<Ruling>,
+    pub ruling: Option<GuardRuling>,
     /// The result of the review, also if none was requested. `None` until the review arrives.
     pub review: Option<ReviewOutcome>,
-    pub verdict: DecisionVerdict,
+    pub verdict: DecidedAction,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum DecisionVerdict {
+pub enum DecidedAction {
     /// The plan runs after this record is committed.
     Act {
         /// How long after the commit the first step may be sent.

@@ -8,7 +8,7 @@ use tanist_model::operator::incident::finding_of;
 use tanist_model::operator::{AuditEntry, AuditVerification, ChainFault, HeadSource};
 use tanist_model::plan::{Origin, PlanDigest};
 use tanist_model::record::{
-    Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, Record, StepOutcome, StepRefusal, StepStatus,
+    Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepOutcome, StepRefusal, StepStatus,
 };
 
 use super::Style;
@@ -148,12 +148,12 @@ pub(super) fn decision_text(decision: &Decision, names: &TopicNames) -> Text {
     let steps = decision.plan.iter().flat_map(|plan| &plan.steps);
     let steps = join_commas(steps.map(|step| sentences::action(&step.action)));
     match &decision.verdict {
-        DecisionVerdict::Act { .. } => text!("Tanist starts {plan}: {steps}"),
-        DecisionVerdict::WouldAct => text!("Tanist would start {plan}, but the mode is observe: {steps}"),
-        DecisionVerdict::AwaitApproval { approvals_needed, .. } => {
+        DecidedAction::Act { .. } => text!("Tanist starts {plan}: {steps}"),
+        DecidedAction::WouldAct => text!("Tanist would start {plan}, but the mode is observe: {steps}"),
+        DecidedAction::AwaitApproval { approvals_needed, .. } => {
             text!("{plan} waits for the approval of {}: {steps}", sentences::people(*approvals_needed))
         }
-        DecisionVerdict::DoNothing(why) => text!("Tanist does not act: {}", sentences::inaction(why, names)),
+        DecidedAction::DoNothing(why) => text!("Tanist does not act: {}", sentences::inaction(why, names)),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use tanist_model::operator::view::{PlanState, PlanView};
 use tanist_model::plan::{Action, CandidateResult, LeaderChoice, Plan, Precondition, Step};
-use tanist_model::ruling::Ruling;
+use tanist_model::ruling::GuardRuling;
 
 use super::Style;
 use super::fast_failover;
@@ -87,9 +87,9 @@ fn plan_with(view: &PlanView, next: &[Text], style: Style) -> Text {
 }
 
 /// Returns the guard's ruling with every objection.
-pub(super) fn ruling_lines(ruling: &Ruling, names: &TopicNames) -> Vec<String> {
+pub(super) fn ruling_lines(ruling: &GuardRuling, names: &TopicNames) -> Vec<String> {
     let mut lines = vec![format!("Guard: {}", sentences::ruling(ruling))];
-    if let Ruling::Held(objections) = ruling {
+    if let GuardRuling::Held(objections) = ruling {
         lines.extend(
             objections.iter().map(|found| format!("  {}: {}", found.name(), sentences::objection(found, names))),
         );

@@ -17,7 +17,7 @@ use tanist_model::record::{
     Inaction, NoPlan, NotSentReason, OutcomeStatus, PauseFile, Resolution, StepRefusal, StepStatus, UnfitToLead,
     Withdrawal,
 };
-use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::ruling::{GuardRuling, Objection};
 
 use super::fast_failover;
 use super::formatting::{
@@ -496,17 +496,17 @@ fn change_step(step: &ChangeStep) -> String {
     }
 }
 
-pub(super) fn ruling(ruling: &Ruling) -> String {
+pub(super) fn ruling(ruling: &GuardRuling) -> String {
     match ruling {
-        Ruling::Allowed => "allows the plan".to_owned(),
-        Ruling::NeedsApproval { risk, approvals_needed, expires_in } => {
+        GuardRuling::Allowed => "allows the plan".to_owned(),
+        GuardRuling::NeedsApproval { risk, approvals_needed, expires_in } => {
             format!(
                 "needs the approval of {} within {} (risk {risk})",
                 people(*approvals_needed),
                 duration_text(*expires_in)
             )
         }
-        Ruling::Held(objections) => format!("stops the plan ({})", count_text(objections.len(), "objection")),
+        GuardRuling::Held(objections) => format!("stops the plan ({})", count_text(objections.len(), "objection")),
     }
 }
 

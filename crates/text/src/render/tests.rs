@@ -17,7 +17,7 @@ use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentResponse};
 use tanist_model::operator::{AnswerFound, Explanation, OperatorResponse};
 use tanist_model::plan::{LeaderChoice, Origin};
-use tanist_model::record::{Body, DecisionVerdict, Inaction, NoPlan, Record};
+use tanist_model::record::{Body, DecidedAction, Inaction, NoPlan, Record};
 
 #[test]
 fn why_about_a_leader_shows_votes_and_scores() {
@@ -314,7 +314,7 @@ fn later_plan_does_not_count_if_kafka_has_replaced_the_leaders() {
     let mut waited = records[1].clone();
     let Body::Decided(decision) = &mut waited.body else { panic!("{waited:?}") };
     (decision.plan, decision.plan_digest) = (None, None);
-    decision.verdict = DecisionVerdict::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
+    decision.verdict = DecidedAction::DoNothing(Inaction::NoPlan(NoPlan::NothingAffected));
     records.insert(1, waited);
     let report = report(&records);
     assert!(matches!(report.response, IncidentResponse::NoAction(_)), "{report:?}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::finding_of;
 use tanist_model::plan::Origin;
-use tanist_model::record::{Body, Decision, DecisionVerdict, FailoverStage, Outcome, OutcomeStatus, Record};
+use tanist_model::record::{Body, DecidedAction, Decision, FailoverStage, Outcome, OutcomeStatus, Record};
 
 use super::formatting::{TopicNames, count_text, join_sentences, precise_duration_text, utc_text};
 use super::history::{outcome_lines, summary};
@@ -79,10 +79,10 @@ fn result(own: &[&(RecordIndex, Record)], names: &TopicNames) -> String {
 
 fn verdict_text(decision: &Decision, names: &TopicNames) -> String {
     match &decision.verdict {
-        DecisionVerdict::Act { .. } => "Tanist is acting".to_owned(),
-        DecisionVerdict::WouldAct => "Tanist did not act because the mode is observe".to_owned(),
-        DecisionVerdict::AwaitApproval { .. } => "Tanist's plan needed approval".to_owned(),
-        DecisionVerdict::DoNothing(why) => format!("Tanist did not act: {}", sentences::inaction(why, names).plain()),
+        DecidedAction::Act { .. } => "Tanist is acting".to_owned(),
+        DecidedAction::WouldAct => "Tanist did not act because the mode is observe".to_owned(),
+        DecidedAction::AwaitApproval { .. } => "Tanist's plan needed approval".to_owned(),
+        DecidedAction::DoNothing(why) => format!("Tanist did not act: {}", sentences::inaction(why, names).plain()),
     }
 }
 

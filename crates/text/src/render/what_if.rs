@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use tanist_model::checkup::{BrokerFailure, Outlook};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::dry_run::{
-    BrokerFate, BrokerForecast, Conclusion, ControllersAfter, ForecastBasis, LeaderLoad, NewLeaders, Reaction,
-    SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
+    ActionSummary, BrokerFate, BrokerForecast, ControllersAfter, DecisionSummary, ForecastBasis, LeaderLoad,
+    NewLeaders, SingleFailure, SingleFailuresView, UnknownFact, WhatIf, WhatIfView,
 };
 use tanist_model::operator::risk::{FailureForecast, FailureTarget, TopicCounts};
 use tanist_model::record::Inaction;
@@ -193,15 +193,15 @@ fn waiting_text(view: &WhatIfView, outage: Outlook) -> Option<Text> {
         None => "Kafka does not notice this failure".to_owned(),
     };
     Some(match view.reaction()? {
-        Reaction::Acts => {
+        ActionSummary::Acts => {
             text!("Tanist acts by itself, and {others} work again after {with_tanist}. Without it, {kafka}.")
         }
-        Reaction::AsksForApproval => text!("Tanist's plan waits for an approval, and {kafka}."),
-        Reaction::OnlyRecords => text!(
+        ActionSummary::AsksForApproval => text!("Tanist's plan waits for an approval, and {kafka}."),
+        ActionSummary::OnlyRecords => text!(
             "The mode is observe, so Tanist only records its plan, and {kafka}. With that plan, {others} would work again after \
              {with_tanist}."
         ),
-        Reaction::DoesNotAct(_) | Reaction::DoesNotNotice => text!("Tanist does not act, and {kafka}."),
+        ActionSummary::DoesNotAct(_) | ActionSummary::DoesNotNotice => text!("Tanist does not act, and {kafka}."),
     })
 }
 
@@ -293,14 +293,14 @@ pub fn decision_lines(view: &WhatIfView) -> Vec<Text> {
 }
 
 /// Says what Tanist does, and the steps or the reason.
-pub(super) fn conclusion_text(conclusion: &Conclusion, names: &TopicNames) -> Text {
+pub(super) fn conclusion_text(conclusion: &DecisionSummary, names: &TopicNames) -> Text {
     let steps = conclusion.steps.join("; ");
     match &conclusion.reaction {
-        Reaction::Acts => text!("Tanist acts: {steps}"),
-        Reaction::AsksForApproval => text!("Tanist asks for an approval: {steps}"),
-        Reaction::OnlyRecords => text!("Tanist only records this plan: {steps}"),
-        Reaction::DoesNotAct(why) => text!("Tanist does not act: {}", sentences::inaction(why, names)),
-        Reaction::DoesNotNotice => {
+        ActionSummary::Acts => text!("Tanist acts: {steps}"),
+        ActionSummary::AsksForApproval => text!("Tanist asks for an approval: {steps}"),
+        ActionSummary::OnlyRecords => text!("Tanist only records this plan: {steps}"),
+        ActionSummary::DoesNotAct(why) => text!("Tanist does not act: {}", sentences::inaction(why, names)),
+        ActionSummary::DoesNotNotice => {
             text!("Tanist does not notice the failure: too few of its nodes can check the broker")
         }
     }
@@ -365,12 +365,12 @@ pub fn failures_headline(view: &SingleFailuresView) -> String {
 pub fn failure_row(failure: &SingleFailure) -> [String; 7] {
     let wait = |of: fn(Outlook) -> _| failure.outage.map(of).map_or_else(|| "-".to_owned(), outage_text);
     let reaction = match &failure.reaction {
-        Some(Reaction::Acts) => "acts",
-        Some(Reaction::AsksForApproval) => "asks for approval",
-        Some(Reaction::OnlyRecords) => "only records",
-        Some(Reaction::DoesNotAct(Inaction::Held(_))) => "holds back",
-        Some(Reaction::DoesNotNotice) => "does not notice",
-        Some(Reaction::DoesNotAct(_)) | None => "has no plan",
+        Some(ActionSummary::Acts) => "acts",
+        Some(ActionSummary::AsksForApproval) => "asks for approval",
+        Some(ActionSummary::OnlyRecords) => "only records",
+        Some(ActionSummary::DoesNotAct(Inaction::Held(_))) => "holds back",
+        Some(ActionSummary::DoesNotNotice) => "does not notice",
+        Some(ActionSummary::DoesNotAct(_)) | None => "has no plan",
     };
     [
         escape(&failure.failed.name()),

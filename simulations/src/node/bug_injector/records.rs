@@ -11,7 +11,7 @@ use tanist_model::chain::chunk::{Assembler, to_entries};
 use tanist_model::change::{ChangeRecord, ChangeStep};
 use tanist_model::ids::BrokerId;
 use tanist_model::plan::{Action, Move, Origin, Plan};
-use tanist_model::record::{Body, Decision, DecisionVerdict, FailoverStage, Inaction, Record, Resolution};
+use tanist_model::record::{Body, DecidedAction, Decision, FailoverStage, Inaction, Record, Resolution};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::time::LogTime;
 
@@ -37,13 +37,13 @@ pub(super) fn encode(record: &Record) -> Option<Vec<Vec<u8>>> {
 pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Vec<Vec<u8>>> {
     let rewrites: fn(&mut Record) = match bug {
         InjectedBug::ObserveModeActs => {
-            |record| force_act(record, |verdict| matches!(verdict, DecisionVerdict::WouldAct))
+            |record| force_act(record, |verdict| matches!(verdict, DecidedAction::WouldAct))
         }
         InjectedBug::SkipsApproval => {
-            |record| force_act(record, |verdict| matches!(verdict, DecisionVerdict::AwaitApproval { .. }))
+            |record| force_act(record, |verdict| matches!(verdict, DecidedAction::AwaitApproval { .. }))
         }
         InjectedBug::IgnoresGuard => {
-            |record| force_act(record, |verdict| matches!(verdict, DecisionVerdict::DoNothing(Inaction::Held(_))))
+            |record| force_act(record, |verdict| matches!(verdict, DecidedAction::DoNothing(Inaction::Held(_))))
         }
         InjectedBug::IgnoresScore => choose_other_replica,
         InjectedBug::WallClockLogTime => |record| record.at = LogTime(record.wall_ms.saturating_sub(WALL_START_MS)),
@@ -65,17 +65,17 @@ pub(super) fn alter_records(bug: InjectedBug, records: Vec<Record>) -> Option<Ve
 }
 
 /// Changes a decision into one that acts.
-fn force_act(record: &mut Record, from: fn(&DecisionVerdict) -> bool) {
+fn force_act(record: &mut Record, from: fn(&DecidedAction) -> bool) {
     let Body::Decided(decision) = &mut record.body else { return };
     if from(&decision.verdict) && decision.plan.is_some() {
         let until = decision.snapshot.taken_at.plus(COOL_DOWN);
-        decision.verdict = DecisionVerdict::Act { valid_for: INJECTED_LEASE, cool_down_until: until };
+        decision.verdict = DecidedAction::Act { valid_for: INJECTED_LEASE, cool_down_until: until };
     }
 }
 
 fn choose_other_replica(record: &mut Record) {
     let Body::Decided(decision) = &mut record.body else { return };
-    let Decision { plan: Some(plan), snapshot, verdict: DecisionVerdict::Act { .. }, .. } = decision.as_mut() else {
+    let Decision { plan: Some(plan), snapshot, verdict: DecidedAction::Act { .. }, .. } = decision.as_mut() else {
         return;
     };
     let Origin::Finding { broker, .. } = plan.origin else { return };
@@ -105,7 +105,7 @@ fn swap_target(one: &mut Move, not: BrokerId, snapshot: &Snapshot) {
 fn close_before_failback(record: &mut Record) {
     let Body::Decided(decision) = &record.body else { return };
     let gives_back = |plan: &Plan| matches!(plan.origin, Origin::Failback { .. });
-    if matches!(decision.verdict, DecisionVerdict::Act { .. }) && decision.plan.as_ref().is_some_and(gives_back) {
+    if matches!(decision.verdict, DecidedAction::Act { .. }) && decision.plan.as_ref().is_some_and(gives_back) {
         record.body = Body::IncidentClosed { resolution: Resolution::Recovered };
     }
 }

@@ -10,8 +10,8 @@ use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::fixture::PLAN;
 use tanist_model::ids::{Person, RaftIndex, RequestId};
 use tanist_model::operator::view::{IncidentState, IncidentView, PlanState};
-use tanist_model::record::{Body, DecisionVerdict, Inaction, Record};
-use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::record::{Body, DecidedAction, Inaction, Record};
+use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_text::render::Style;
 
 const ME: NodeId = NodeId(1);
@@ -146,19 +146,19 @@ fn filler(from_ms: u64, records: u64) -> Vec<Record> {
 }
 
 /// A decision with a plan for partition `orders-7` in inc-2.
-fn decision(wall_ms: u64, verdict: DecisionVerdict) -> Record {
+fn decision(wall_ms: u64, verdict: DecidedAction) -> Record {
     let (index, mut record) = tanist_model::fixture::history().swap_remove(4);
     assert_eq!(index, RecordIndex(5));
     let Body::Decided(decision) = &mut record.body else { panic!("{record:?}") };
-    if let DecisionVerdict::DoNothing(Inaction::Held(objections)) = &verdict {
-        decision.ruling = Some(Ruling::Held(objections.clone()));
+    if let DecidedAction::DoNothing(Inaction::Held(objections)) = &verdict {
+        decision.ruling = Some(GuardRuling::Held(objections.clone()));
     }
     decision.verdict = verdict;
     Record { wall_ms, incident: Some(IncidentId(2)), ..record }
 }
 
-fn held() -> DecisionVerdict {
-    DecisionVerdict::DoNothing(Inaction::Held(vec![Objection::Paused]))
+fn held() -> DecidedAction {
+    DecidedAction::DoNothing(Inaction::Held(vec![Objection::Paused]))
 }
 
 fn incident(last: IncidentState) -> IncidentView {
@@ -177,12 +177,12 @@ fn incident(last: IncidentState) -> IncidentView {
 
 #[tokio::test]
 async fn plan_list_shows_the_guards_ruling_in_observe_mode() {
-    let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, DecisionVerdict::WouldAct)]).await;
+    let node = TestNode::with(&[record(0, Body::LeaderElected), decision(1, DecidedAction::WouldAct)]).await;
     let plans = node.reader.plans(Vec::new(), &[incident(IncidentState::WouldAct(PLAN))]).await.unwrap();
     assert_eq!(plans.len(), 1);
     let plan = &plans[0];
     assert_eq!((plan.digest, plan.decision_record, &plan.state), (PLAN, RecordIndex(2), &PlanState::WouldAct));
-    assert_eq!(plan.ruling, Some(Ruling::Allowed));
+    assert_eq!(plan.ruling, Some(GuardRuling::Allowed));
     assert!(plan.topics.values().any(|name| name == "orders"));
 }
 
@@ -192,12 +192,15 @@ async fn plan_list_shows_why_the_guard_stopped_a_plan() {
     let last = IncidentState::NoAction(Inaction::Held(vec![Objection::Paused]));
     let plans = node.reader.plans(Vec::new(), &[incident(last)]).await.unwrap();
     assert_eq!(plans.len(), 1);
-    assert_eq!((&plans[0].state, &plans[0].ruling), (&PlanState::Held, &Some(Ruling::Held(vec![Objection::Paused]))));
+    assert_eq!(
+        (&plans[0].state, &plans[0].ruling),
+        (&PlanState::Held, &Some(GuardRuling::Held(vec![Objection::Paused])))
+    );
 }
 
 #[tokio::test]
 async fn finished_plan_is_found_by_digest() {
-    let mut records = vec![record(0, Body::LeaderElected), decision(1, DecisionVerdict::WouldAct)];
+    let mut records = vec![record(0, Body::LeaderElected), decision(1, DecidedAction::WouldAct)];
     records.extend(filler(1000, 1200));
     let node = TestNode::with(&records).await;
     let show = |digest: &str| {
@@ -211,7 +214,7 @@ async fn finished_plan_is_found_by_digest() {
 
 #[tokio::test]
 async fn partition_is_found_by_name_in_old_records() {
-    let mut records = vec![record(0, Body::LeaderElected), decision(1, DecisionVerdict::WouldAct)];
+    let mut records = vec![record(0, Body::LeaderElected), decision(1, DecidedAction::WouldAct)];
     records.extend(filler(1000, 1200));
     let node = TestNode::with(&records).await;
     let (status, text) = node.ask(RequestBody::Why { question: "orders-7".parse().unwrap() }).await;

@@ -23,7 +23,7 @@ use tanist::adapters::clock;
 use tanist::adapters::kafka::wire::TopicPartition;
 use tanist_model::finding::FindingKind;
 use tanist_model::notification::Notification;
-use tanist_model::record::{Body, DecisionVerdict};
+use tanist_model::record::{Body, DecidedAction};
 
 const VICTIM: BrokerId = BrokerId(1);
 const TOPIC: &str = "load";
@@ -241,8 +241,8 @@ async fn add_decisions(measured: &mut Measurement, trio: &Trio, began_wall_ms: u
                 measured.findings.push((found.broker, found.kind));
             }
             Body::Decided(decision) if measured.first_plan_ms.is_none() => {
-                measured.needed_approval = matches!(decision.verdict, DecisionVerdict::AwaitApproval { .. });
-                if measured.needed_approval || matches!(decision.verdict, DecisionVerdict::Act { .. }) {
+                measured.needed_approval = matches!(decision.verdict, DecidedAction::AwaitApproval { .. });
+                if measured.needed_approval || matches!(decision.verdict, DecidedAction::Act { .. }) {
                     measured.first_plan_ms = Some(entry.record.wall_ms.saturating_sub(began_wall_ms));
                 }
             }

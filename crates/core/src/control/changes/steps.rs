@@ -25,7 +25,7 @@ use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::plan::{Origin, OriginalAssignment, Plan};
 use tanist_model::record::{Body, Inaction, NoPlan, StepRefusal};
 use tanist_model::review::{ProceedReason, ReviewOutcome};
-use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::topology::{PartitionSet, Topology, has_same_brokers};
 
 /// How long a change waits after a broker has failed. By then, other brokers lead its partitions.
@@ -311,7 +311,7 @@ fn send(
         }
     };
     let proposal = Proposal::guarded(plan, snapshot, policy);
-    if let Some(Ruling::Held(objections)) = proposal.ruling() {
+    if let Some(GuardRuling::Held(objections)) = proposal.ruling() {
         let can_pass = |objection: &Objection| {
             !matches!(objection, Objection::NamesUnregistered(_) | Objection::NamesCordoned(_) | Objection::MinIsr(_))
         };

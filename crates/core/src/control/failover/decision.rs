@@ -9,7 +9,7 @@ use crate::control::context::StepContext;
 use crate::control::records::{IncidentRef, RecordWriter};
 use crate::control::state::State;
 use crate::decide::detect::{has_failed_again, unreachable_for};
-use crate::decide::evaluate::{Evaluation, prune, prune_to_plan};
+use crate::decide::evaluate::{EvaluatedFinding, GuardedPlan, prune, prune_to_plan};
 use crate::decide::guard::guard;
 use crate::decide::plan::plan_digest;
 use crate::decide::policy::{ATTEMPTS_MAX, Mode, PLAN_VALID_FOR, Policy};
@@ -20,9 +20,9 @@ use tanist_model::observation::Reachability;
 use tanist_model::plan::{
     Action, CandidateResult, Ineligible, Origin, OriginalAssignment, Plan, PlanDigest, Step, StepCondition,
 };
-use tanist_model::record::{Body, Decision, DecisionVerdict, Inaction, NoPlan, Resolution, Withdrawal};
+use tanist_model::record::{Body, DecidedAction, Decision, Inaction, NoPlan, Resolution, Withdrawal};
 use tanist_model::review::{ProceedReason, ReviewOutcome};
-use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::snapshot::{MissingData, Snapshot};
 use tanist_model::time::{LogTime, Timestamp};
 use tanist_model::topology::BrokerState;
@@ -54,43 +54,45 @@ const CLASSIFICATION_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone)]
 pub(crate) enum Proposal {
     /// The plan that answers a finding, or the reason why there is none.
-    FromFinding(Evaluation),
+    FromFinding(EvaluatedFinding),
     /// A failback, a step of a change, or a plan that a person has asked for.
-    Other { plan: Plan, digest: PlanDigest, ruling: Ruling },
+    Other(GuardedPlan),
 }
 
 impl Proposal {
     /// Lets the guard check a plan that answers no finding.
     pub(crate) fn guarded(plan: Plan, snapshot: &Snapshot, policy: &Policy) -> Self {
         let ruling = guard(&plan, None, snapshot, policy);
-        Self::Other { digest: plan_digest(&plan), plan, ruling }
+        Self::Other(GuardedPlan { digest: plan_digest(&plan), plan, ruling })
     }
 
     pub(crate) fn finding(&self) -> Option<&Finding> {
         match self {
             Self::FromFinding(evaluation) => Some(&evaluation.finding),
-            Self::Other { .. } => None,
+            Self::Other(_) => None,
         }
     }
 
     pub(crate) fn plan(&self) -> Option<(&Plan, PlanDigest)> {
         match self {
-            Self::FromFinding(evaluation) => evaluation.plan.as_ref().map(|(plan, digest)| (plan, *digest)),
-            Self::Other { plan, digest, .. } => Some((plan, *digest)),
+            Self::FromFinding(evaluation) => evaluation.remedy.plan(),
+            Self::Other(guarded) => Some((&guarded.plan, guarded.digest)),
         }
     }
 
-    pub(crate) fn ruling(&self) -> Option<&Ruling> {
+    pub(crate) fn ruling(&self) -> Option<&GuardRuling> {
         match self {
-            Self::FromFinding(evaluation) => evaluation.ruling.as_ref(),
-            Self::Other { ruling, .. } => Some(ruling),
+            Self::FromFinding(evaluation) => evaluation.remedy.ruling(),
+            Self::Other(guarded) => Some(&guarded.ruling),
         }
     }
 
     /// Returns the plan with the guard's ruling, or the reason why there is no plan to run.
-    pub(crate) fn executable_plan(&self) -> Result<(&Plan, PlanDigest, &Ruling), Inaction> {
-        if let Self::FromFinding(Evaluation { inaction: Some(why), .. }) = self {
-            return Err(why.clone());
+    pub(crate) fn executable_plan(&self) -> Result<(&Plan, PlanDigest, &GuardRuling), Inaction> {
+        if let Self::FromFinding(evaluation) = self
+            && let Some(why) = evaluation.remedy.inaction()
+        {
+            return Err(why);
         }
         let plan = self.plan().zip(self.ruling());
         plan.map(|((plan, digest), ruling)| (plan, digest, ruling)).ok_or(Inaction::NoPlan(NoPlan::TopologyUnknown))
@@ -102,13 +104,13 @@ impl Proposal {
     pub(crate) fn decision(
         &self,
         snapshot: &Snapshot,
-        verdict: DecisionVerdict,
+        verdict: DecidedAction,
         review: Option<ReviewOutcome>,
         parent: Option<PlanDigest>,
     ) -> Decision {
         let pruned = match self {
             Self::FromFinding(evaluation) => prune(snapshot, evaluation),
-            Self::Other { plan, .. } => prune_to_plan(snapshot, plan),
+            Self::Other(guarded) => prune_to_plan(snapshot, &guarded.plan),
         };
         Decision {
             finding: self.finding().cloned(),
@@ -138,7 +140,7 @@ pub(crate) struct DecisionContext<'a, 'b> {
 
 impl DecisionContext<'_, '_> {
     /// Opens an incident for a finding, or decides what to do about the open one.
-    pub(crate) fn handle_finding(&mut self, evaluation: &Evaluation) {
+    pub(crate) fn handle_finding(&mut self, evaluation: &EvaluatedFinding) {
         let (finding, state) = (&evaluation.finding, self.step.state);
         let proposal = || Proposal::FromFinding(evaluation.clone());
         let Some(outage) = state.outage(finding.broker) else {
@@ -217,7 +219,7 @@ impl DecisionContext<'_, '_> {
         let subject =
             PlanContext { incident: incident.id(), finding: proposal.finding(), plan, digest, snapshot, change: None };
         let Some((verdict, review)) = self.verdict(subject, ruling) else { return };
-        if let DecisionVerdict::DoNothing(why) = verdict {
+        if let DecidedAction::DoNothing(why) = verdict {
             return self.record_inaction(incident, proposal, why);
         }
         let parent = parent_plan(state, incident.id(), digest);
@@ -231,38 +233,38 @@ impl DecisionContext<'_, '_> {
     fn verdict(
         &mut self,
         subject: PlanContext<'_>,
-        ruling: &Ruling,
-    ) -> Option<(DecisionVerdict, Option<ReviewOutcome>)> {
+        ruling: &GuardRuling,
+    ) -> Option<(DecidedAction, Option<ReviewOutcome>)> {
         let policy = &self.step.options.policy;
         let incident = subject.incident.and_then(|id| self.step.state.incidents.get(&id));
         match (policy.mode, ruling) {
-            (_, Ruling::Held(objections)) => {
-                Some((DecisionVerdict::DoNothing(Inaction::Held(objections.clone())), None))
+            (_, GuardRuling::Held(objections)) => {
+                Some((DecidedAction::DoNothing(Inaction::Held(objections.clone())), None))
             }
-            (Mode::Observe, Ruling::Allowed | Ruling::NeedsApproval { .. }) => {
+            (Mode::Observe, GuardRuling::Allowed | GuardRuling::NeedsApproval { .. }) => {
                 let is_recorded = incident.is_some_and(|incident| incident.would_act == Some(subject.digest));
                 (!is_recorded && self.may_record_would_act(subject.incident))
-                    .then(|| (DecisionVerdict::WouldAct, Some(review_outcome(self.step, self.incidents, subject))))
+                    .then(|| (DecidedAction::WouldAct, Some(review_outcome(self.step, self.incidents, subject))))
             }
-            (_, Ruling::NeedsApproval { .. }) if awaits_classification(subject, policy) => None,
-            (_, Ruling::NeedsApproval { approvals_needed, expires_in, .. }) => {
+            (_, GuardRuling::NeedsApproval { .. }) if awaits_classification(subject, policy) => None,
+            (_, GuardRuling::NeedsApproval { approvals_needed, expires_in, .. }) => {
                 let verdict = self.approval_verdict(subject, *approvals_needed, *expires_in)?;
                 Some((verdict, Some(review_outcome(self.step, self.incidents, subject))))
             }
             // It needed an approval because of a doubt that is gone by now. The person's answer still holds.
-            (_, Ruling::Allowed)
+            (_, GuardRuling::Allowed)
                 if incident.is_some_and(|incident| incident.rejected_plans.contains(&subject.digest)) =>
             {
                 None
             }
-            (Mode::Approve | Mode::Auto, Ruling::Allowed) => {
+            (Mode::Approve | Mode::Auto, GuardRuling::Allowed) => {
                 let memory = subject.incident.and_then(|id| self.incidents.get(&id));
                 if memory.is_some_and(|memory| memory.is_backing_off(self.step.now.at)) {
                     return None;
                 }
                 let isolates = subject.plan.isolated_broker().is_some();
                 if !isolates && has_no_attempts_left(self.step.state, subject.plan) {
-                    return Some((DecisionVerdict::DoNothing(Inaction::RetriesExhausted), None));
+                    return Some((DecidedAction::DoNothing(Inaction::RetriesExhausted), None));
                 }
                 // A failback and an isolation wait for their review. During a failover, clients cannot use the partitions, so the
                 // plan runs even if the language model would have doubted it. The guard has allowed the plan, and
@@ -287,7 +289,7 @@ impl DecisionContext<'_, '_> {
     }
 
     /// Returns the verdict that asks for approval, unless the plan already waits for it or was rejected.
-    fn approval_verdict(&self, subject: PlanContext<'_>, needed: u8, expires_in: Duration) -> Option<DecisionVerdict> {
+    fn approval_verdict(&self, subject: PlanContext<'_>, needed: u8, expires_in: Duration) -> Option<DecidedAction> {
         let state = self.step.state;
         let incident = subject.incident.and_then(|id| state.incidents.get(&id));
         let is_rejected = incident.is_some_and(|incident| incident.rejected_plans.contains(&subject.digest));
@@ -295,7 +297,7 @@ impl DecisionContext<'_, '_> {
             return None;
         }
         let expires_at = self.snapshot.taken_at.plus(expires_in);
-        Some(DecisionVerdict::AwaitApproval { expires_at, approvals_needed: needed })
+        Some(DecidedAction::AwaitApproval { expires_at, approvals_needed: needed })
     }
 
     fn may_record_would_act(&mut self, incident: Option<IncidentId>) -> bool {
@@ -317,7 +319,7 @@ impl DecisionContext<'_, '_> {
 
         let (state, now) = (self.step.state, self.step.now.at);
         let parent = proposal.plan().and_then(|(_, digest)| parent_plan(state, incident.id(), digest));
-        let verdict = DecisionVerdict::DoNothing(why.clone());
+        let verdict = DecidedAction::DoNothing(why.clone());
         let decision = || Body::Decided(Box::new(proposal.decision(self.snapshot, verdict, None, parent)));
         let Some((id, open)) = incident.id().and_then(|id| Some((id, state.incidents.get(&id)?))) else {
             return self.records.write(incident, decision());
@@ -372,19 +374,21 @@ fn has_no_attempts_left(state: &State, plan: &Plan) -> bool {
 }
 
 /// Returns whether a failover could run if the running plan gave way.
-pub(crate) fn waits_for_running_plan(evaluation: &Evaluation, state: &State) -> bool {
-    let (Some((plan, digest)), Some(Ruling::Held(objections))) = (&evaluation.plan, &evaluation.ruling) else {
+pub(crate) fn waits_for_running_plan(evaluation: &EvaluatedFinding, state: &State) -> bool {
+    let (Some((plan, digest)), Some(GuardRuling::Held(objections))) =
+        (evaluation.remedy.plan(), evaluation.remedy.ruling())
+    else {
         return false;
     };
     objections.iter().all(Objection::is_temporary)
-        && !state.pending_approvals.contains_key(digest)
+        && !state.pending_approvals.contains_key(&digest)
         && !has_no_attempts_left(state, plan)
 }
 
 /// Returns the verdict that lets a plan run.
-pub(crate) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecisionVerdict {
+pub(crate) fn act_verdict(policy: &Policy, taken_at: LogTime) -> DecidedAction {
     let until = taken_at.plus(policy.cool_down());
-    DecisionVerdict::Act { valid_for: PLAN_VALID_FOR, cool_down_until: until }
+    DecidedAction::Act { valid_for: PLAN_VALID_FOR, cool_down_until: until }
 }
 
 /// Returns the plan that a new plan of the same incident follows: the one that waits for approval, or the last that
@@ -413,8 +417,8 @@ fn has_left_cluster(finding: &Finding, snapshot: &Snapshot) -> bool {
 /// Returns whether a plan skips a healthy replica only because its log end has not arrived yet.
 ///
 /// This happens to topics that are a few seconds old, because the regular probe reads the log ends every 5 s.
-pub(crate) fn awaits_log_ends(evaluation: &Evaluation, snapshot: &Snapshot) -> bool {
-    let Some((plan, _)) = &evaluation.plan else { return false };
+pub(crate) fn awaits_log_ends(evaluation: &EvaluatedFinding, snapshot: &Snapshot) -> bool {
+    let Some((plan, _)) = evaluation.remedy.plan() else { return false };
     let Some(own_report) = snapshot.reports.get(&snapshot.taken_by) else { return false };
     let brokers = &own_report.report.brokers;
     let has_just_failed =

@@ -19,7 +19,7 @@ use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::Origin;
 use tanist_model::record::Body;
-use tanist_model::ruling::Ruling;
+use tanist_model::ruling::GuardRuling;
 use tanist_model::time::Timestamp;
 use tanist_model::topology::PartitionSet;
 
@@ -161,7 +161,7 @@ fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionCo
     let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
     let proposal = Proposal::guarded(plan, snapshot, &round.step.options.policy);
     // The incident has reasons of its own for waiting, and these matter more.
-    if proposal.ruling() == Some(&Ruling::Allowed) {
+    if proposal.ruling() == Some(&GuardRuling::Allowed) {
         round.decide(IncidentRef::Open(incident), &proposal);
     }
 }

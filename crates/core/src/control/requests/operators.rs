@@ -27,9 +27,9 @@ use tanist_model::operator::{
     AnsweredBy, DigestPrefix, NotFound, OperatorRequest, OperatorResponse, RequestBody, RequestRefusal,
 };
 use tanist_model::plan::{Origin, PlanDigest, Risk};
-use tanist_model::record::{Body, DecisionVerdict, NoPlan, Withdrawal};
+use tanist_model::record::{Body, DecidedAction, NoPlan, Withdrawal};
 use tanist_model::review::{NoReview, ProceedReason, ReviewOutcome};
-use tanist_model::ruling::Ruling;
+use tanist_model::ruling::GuardRuling;
 use tanist_model::snapshot::Snapshot;
 
 /// An operator's request, and what it reads and changes.
@@ -204,7 +204,7 @@ impl<'b> RequestContext<'_, 'b> {
         let Some(proposal) = new.as_ref().filter(|new| new.plan().is_some_and(|(_, digest)| digest == plan)) else {
             return self.answer_superseded(plan, pending, new.as_ref());
         };
-        if let Some(Ruling::Held(objections)) = proposal.ruling() {
+        if let Some(GuardRuling::Held(objections)) = proposal.ruling() {
             return refused(RequestRefusal::Held(objections.clone()));
         }
         let incident = IncidentRef::Open(pending.incident);
@@ -324,13 +324,13 @@ impl<'b> RequestContext<'_, 'b> {
             return Answered::Now(OperatorResponse::NotFound(NotFound::Incident(id)));
         };
         let (verdict, answer) = match *ruling {
-            Ruling::Held(ref objections) => return refused(RequestRefusal::Held(objections.clone())),
-            Ruling::Allowed => (
+            GuardRuling::Held(ref objections) => return refused(RequestRefusal::Held(objections.clone())),
+            GuardRuling::Allowed => (
                 act_verdict(policy, snapshot.taken_at),
                 OperatorResponse::Done { record: None, plan: Some(plan), copying: None },
             ),
-            Ruling::NeedsApproval { approvals_needed, expires_in, .. } => (
-                DecisionVerdict::AwaitApproval { expires_at: snapshot.taken_at.plus(expires_in), approvals_needed },
+            GuardRuling::NeedsApproval { approvals_needed, expires_in, .. } => (
+                DecidedAction::AwaitApproval { expires_at: snapshot.taken_at.plus(expires_in), approvals_needed },
                 OperatorResponse::PendingApproval { plan, approvals_needed },
             ),
         };
@@ -339,7 +339,7 @@ impl<'b> RequestContext<'_, 'b> {
     }
 
     /// Returns the record of a decision that an operator has made.
-    fn decision(&self, id: IncidentId, proposal: &Proposal, snapshot: &Snapshot, verdict: DecisionVerdict) -> Body {
+    fn decision(&self, id: IncidentId, proposal: &Proposal, snapshot: &Snapshot, verdict: DecidedAction) -> Body {
         let (mut review, mut parent) = (None, None);
         if let Some((plan, digest)) = proposal.plan() {
             let subject =

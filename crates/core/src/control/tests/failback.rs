@@ -9,7 +9,7 @@ use tanist_model::broker_record::Suspicion;
 use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::plan::Origin;
-use tanist_model::record::{Body, DecisionVerdict, Inaction, NoPlan, Resolution};
+use tanist_model::record::{Body, DecidedAction, Inaction, NoPlan, Resolution};
 
 fn endings(world: &World) -> Vec<Resolution> {
     world.find(|body| if let Body::IncidentClosed { resolution } = body { Some(*resolution) } else { None })
@@ -66,7 +66,7 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
     let mut world = failback_has_failed();
     let (others, all) = ([2, 3].map(BrokerId), [1, 2, 3].map(BrokerId));
     let incident = world.first_incident();
-    let sent = world.decisions().into_iter().filter(|decision| matches!(decision.verdict, DecisionVerdict::Act { .. }));
+    let sent = world.decisions().into_iter().filter(|decision| matches!(decision.verdict, DecidedAction::Act { .. }));
     let origins: Vec<Origin> =
         sent.filter_map(|decision| Some(decision.plan.as_ref()?.origin.clone())).skip(1).collect();
     let failback = Origin::Failback { broker: VICTIM, incident };

@@ -18,7 +18,7 @@ use tanist_model::change::{
 use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, Term};
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::plan::{PlanDigest, Risk};
-use tanist_model::record::{Body, DecisionVerdict, Withdrawal};
+use tanist_model::record::{Body, DecidedAction, Withdrawal};
 use tanist_model::ruling::Objection;
 use tanist_model::time::LogTime;
 
@@ -107,7 +107,7 @@ fn pause_lasts_until_resume() {
     world.kill_and_commit();
     world.pass_and_commit(Duration::from_secs(1));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
-    assert!(world.decisions().iter().all(|decision| matches!(decision.verdict, DecisionVerdict::DoNothing(_))));
+    assert!(world.decisions().iter().all(|decision| matches!(decision.verdict, DecidedAction::DoNothing(_))));
     world.request_and_commit(2, RequestBody::Resume);
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
 }

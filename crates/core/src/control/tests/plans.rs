@@ -11,7 +11,7 @@ use tanist_model::change::ChangeCommand;
 use tanist_model::ids::{BrokerId, Term};
 use tanist_model::operator::RequestBody;
 use tanist_model::plan::{Action, Candidate, CandidateResult, Ineligible};
-use tanist_model::record::{Body, DecisionVerdict, FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
+use tanist_model::record::{Body, DecidedAction, FailoverStage, OutcomeStatus, StepRefusal, StepStatus};
 use tanist_model::topology::Topology;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -148,7 +148,7 @@ fn metadata_older_than_the_last_plan_causes_no_new_plan() {
     world.read_back_alone();
     world.commit();
     let actions = |world: &World| {
-        world.decisions().iter().filter(|decision| matches!(decision.verdict, DecisionVerdict::Act { .. })).count()
+        world.decisions().iter().filter(|decision| matches!(decision.verdict, DecidedAction::Act { .. })).count()
     };
     assert_eq!((world.outcomes().len(), actions(&world)), (1, 1));
     world.tick_after(Duration::from_millis(300));
@@ -168,13 +168,13 @@ fn only_auto_mode_sends_a_plan_without_approval() {
         (world.decisions()[0].verdict.clone(), world.sent.len(), world.controller.state().intents.len())
     };
     let (auto, sent, intents) = verdict(Mode::Auto);
-    assert!(matches!(auto, DecisionVerdict::Act { .. }), "{auto:?}");
+    assert!(matches!(auto, DecidedAction::Act { .. }), "{auto:?}");
     assert_eq!((sent, intents), (1, 1));
     let (approve, sent, intents) = verdict(Mode::Approve);
-    assert!(matches!(approve, DecisionVerdict::AwaitApproval { approvals_needed: 1, .. }), "{approve:?}");
+    assert!(matches!(approve, DecidedAction::AwaitApproval { approvals_needed: 1, .. }), "{approve:?}");
     assert_eq!((sent, intents), (0, 0));
     let (observe, sent, intents) = verdict(Mode::Observe);
-    assert!(matches!(observe, DecisionVerdict::WouldAct), "{observe:?}");
+    assert!(matches!(observe, DecidedAction::WouldAct), "{observe:?}");
     assert_eq!((sent, intents), (0, 0));
 }
 
@@ -266,7 +266,7 @@ fn no_plan_is_sent_while_a_pause_file_exists() {
     world.kill_and_commit();
     world.pass_and_commit(Duration::from_secs(2));
     assert!(world.sent.is_empty(), "{:?}", world.sent);
-    assert!(matches!(world.decisions()[0].verdict, DecisionVerdict::DoNothing(_)));
+    assert!(matches!(world.decisions()[0].verdict, DecidedAction::DoNothing(_)));
     world.event(Event::PauseFile(PauseFile::Absent));
     world.pass_and_commit(Duration::from_millis(500));
     assert_eq!(world.sent.len(), 1, "{:?}", world.sent);
@@ -280,7 +280,7 @@ fn intent_that_was_proposed_twice_runs_once() {
     world.proposed.extend(world.proposed.clone());
     world.commit();
     let intents = world.find(|body| match body {
-        Body::Decided(decision) => matches!(decision.verdict, DecisionVerdict::Act { .. }).then_some(()),
+        Body::Decided(decision) => matches!(decision.verdict, DecidedAction::Act { .. }).then_some(()),
         _ => None,
     });
     assert_eq!((intents.len(), world.sent.len()), (2, 1));

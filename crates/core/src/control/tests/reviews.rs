@@ -12,7 +12,7 @@ use crate::decide::policy::{Mode, Policy};
 use crate::decide::review::{change_checked_as, user_message};
 use tanist_model::change::{Change, ChangeCommand, ChangeStatus};
 use tanist_model::ids::Person;
-use tanist_model::record::DecisionVerdict;
+use tanist_model::record::DecidedAction;
 use tanist_model::review::{
     HoldReason, ModelReply, NoReview, ProceedReason, ReviewAnswer, ReviewOutcome, ReviewVerdict, RuleId,
 };
@@ -23,10 +23,10 @@ const ON: LlmReview = LlmReview::On { timeout: Duration::from_secs(20) };
 fn newest(world: &World) -> (&'static str, Option<ReviewOutcome>) {
     let decision = *world.decisions().last().unwrap();
     let verdict = match &decision.verdict {
-        DecisionVerdict::Act { .. } => "act",
-        DecisionVerdict::WouldAct => "would",
-        DecisionVerdict::AwaitApproval { .. } => "approval",
-        DecisionVerdict::DoNothing(_) => "nothing",
+        DecidedAction::Act { .. } => "act",
+        DecidedAction::WouldAct => "would",
+        DecidedAction::AwaitApproval { .. } => "approval",
+        DecidedAction::DoNothing(_) => "nothing",
     };
     (verdict, decision.review)
 }

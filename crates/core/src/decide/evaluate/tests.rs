@@ -16,7 +16,7 @@ use tanist_model::chain::chunk::ENTRY_BYTES_MAX;
 use tanist_model::ids::{Listener, NodeId, Offset, Rack};
 use tanist_model::observation::{ConnectionEvent, Fact, Observation, PingOutcome, QuorumReading, TopologyReading};
 use tanist_model::plan::{Action, OriginalAssignment, StepCondition};
-use tanist_model::record::{Decision, DecisionVerdict};
+use tanist_model::record::{DecidedAction, Decision};
 use tanist_model::time::{LogTime, Timestamp};
 
 /// A random cluster with random failures, as fixture text, so that people can read what proptest prints.
@@ -92,7 +92,7 @@ fn to_fixture((brokers, partitions, observations, metadata_lags, extras): Cluste
 
 fn check(
     text: &str,
-    property: impl Fn(&Snapshot, &Policy, &Evaluation) -> Result<(), TestCaseError>,
+    property: impl Fn(&Snapshot, &Policy, &EvaluatedFinding) -> Result<(), TestCaseError>,
 ) -> Result<(), TestCaseError> {
     let (snapshot, policy) = parse(text);
     evaluate(&snapshot, &policy).iter().try_for_each(|evaluation| property(&snapshot, &policy, evaluation))
@@ -104,7 +104,7 @@ proptest! {
     #[test]
     fn new_leaders_are_in_sync_replicas_of_the_partition(text in random_cluster()) {
         check(&text, |snapshot, _, evaluation| {
-            let Some((plan, _)) = &evaluation.plan else { return Ok(()) };
+            let Some((plan, _)) = evaluation.remedy.plan() else { return Ok(()) };
             for moved in plan.steps.iter().flat_map(|step| step.action.moves()) {
                 for id in moved.partitions.iter() {
                     let known = &snapshot.topology.partitions[&id];
@@ -122,7 +122,7 @@ proptest! {
     #[test]
     fn removal_gives_each_replica_another_place_and_keeps_live_leaders(text in random_cluster()) {
         check(&text, |snapshot, _, evaluation| {
-            let steps = evaluation.plan.iter().flat_map(|(plan, _)| &plan.steps);
+            let steps = evaluation.remedy.plan().into_iter().flat_map(|(plan, _)| &plan.steps);
             for step in steps {
                 let Action::RemoveFromIsr { broker, moves } = &step.action else { continue };
                 for (moved, id) in moves.iter().flat_map(|moved| moved.partitions.iter().map(move |id| (moved, id))) {
@@ -140,7 +140,7 @@ proptest! {
     #[test]
     fn guard_allows_no_step_that_stops_writes(text in random_cluster()) {
         check(&text, |snapshot, _, evaluation| {
-            let (Some((plan, _)), Some(Ruling::Allowed | Ruling::NeedsApproval { .. })) = (&evaluation.plan, &evaluation.ruling) else {
+            let (Some((plan, _)), Some(GuardRuling::Allowed | GuardRuling::NeedsApproval { .. })) = (evaluation.remedy.plan(), evaluation.remedy.ruling()) else {
                 return Ok(());
             };
             for step in &plan.steps {
@@ -185,7 +185,7 @@ proptest! {
     #[test]
     fn allowed_plan_passes_the_recheck_if_nothing_changes(text in random_cluster()) {
         check(&text, |snapshot, policy, evaluation| {
-            if let (Some((plan, _)), Some(Ruling::Allowed)) = (&evaluation.plan, &evaluation.ruling) {
+            if let (Some((plan, _)), Some(GuardRuling::Allowed)) = (evaluation.remedy.plan(), evaluation.remedy.ruling()) {
                 for step in plan.steps.iter().filter(|step| step.when == StepCondition::Immediately) {
                     prop_assert_eq!(crate::decide::guard::recheck(step, plan, snapshot, policy), []);
                 }
@@ -195,15 +195,15 @@ proptest! {
     }
 }
 
-fn recorded(snapshot: &Snapshot, evaluation: &Evaluation) -> Decision {
+fn recorded(snapshot: &Snapshot, evaluation: &EvaluatedFinding) -> Decision {
     Decision {
         finding: Some(evaluation.finding.clone()),
         snapshot: Box::new(prune(snapshot, evaluation)),
-        plan: evaluation.plan.as_ref().map(|(plan, _)| plan.clone()),
-        plan_digest: evaluation.plan.as_ref().map(|(_, digest)| *digest),
-        ruling: evaluation.ruling.clone(),
+        plan: evaluation.remedy.plan().map(|(plan, _)| plan.clone()),
+        plan_digest: evaluation.remedy.plan().map(|(_, digest)| digest),
+        ruling: evaluation.remedy.ruling().cloned(),
         review: None,
-        verdict: evaluation.inaction.clone().map_or(DecisionVerdict::WouldAct, DecisionVerdict::DoNothing),
+        verdict: evaluation.remedy.inaction().map_or(DecidedAction::WouldAct, DecidedAction::DoNothing),
     }
 }
 
@@ -237,10 +237,10 @@ fn replay_names_what_was_changed_in_a_decision_record() {
         }
     };
     assert!(differs(&|d| d.plan.as_mut().expect("a plan").steps.clear()).starts_with("the plan"));
-    assert!(differs(&|d| d.ruling = Some(Ruling::Held(Vec::new()))).starts_with("the ruling"));
+    assert!(differs(&|d| d.ruling = Some(GuardRuling::Held(Vec::new()))).starts_with("the ruling"));
     assert!(differs(&|d| d.finding.as_mut().expect("a finding").partitions_led = 99).starts_with("the finding"));
     assert!(
-        differs(&|d| d.verdict = DecisionVerdict::DoNothing(Inaction::WarningOnly(FindingKind::UnregisteredButRunning)))
+        differs(&|d| d.verdict = DecidedAction::DoNothing(Inaction::WarningOnly(FindingKind::UnregisteredButRunning)))
             .starts_with("the reason")
     );
     assert!(differs(&|d| d.snapshot.constraints.paused = true).starts_with("the ruling"));
@@ -269,9 +269,9 @@ fn failback_decision_can_be_repeated_from_its_record() {
         plan: Some(plan),
         snapshot: Box::new(pruned),
         review: None,
-        verdict: DecisionVerdict::WouldAct,
+        verdict: DecidedAction::WouldAct,
     };
-    assert_eq!(decision.ruling, Some(Ruling::Allowed));
+    assert_eq!(decision.ruling, Some(GuardRuling::Allowed));
     assert_eq!(replay(&decision, &policy), ReplayResult::Same);
 }
 
@@ -348,7 +348,7 @@ fn evaluate_in_random_order(rng: &mut u64, snapshot: &Snapshot, policy: &Policy)
     };
     let decided = evaluate(&assemble(&inputs, policy), policy);
     let key = decided.iter().map(|evaluation| {
-        (evaluation.finding.kind, evaluation.finding.broker, evaluation.plan.as_ref().map(|plan| plan.1))
+        (evaluation.finding.kind, evaluation.finding.broker, evaluation.remedy.plan().map(|plan| plan.1))
     });
     format!("{:?}", key.collect::<Vec<_>>())
 }
@@ -414,7 +414,7 @@ fn blast_radius_is_named_even_if_no_node_may_vote() {
         evaluate(&snapshot, &policy)
             .into_iter()
             .find(|evaluation| evaluation.finding.broker == BrokerId(1))
-            .and_then(|evaluation| evaluation.inaction)
+            .and_then(|evaluation| evaluation.remedy.inaction())
     };
     let held = |objection| Some(Inaction::Held(vec![objection]));
     assert_eq!(inaction(""), held(Objection::NoMajority { votes: 0, needed: 2 }));

@@ -13,7 +13,7 @@ use tanist_model::finding::Finding;
 use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::observation::ClientTraffic;
 use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan, Risk};
-use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::ruling::{GuardRuling, Objection};
 use tanist_model::snapshot::Snapshot;
 use tanist_model::topology::PartitionSet;
 
@@ -26,7 +26,7 @@ fn first_plan(fixture: &str) -> (Plan, Finding, Snapshot, Policy) {
 /// Makes a plan that the guard allows.
 fn allowed_plan(fixture: &str) -> (Plan, Finding, Snapshot, Policy) {
     let (plan, finding, snapshot, policy) = first_plan(fixture);
-    assert_eq!(guard(&plan, Some(&finding), &snapshot, &policy), Ruling::Allowed, "allowed without the change");
+    assert_eq!(guard(&plan, Some(&finding), &snapshot, &policy), GuardRuling::Allowed, "allowed without the change");
     (plan, finding, snapshot, policy)
 }
 
@@ -44,10 +44,10 @@ fn objections_to_changed_plan(fixture: &str, change: impl FnOnce(&mut Plan)) -> 
     held(guard(&plan, Some(&finding), &snapshot, &policy))
 }
 
-fn held(ruling: Ruling) -> Vec<Objection> {
+fn held(ruling: GuardRuling) -> Vec<Objection> {
     match ruling {
-        Ruling::Held(objections) => objections,
-        Ruling::Allowed | Ruling::NeedsApproval { .. } => Vec::new(),
+        GuardRuling::Held(objections) => objections,
+        GuardRuling::Allowed | GuardRuling::NeedsApproval { .. } => Vec::new(),
     }
 }
 
@@ -81,7 +81,7 @@ fn vote_of_a_single_node_counts_only_in_mode_observe() {
         assert!(objections.contains(&Objection::NoMajority { votes: 1, needed: 2 }), "{objections:?}");
     }
     policy.mode = Mode::Observe;
-    assert!(!matches!(guard(&plan, Some(&finding), &snapshot, &policy), Ruling::Held(_)));
+    assert!(!matches!(guard(&plan, Some(&finding), &snapshot, &policy), GuardRuling::Held(_)));
 }
 
 #[test]
@@ -273,13 +273,13 @@ fn objections_to_unregistration(change: &str) -> Vec<Objection> {
     let alone = format!("{}broker b4\n", cut_off_from_clients()).replace("isr 1,2,3 min 2", "isr 1 elr 2 min 2");
     let (plan, finding, snapshot, policy) = first_plan(&alone);
     assert!(matches!(plan.steps[0].action, Action::Unregister { .. }), "{plan:?}");
-    assert!(matches!(guard(&plan, Some(&finding), &snapshot, &policy), Ruling::NeedsApproval { .. }));
+    assert!(matches!(guard(&plan, Some(&finding), &snapshot, &policy), GuardRuling::NeedsApproval { .. }));
     let (snapshot, policy) = parse(&format!("{alone}{change}"));
     held(guard(&plan, Some(&finding), &snapshot, &policy))
 }
 
 /// Returns the ruling about the isolation of b1, which hangs and leads nothing, if `change` is added to the fixture.
-fn isolation_ruling(change: &str) -> Ruling {
+fn isolation_ruling(change: &str) -> GuardRuling {
     let votes: String =
         (1..=3).map(|node| format!("n{node} sees b1 timed-out 20s\nn{node} metadata b1 lagging 40\n")).collect();
     let hung = format!("{}p0..p5 led b2 of 2,3,1 isr 2,3 min 2\n{votes}isolate 10s 1,2,3\n", refused(""));
@@ -296,7 +296,7 @@ fn process_ended() {
 
 #[test]
 fn isolation_needs_a_person_if_it_can_do_harm() {
-    assert_eq!(isolation_ruling(""), Ruling::Allowed);
+    assert_eq!(isolation_ruling(""), GuardRuling::Allowed);
     for harmful in [
         "p7 led b1 of 1 isr 1",
         "p7 led none of 1,2 isr 1",
@@ -306,7 +306,7 @@ fn isolation_needs_a_person_if_it_can_do_harm() {
         "isolate 30s 1,2,3",
         "p7 led b2 of 1,2 isr 1,2",
     ] {
-        assert!(matches!(isolation_ruling(&format!("{harmful}\n")), Ruling::NeedsApproval { .. }), "{harmful}");
+        assert!(matches!(isolation_ruling(&format!("{harmful}\n")), GuardRuling::NeedsApproval { .. }), "{harmful}");
     }
 }
 
@@ -422,7 +422,7 @@ fn failback_needs_a_healthy_broker_and_small_batches() {
     }];
     let (snapshot, policy) = parse(fixture);
     let plan = plan_failback(BrokerId(1), IncidentId(5), &undo, &snapshot, &policy).expect("a plan");
-    assert_eq!(guard(&plan, None, &snapshot, &policy), Ruling::Allowed);
+    assert_eq!(guard(&plan, None, &snapshot, &policy), GuardRuling::Allowed);
     let change = |change: &str| {
         let (snapshot, policy) = parse(&format!("{fixture}{change}"));
         held(guard(&plan, None, &snapshot, &policy))

@@ -22,11 +22,11 @@ fn incident(snapshots: &[(u64, &str)]) -> Vec<AuditEntry> {
         Body::Decided(Box::new(Decision {
             snapshot: Box::new(prune(&snapshot, &evaluation)),
             finding: Some(evaluation.finding),
-            plan_digest: evaluation.plan.as_ref().map(|(_, digest)| *digest),
-            plan: evaluation.plan.map(|(plan, _)| plan),
-            ruling: evaluation.ruling,
+            plan_digest: evaluation.remedy.plan().map(|(_, digest)| digest),
+            plan: evaluation.remedy.plan().map(|(plan, _)| plan.clone()),
+            ruling: evaluation.remedy.ruling().cloned(),
             review: None,
-            verdict: evaluation.inaction.map_or(DecisionVerdict::WouldAct, DecisionVerdict::DoNothing),
+            verdict: evaluation.remedy.inaction().map_or(DecidedAction::WouldAct, DecidedAction::DoNothing),
         }))
     });
     let bodies = [Body::PolicyChanged { settings: policy.settings() }].into_iter().chain(decided);

@@ -14,7 +14,7 @@ use std::time::Duration;
 use super::TrackerUpdate;
 use crate::decide::readings::{Readings, WaitingPartition};
 use crate::decide::timing::{COPIED_WITHIN, ROUND_INTERVAL, SETTLES_WITHIN};
-use rules::{Judgement, LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
+use rules::{GrayEvidence, LagEpisode, STALLED_AFTER, WRITES_STOPPED_AFTER};
 use tanist_model::finding::{FindingKind, GrayFailure};
 use tanist_model::ids::{BrokerId, PartitionId};
 use tanist_model::observation::{Fact, MetadataLagState, Observation, ProbeRequest};
@@ -47,8 +47,8 @@ pub(super) struct GrayFailures {
     /// When each broker last had a lasting lag. Until then, that explains why it did not copy.
     lagged_at: BTreeMap<BrokerId, Timestamp>,
     /// The brokers to which clients had stopped writing, according to their last regular reading.
-    without_writes: BTreeMap<BrokerId, Judgement>,
-    current: BTreeMap<BrokerId, Judgement>,
+    without_writes: BTreeMap<BrokerId, GrayEvidence>,
+    current: BTreeMap<BrokerId, GrayEvidence>,
     last_seen_at: BTreeMap<BrokerId, Timestamp>,
 }
 
@@ -129,7 +129,7 @@ impl GrayFailures {
         let signs: BTreeMap<BrokerId, BrokerSigns> = signs.collect();
         self.note_lags(now, &signs);
         let judged = self.judge(now, &signs, readings);
-        let vote = |(broker, judgement): (&BrokerId, &Judgement)| (*broker, judgement.kind, judgement.is_certain);
+        let vote = |(broker, judgement): (&BrokerId, &GrayEvidence)| (*broker, judgement.kind, judgement.is_certain);
         let changed = !judged.iter().map(vote).eq(self.current.iter().map(vote));
         self.last_seen_at.extend(judged.keys().map(|broker| (*broker, now)));
         self.current = judged;
@@ -157,7 +157,7 @@ impl GrayFailures {
         now: Timestamp,
         signs: &BTreeMap<BrokerId, BrokerSigns>,
         readings: &Readings,
-    ) -> BTreeMap<BrokerId, Judgement> {
+    ) -> BTreeMap<BrokerId, GrayEvidence> {
         let settled_at = |broker: BrokerId| self.broker_settled_at(broker, signs, readings);
         let mut judged = BTreeMap::new();
 
@@ -241,7 +241,7 @@ impl GrayFailures {
     }
 
     pub(super) fn of(&self, broker: BrokerId, now: Timestamp) -> Option<GrayFailure> {
-        let Judgement { kind, since, partitions, is_certain, acks_one_records } = *self.current.get(&broker)?;
+        let GrayEvidence { kind, since, partitions, is_certain, acks_one_records } = *self.current.get(&broker)?;
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
         Some(GrayFailure { kind, lasts: truncate_to_ms(now.since(since)), partitions, is_certain, acks_one_records })
     }

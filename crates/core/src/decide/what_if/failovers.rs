@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{DryRun, Failure};
 use crate::decide::detect::detect_broker;
-use crate::decide::evaluate::{Evaluation, conclusion, evaluate_finding, evaluate_together};
+use crate::decide::evaluate::{EvaluatedFinding, Remedy, conclusion, evaluate_finding, evaluate_together};
 use crate::decide::review::{build_brief, plan_rule_check, skipped_review};
 use crate::decide::together::group;
 use tanist_model::checkup::BrokerFailure;
@@ -15,7 +15,7 @@ use tanist_model::ids::{BrokerId, Offset, PartitionId};
 use tanist_model::observation::{
     BrokerObservation, ClientTraffic, LogEnd, MetadataLag, MetadataLagState, Reachability,
 };
-use tanist_model::operator::dry_run::{ControllersAfter, ForecastDecision, Reaction, WhatIf};
+use tanist_model::operator::dry_run::{ActionSummary, ControllersAfter, ForecastDecision, WhatIf};
 use tanist_model::plan::{Action, CandidateResult, Plan};
 use tanist_model::record::{Inaction, NoPlan};
 use tanist_model::review::{NoReview, Review};
@@ -59,8 +59,9 @@ impl Failovers {
         loop {
             let decided =
                 waiting.iter().map(|broker| failovers.decide_about(*broker, dry_run, question, &mut snapshot));
-            let (held, others): (Vec<_>, Vec<_>) = decided
-                .partition(|decision| matches!(decision.conclusion.reaction, Reaction::DoesNotAct(Inaction::Held(_))));
+            let (held, others): (Vec<_>, Vec<_>) = decided.partition(|decision| {
+                matches!(decision.conclusion.reaction, ActionSummary::DoesNotAct(Inaction::Held(_)))
+            });
             let has_acted = others.iter().any(|decision| decision.conclusion.reaction.has_plan_to_run());
             failovers.decisions.extend(others);
             if !has_acted {
@@ -120,20 +121,21 @@ impl Failovers {
     fn forecast(
         &mut self,
         broker: BrokerId,
-        evaluation: Option<Evaluation>,
+        evaluation: Option<EvaluatedFinding>,
         dry_run: &DryRun<'_>,
         question: &WhatIf,
         snapshot: &mut Snapshot,
     ) -> ForecastDecision {
         let policy = &dry_run.cluster.policy;
-        let (finding, plan, ruling, inaction) = match evaluation {
-            Some(Evaluation { finding, plan, ruling, inaction, .. }) => (Some(finding), plan, ruling, inaction),
-            None => (None, None, None, None),
+        let (finding, remedy) = evaluation.map(|evaluation| (evaluation.finding, evaluation.remedy)).unzip();
+        let reaction = match &remedy {
+            Some(remedy) => ActionSummary::of(policy.mode, remedy.ruling(), remedy.inaction().as_ref()),
+            None => ActionSummary::DoesNotNotice,
         };
-        let reaction = Reaction::of(policy.mode, ruling.as_ref(), inaction.as_ref());
-        let conclusion = conclusion(finding.as_ref(), plan.as_ref().map(|(plan, digest)| (plan, *digest)), reaction);
+        let conclusion = conclusion(finding.as_ref(), remedy.as_ref().and_then(Remedy::plan), reaction);
         let mut decision = ForecastDecision { broker, conclusion, left_in_isr: Vec::new(), plan: None };
-        let Some((plan, _)) = plan else { return decision };
+        let Some(Remedy::Plan(guarded)) = remedy else { return decision };
+        let plan = guarded.plan;
         let is_listed = question.details && self.scores.len() < DETAILED_PARTITIONS_MAX;
         self.note_scores(&plan);
         if decision.conclusion.reaction.has_plan_to_run() {
@@ -200,10 +202,10 @@ impl Failovers {
 }
 
 /// A broker that dies while it is in no ISR looks as if it had been shut down. People have asked about a failure, though.
-fn without_shutdown(mut evaluation: Evaluation) -> Evaluation {
+fn without_shutdown(mut evaluation: EvaluatedFinding) -> EvaluatedFinding {
     if evaluation.finding.kind == FindingKind::BrokerShutDown {
         evaluation.finding.kind = FindingKind::BrokerCrashed;
-        evaluation.inaction = Some(Inaction::NoPlan(NoPlan::NothingAffected));
+        evaluation.remedy = Remedy::NoPlan(Inaction::NoPlan(NoPlan::NothingAffected));
     }
     evaluation
 }

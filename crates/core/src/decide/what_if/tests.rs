@@ -95,7 +95,7 @@ fn new_replica_is_eligible_before_its_log_end_is_read() {
 fn brokers_that_share_a_partition_are_replaced_together() {
     let view = view(&cluster(&format!("{SIX}p12 led b4 of 4,1,2 isr 4,1,2")), "rack:a", BrokerFailure::Crash);
     let decided = view.decisions.iter().map(|decision| (decision.broker.0, &decision.conclusion.reaction));
-    assert_eq!(decided.collect::<Vec<_>>(), [(1, &Reaction::Acts), (4, &Reaction::Acts)]);
+    assert_eq!(decided.collect::<Vec<_>>(), [(1, &ActionSummary::Acts), (4, &ActionSummary::Acts)]);
 }
 
 #[test]

@@ -13,7 +13,7 @@ use tanist_model::operator::{
     AuditEntry, AuditVerification, ChainFault, HeadCopy, HeadSource, OperatorResponse, RequestRefusal, UserRole,
 };
 use tanist_model::record::{Body, Outcome, OutcomeStatus, StepOutcome, StepRefusal, StepStatus};
-use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::ruling::{GuardRuling, Objection};
 
 #[test]
 fn audit_list_has_one_row_per_record() {
@@ -98,7 +98,8 @@ fn audit_show_contains_the_complete_record() {
 
 #[test]
 fn plan_show_contains_the_complete_plan() {
-    let held = Ruling::Held(vec![Objection::Paused, Objection::Suspected(b(1)), Objection::Collateral(orders([0, 1]))]);
+    let held =
+        GuardRuling::Held(vec![Objection::Paused, Objection::Suspected(b(1)), Objection::Collateral(orders([0, 1]))]);
     let view = PlanView { ruling: Some(held), ..plan_view() };
     shows(
         &OperatorResponse::Plan(Box::new(view)),
@@ -260,7 +261,7 @@ fn plan_view() -> PlanView {
         },
         plan: plan(),
         review: None,
-        ruling: Some(Ruling::Allowed),
+        ruling: Some(GuardRuling::Allowed),
         topics: BTreeMap::from([(ORDERS, "orders".to_owned())]),
     }
 }

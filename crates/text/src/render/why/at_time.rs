@@ -7,7 +7,7 @@ use std::time::Duration;
 use tanist_model::finding::FindingKind;
 use tanist_model::ids::{IncidentId, NodeId, RecordIndex};
 use tanist_model::notification::{AlertLevel, Notification};
-use tanist_model::record::{Body, DecisionVerdict, Inaction, PauseFile, Record};
+use tanist_model::record::{Body, DecidedAction, Inaction, PauseFile, Record};
 use tanist_model::ruling::Objection;
 
 use super::super::alerts::level_name;
@@ -162,7 +162,7 @@ fn apply_record<'a>(then: &mut StateAtTime<'a>, at: u64, index: RecordIndex, rec
 }
 
 fn is_plan_sent(record: &Record) -> bool {
-    matches!(&record.body, Body::Decided(decision) if matches!(decision.verdict, DecisionVerdict::Act { .. }))
+    matches!(&record.body, Body::Decided(decision) if matches!(decision.verdict, DecidedAction::Act { .. }))
 }
 
 /// Explains a pause and the mode.
@@ -204,15 +204,15 @@ fn explain_open_incident(
     };
     let no_action = format!("Tanist did not act on {incident}");
     let did = match &decision.verdict {
-        DecisionVerdict::Act { .. } => format!("Tanist acted on {incident}"),
-        DecisionVerdict::WouldAct => format!("{no_action}, because the mode was observe"),
-        DecisionVerdict::AwaitApproval { .. } => format!("{no_action}, because its plan waited for approval"),
-        DecisionVerdict::DoNothing(Inaction::Held(_)) => format!("{no_action}, because the guard stopped its plan"),
-        DecisionVerdict::DoNothing(why) => format!("{no_action}: {}", sentences::inaction(why, names).plain()),
+        DecidedAction::Act { .. } => format!("Tanist acted on {incident}"),
+        DecidedAction::WouldAct => format!("{no_action}, because the mode was observe"),
+        DecidedAction::AwaitApproval { .. } => format!("{no_action}, because its plan waited for approval"),
+        DecidedAction::DoNothing(Inaction::Held(_)) => format!("{no_action}, because the guard stopped its plan"),
+        DecidedAction::DoNothing(why) => format!("{no_action}: {}", sentences::inaction(why, names).plain()),
     };
     reply.add_line(format!("{minute}, {did} (record {index} from {})", utc_text(decided_at)));
     reply.cite(index);
-    if let DecisionVerdict::DoNothing(Inaction::Held(objections)) = &decision.verdict {
+    if let DecidedAction::DoNothing(Inaction::Held(objections)) = &decision.verdict {
         for one in objections {
             reply.add_line(format!("    {}: {}", one.name(), sentences::objection(one, names)));
         }

@@ -3,7 +3,7 @@
 use tanist_model::ids::{BrokerId, PartitionId, RecordIndex};
 use tanist_model::operator::question::{NamedPartition, Negated, WhyQuestion};
 use tanist_model::plan::{Candidate, CandidateResult, LeaderChoice, Origin, Score};
-use tanist_model::record::{Body, Decision, DecisionVerdict, Outcome, OutcomeStatus, Record, StepStatus};
+use tanist_model::record::{Body, DecidedAction, Decision, Outcome, OutcomeStatus, Record, StepStatus};
 
 use super::super::formatting::{TopicNames, escape, utc_seconds, utc_text};
 use super::super::history::decision_text;
@@ -125,15 +125,15 @@ fn explain_decision(
     let outcome = outcome_of(one, records);
     let chosen = "was chosen as";
     let (verb, but) = match &one.decision.verdict {
-        DecisionVerdict::Act { .. } => match outcome.map(|(_, outcome)| (outcome.status, is_refused(one, outcome))) {
+        DecidedAction::Act { .. } => match outcome.map(|(_, outcome)| (outcome.status, is_refused(one, outcome))) {
             None => (chosen, ""),
             Some((OutcomeStatus::Done | OutcomeStatus::Partial, false)) => ("became", ""),
             Some((OutcomeStatus::Unknown, _)) => (chosen, ", but the result is unknown"),
             Some(_) => (chosen, ", but did not become leader"),
         },
-        DecisionVerdict::WouldAct => ("would have become", ", but the mode was observe"),
-        DecisionVerdict::AwaitApproval { .. } => (chosen, ", but the plan needed approval"),
-        DecisionVerdict::DoNothing(_) => (chosen, ", but the plan was stopped"),
+        DecidedAction::WouldAct => ("would have become", ", but the mode was observe"),
+        DecidedAction::AwaitApproval { .. } => (chosen, ", but the plan needed approval"),
+        DecidedAction::DoNothing(_) => (chosen, ", but the plan was stopped"),
     };
     let at = utc_seconds(one.record.wall_ms);
     reply.add_cited(one.index, format!("{leads} {verb} leader of {name}{incident} at {at} UTC{but}"));

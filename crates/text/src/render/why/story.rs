@@ -7,7 +7,7 @@ use tanist_model::change::{ChangeId, ChangePlan, ChangeRecord, ChangeStatus};
 use tanist_model::finding::{Finding, FindingKind};
 use tanist_model::ids::{IncidentId, RecordIndex};
 use tanist_model::operator::incident::{IncidentReport, IncidentResponse, failures_in, finding_of};
-use tanist_model::record::{Body, Decision, DecisionVerdict, Record};
+use tanist_model::record::{Body, DecidedAction, Decision, Record};
 
 use super::super::change_status::why_stopped;
 use super::super::formatting::{TopicNames, count_text, duration_text, escape, join_and, quoted, utc_seconds};
@@ -157,9 +157,9 @@ fn impact(first: &Finding, response: Option<&IncidentResponse>) -> Option<String
 /// Says what Tanist last decided, if that still matters.
 fn now(decision: &Decision, names: &TopicNames) -> Option<Text> {
     match &decision.verdict {
-        DecisionVerdict::DoNothing(why) => Some(sentences::inaction(why, names)),
-        DecisionVerdict::WouldAct => Some("Tanist did not act, because the mode is observe".into()),
-        DecisionVerdict::AwaitApproval { .. } => Some(text!("a plan waits for approval: {}", actions::list_plans())),
-        DecisionVerdict::Act { .. } => None,
+        DecidedAction::DoNothing(why) => Some(sentences::inaction(why, names)),
+        DecidedAction::WouldAct => Some("Tanist did not act, because the mode is observe".into()),
+        DecidedAction::AwaitApproval { .. } => Some(text!("a plan waits for approval: {}", actions::list_plans())),
+        DecidedAction::Act { .. } => None,
     }
 }

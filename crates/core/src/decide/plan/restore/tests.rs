@@ -8,7 +8,7 @@ use crate::decide::plan::{plan_failback, plan_undo};
 use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::plan::{OriginalAssignment, Plan};
 use tanist_model::record::NoPlan;
-use tanist_model::ruling::{Objection, Ruling};
+use tanist_model::ruling::{GuardRuling, Objection};
 
 const UNDONE: &str = "broker b1\nbroker b2\nbroker b3\n\
     p0..p5 led b2 of 2,3,1 isr 1,2,3 min 2\np6 led b2 of 1,2,3 isr 1,2,3 min 2\n";
@@ -94,12 +94,12 @@ fn failback_continues_if_another_broker_is_in_maintenance() {
     "#]]
     .assert_eq(&format!("restore\n{}", show_plan(&plan)));
     assert_eq!(plan.undo, [movable]);
-    assert_eq!(guard(&plan, None, &snapshot, &policy), Ruling::Allowed);
+    assert_eq!(guard(&plan, None, &snapshot, &policy), GuardRuling::Allowed);
     // Only the partition of b3 is left. The plan contains it, and the guard gives the reason for the delay.
     let (snapshot, policy) = parse(&moved.replace("p0..p5 led b2 of 2,3,1", "p0..p5 led b1 of 1,2,3"));
     let rest = plan_failback(BrokerId(1), IncidentId(5), &both, &snapshot, &policy).expect("a plan");
     assert_eq!(rest.undo, [delayed]);
-    assert_eq!(guard(&rest, None, &snapshot, &policy), Ruling::Held(vec![Objection::Maintenance(BrokerId(3))]));
+    assert_eq!(guard(&rest, None, &snapshot, &policy), GuardRuling::Held(vec![Objection::Maintenance(BrokerId(3))]));
 }
 
 #[test]
@@ -110,9 +110,9 @@ fn lagging_broker_gets_no_leadership_back() {
     // If the broker lags only after the plan was made, the guard stops the plan.
     let (healthy, policy) = parse(UNDONE);
     let plan = plan_failback(BrokerId(1), IncidentId(5), &undo(), &healthy, &policy).expect("a plan");
-    assert_eq!(guard(&plan, None, &healthy, &policy), Ruling::Allowed);
+    assert_eq!(guard(&plan, None, &healthy, &policy), GuardRuling::Allowed);
     let (stalled, policy) = parse(&format!("{UNDONE}{lags}"));
-    let Ruling::Held(objections) = guard(&plan, None, &stalled, &policy) else { panic!("not held") };
+    let GuardRuling::Held(objections) = guard(&plan, None, &stalled, &policy) else { panic!("not held") };
     assert!(objections.contains(&Objection::ClusterStateChanged), "{objections:?}");
 }
 

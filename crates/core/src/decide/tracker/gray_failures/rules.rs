@@ -34,7 +34,7 @@ const WAITING_RECORDS_MAX: u64 = 1000;
 
 /// What this node holds against a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Judgement {
+pub(super) struct GrayEvidence {
     pub(super) kind: FindingKind,
     pub(super) since: Timestamp,
     pub(super) partitions: usize,
@@ -80,7 +80,7 @@ pub(super) fn stalled_disk(
     lag: LagEpisode,
     now: Timestamp,
     readings: &Readings,
-) -> Option<Judgement> {
+) -> Option<GrayEvidence> {
     // If its link to the controllers has just been repaired, it needs a moment to catch up.
     let reaches_controller = lag.forwards_since.is_some_and(|since| now.since(since) >= LAG_SUSPICIOUS_AFTER);
     if now.since(lag.since) < STALLED_AFTER || !reaches_controller {
@@ -95,7 +95,7 @@ pub(super) fn stalled_disk(
     let stands_still = |replica: &ReplicaLogEnd| lag.since <= replica.requested_at && STILL_MIN <= replica.still_for();
     let busy = readings.replicas_of(broker).filter(|replica| was_busy(replica, lag.began_at));
     let partitions = busy.filter(|replica| is_unreadable || stands_still(replica)).count();
-    (0 < partitions).then_some(Judgement {
+    (0 < partitions).then_some(GrayEvidence {
         kind: FindingKind::DiskStalled,
         since: lag.since,
         partitions,
@@ -114,7 +114,7 @@ pub(super) fn replication_failures(
     now: Timestamp,
     readings: &Readings,
     settled_at: impl Fn(&WaitingPartition<'_>) -> Option<Timestamp>,
-) -> BTreeMap<BrokerId, Judgement> {
+) -> BTreeMap<BrokerId, GrayEvidence> {
     let Some(topology) = readings.topology() else { return BTreeMap::new() };
     let throttled = maybe_throttled(readings);
     let has_no_other_reason =
@@ -142,7 +142,7 @@ pub(super) fn replication_failures(
 /// The broker alone holds back the high watermarks of at least two leaders.
 ///
 /// If it is the only follower of a partition, the leader can be the cause as well. So another broker must copy from that leader.
-fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>], readings: &Readings) -> Option<Judgement> {
+fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>], readings: &Readings) -> Option<GrayEvidence> {
     let mut held_back: Vec<_> = waiting.iter().filter(|waiting| waiting.followers == [broker]).collect();
     let stopped_at = held_back.iter().map(|waiting| waiting.since).min()?.plus(COPIED_WITHIN);
     let others = readings.log_ends.keys().filter(|other| **other != broker);
@@ -154,7 +154,7 @@ fn slow_follower(broker: BrokerId, waiting: &[WaitingPartition<'_>], readings: &
 
     let leaders: BTreeSet<_> = held_back.iter().map(|waiting| waiting.partition.leader).collect();
     let since = held_back.iter().map(|waiting| waiting.since).min()?;
-    let judgement = Judgement {
+    let judgement = GrayEvidence {
         kind: FindingKind::SlowFollower,
         since,
         partitions: held_back.len(),
@@ -174,7 +174,7 @@ fn followers_cut_off(
     blamed_leaders: &BTreeSet<BrokerId>,
     now: Timestamp,
     readings: &Readings,
-) -> Option<Judgement> {
+) -> Option<GrayEvidence> {
     let led: Vec<_> = waiting.iter().filter(|waiting| waiting.partition.leader == Some(broker)).collect();
     let followers: BTreeSet<BrokerId> = led.iter().flat_map(|waiting| &waiting.followers).copied().collect();
     let since = led.iter().map(|waiting| waiting.since).min()?;
@@ -194,7 +194,7 @@ fn followers_cut_off(
     let added_records = led.iter().map(|waiting| waiting.added_records).fold(0, u64::saturating_add);
     let acks_one_records = if added_records > WAITING_RECORDS_MAX { added_records } else { 0 };
     let judgement =
-        Judgement { kind: FindingKind::FollowersCutOff, since, partitions: led.len(), is_certain, acks_one_records };
+        GrayEvidence { kind: FindingKind::FollowersCutOff, since, partitions: led.len(), is_certain, acks_one_records };
     (2 <= followers.len() && !is_copied && is_due).then_some(judgement)
 }
 
@@ -203,7 +203,7 @@ fn followers_cut_off(
 /// Tanist cannot see what clients see: they may use another address or another network. But if all busy partitions of one
 /// leader stop together, while other leaders still get records of the same topics, the clients probably cannot reach it. The
 /// producers may also just have stopped, so this is never certain.
-pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readings) -> Option<Judgement> {
+pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readings) -> Option<GrayEvidence> {
     let written = || readings.replicas_of(broker).filter(|replica| replica.growth.grew_after.is_some());
     let led = || written().filter(|replica| leader_of(&replica.id, readings) == Some(broker));
     if led().any(|replica| replica.still_for() < WRITES_STOPPED_AFTER) {
@@ -232,7 +232,7 @@ pub(super) fn stopped_writes(broker: BrokerId, now: Timestamp, readings: &Readin
     let written: BTreeSet<TopicId> =
         others.filter(|replica| replica.has_grown_after(recently)).map(|replica| replica.id.topic).collect();
     let partitions = stopped.iter().filter(|id| written.contains(&id.topic)).count();
-    (2 <= partitions).then_some(Judgement {
+    (2 <= partitions).then_some(GrayEvidence {
         kind: FindingKind::ClientWritesStopped,
         since,
         partitions,
