@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::checks::{AFTEREFFECTS_MAX, BrokerFault};
 use crate::kafka::fault::FaultKind;
 use crate::outage_meter::{PartitionHistory, PartitionService};
-use tanist_model::ids::{BrokerId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, PartitionId, Person};
 use tanist_model::plan::{Origin, Risk};
 use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::ruling::GuardRuling;
@@ -71,7 +71,7 @@ impl Interventions {
         }
 
         let is_approved = matches!(decision.ruling, Some(GuardRuling::NeedsApproval { .. }));
-        let is_requested = matches!(&plan.origin, Origin::Change { by, .. } if *by != Person::tanist());
+        let is_requested = matches!(&plan.origin, Origin::Change { by, .. } if *by != Actor::Tanist);
         if is_requested || is_approved && plan.risk > Risk::Reversible {
             self.cluster_changed_at.get_or_insert(now);
         }

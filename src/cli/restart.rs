@@ -77,7 +77,7 @@ impl RestartCall {
             writeln!(
                 out,
                 "\n{} has taken over the restart: see `tanist restart status`",
-                render::escape(&restart.by.0)
+                render::escape(restart.by.name())
             )?;
         }
         Ok(if is_done { ExitStatus::Yes } else { ExitStatus::No })

@@ -92,7 +92,7 @@ pub(super) mod tests {
     use tanist_model::ids::IncidentId;
 
     fn changed(setting: &PersonSetting, value: &str) -> (String, ChangedSetting) {
-        let by = Person("root".to_owned());
+        let by = Person("root".to_owned()).into();
         let change = ChangeId(IncidentId(4));
         (setting.name(), ChangedSetting { value: value.to_owned(), change, by, reason: None, wall_ms: 7 })
     }
@@ -119,7 +119,7 @@ pub(super) mod tests {
         assert_eq!(people.role_of(&olga), Some(UserRole::Reader));
         assert_eq!(people.owner_of(&token), Some(ben.clone()));
         let person = |role_source, has_token| PersonView { role: UserRole::Reader, role_source, has_token };
-        let by_root = RoleSource::ChangedBy { admin: Person("root".to_owned()), wall_ms: 7 };
+        let by_root = RoleSource::ChangedBy { admin: Person("root".to_owned()).into(), wall_ms: 7 };
         let expected = BTreeMap::from([(ben, person(RoleSource::Default, true)), (olga, person(by_root, false))]);
         assert_eq!(people.view().people, expected);
     }

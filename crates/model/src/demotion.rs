@@ -6,7 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::ids::{BrokerId, PartitionId, Person};
+use super::ids::{Actor, BrokerId, PartitionId};
 use super::time::{LogTime, Millis};
 
 pub type Demotions = BTreeMap<BrokerId, Demotion>;
@@ -17,7 +17,7 @@ pub type ReplicaOrders = BTreeMap<PartitionId, Vec<BrokerId>>;
 /// Who has demoted a broker, and until when.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Demotion {
-    pub by: Person,
+    pub by: Actor,
     /// From then on, Tanist promotes the broker as soon as it is in sync and no planned work goes on. With `None`, a
     /// person has to promote it.
     pub until: Option<LogTime>,

@@ -383,7 +383,7 @@ impl ChangeSummary {
             reason: None,
             id: Some(ChangeId(IncidentId(31))),
             request,
-            by: Person("ada".to_owned()),
+            by: Person("ada".to_owned()).into(),
             requested_wall_ms: 0,
             status: ChangeStatus::Running,
             approvals: BTreeSet::new(),
@@ -403,7 +403,7 @@ impl Restart {
     pub fn sample(processes: &str) -> Self {
         let processes = processes.split(' ').filter_map(|name| Some((name.parse().ok()?, RestartPhase::Waiting)));
         Self {
-            by: Person("ada".to_owned()),
+            by: Person("ada".to_owned()).into(),
             call: RequestId(1),
             options: RestartOptions {
                 at_once_max: 1,

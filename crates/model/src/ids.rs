@@ -144,10 +144,37 @@ impl Listener {
 #[serde(transparent)]
 pub struct Person(pub String);
 
-impl Person {
-    /// Returns the name under which Tanist records its own requests.
-    pub fn tanist() -> Self {
-        Self("Tanist".to_owned())
+/// Who has asked for a plan or a change. Some of Tanist's own requests need no approval.
+///
+/// Records and the API show it as a name. No person can have Tanist's ([`crate::people::is_valid_name`]).
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub enum Actor {
+    Tanist,
+    #[serde(untagged)]
+    Person(Person),
+}
+
+impl Actor {
+    /// Returns the name to show. That of a person comes from outside, and must be escaped.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Tanist => "Tanist",
+            Self::Person(person) => &person.0,
+        }
+    }
+
+    /// Returns `None` for Tanist itself.
+    pub fn person(&self) -> Option<&Person> {
+        match self {
+            Self::Tanist => None,
+            Self::Person(person) => Some(person),
+        }
+    }
+}
+
+impl From<Person> for Actor {
+    fn from(person: Person) -> Self {
+        Self::Person(person)
     }
 }
 

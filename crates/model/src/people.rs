@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::ids::Person;
+use super::ids::{Actor, Person};
 use super::operator::UserRole;
 
 const ROLES: &str = "api.roles.";
@@ -18,11 +18,11 @@ pub const DIGEST_PREFIX: &str = "sha256:";
 /// The longest name of a person.
 pub const NAME_CHARS_MAX: usize = 128;
 
-/// Returns whether a person can have this name. Tanist's own name is taken, because its requests need fewer approvals.
+/// Returns whether a person can have this name. Tanist's own name is taken, because records show both as names.
 pub fn is_valid_name(name: &str) -> bool {
     (1..=NAME_CHARS_MAX).contains(&name.chars().count())
         && !name.chars().any(char::is_control)
-        && name != Person::tanist().0
+        && name != Actor::Tanist.name()
 }
 
 /// A setting about one person.
@@ -85,7 +85,7 @@ pub enum RoleSource {
     /// `api.roles` in the settings file of the node that answers.
     SettingsFile,
     /// An admin, at this time in milliseconds since 1970 UTC.
-    ChangedBy { admin: Person, wall_ms: u64 },
+    ChangedBy { admin: Actor, wall_ms: u64 },
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::change::{ChangeId, ChangeStage, ChangeStep};
 use super::fast_failover::LeftInIsr;
 use super::finding::FindingKind;
-use super::ids::{BrokerId, Digest, IncidentId, LeaderEpoch, PartitionId, Person};
+use super::ids::{Actor, BrokerId, Digest, IncidentId, LeaderEpoch, PartitionId, Person};
 use super::topology::{Partition, PartitionSet};
 pub use choice::{Candidate, CandidateResult, FailedRack, Ineligible, LeaderChoice, Promotion, Score};
 
@@ -82,7 +82,7 @@ pub enum Origin {
     /// Restores the original replica order because an operator asked for it.
     Undo {
         incident: IncidentId,
-        by: Person,
+        by: Actor,
     },
     /// Isolates a failed broker because an operator asked for it.
     Isolation {
@@ -93,7 +93,7 @@ pub enum Origin {
     Change {
         change: ChangeId,
         stage: ChangeStage,
-        by: Person,
+        by: Actor,
     },
 }
 

@@ -14,7 +14,7 @@ use super::broker_record::Transition;
 use super::change::ChangeRecord;
 use super::fast_failover::{OpenRequest, RequestEnd};
 use super::finding::{Finding, FindingKind};
-use super::ids::{BrokerId, ClusterId, Digest, IncidentId, NodeId, Person, RequestId, Term};
+use super::ids::{Actor, BrokerId, ClusterId, Digest, IncidentId, NodeId, Person, RequestId, Term};
 use super::notification::Notification;
 use super::plan::PlanDigest;
 use super::restart::RestartEvent;
@@ -170,7 +170,7 @@ pub enum Body {
     /// The progress of a rolling restart. `request` is missing if Tanist itself has noticed something.
     Restart {
         event: RestartEvent,
-        by: Person,
+        by: Actor,
         request: Option<RequestId>,
     },
 }

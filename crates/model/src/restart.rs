@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::{ChangeId, ChangeSummary};
-use super::ids::{BrokerId, ControllerId, IdError, IncidentId, Person, RecordIndex, RequestId};
+use super::ids::{Actor, BrokerId, ControllerId, IdError, IncidentId, Person, RecordIndex, RequestId};
 use super::operator::restart_check::{Interruption, RestartCheckView};
 use super::time::{LogTime, Millis};
 use crate::json::serde_as_text;
@@ -32,7 +32,7 @@ pub enum KafkaProcess {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Restart {
     /// Who has begun it or resumed it last.
-    pub by: Person,
+    pub by: Actor,
     /// The only call of `tanist restart` that may run commands.
     pub call: RequestId,
     pub options: RestartOptions,
@@ -189,7 +189,7 @@ pub enum RestartRefusal {
     NotBegun,
     /// The restart of this person has not ended.
     NotEnded {
-        by: Person,
+        by: Actor,
     },
     /// The command of a cancelled restart may still stop this process.
     CommandMayRun(KafkaProcess),

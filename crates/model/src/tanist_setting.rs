@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change::ChangeId;
 use super::fast_failover::FAST_FAILOVER;
-use super::ids::Person;
+use super::ids::Actor;
 use super::operator::Reason;
 use super::review::HOUSE_RULES;
 
@@ -75,7 +75,7 @@ pub type ChangedSettings = BTreeMap<String, ChangedSetting>;
 pub struct ChangedSetting {
     pub value: String,
     pub change: ChangeId,
-    pub by: Person,
+    pub by: Actor,
     pub reason: Option<Reason>,
     /// Only for display.
     pub wall_ms: u64,

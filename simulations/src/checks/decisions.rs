@@ -8,7 +8,7 @@ use tanist_core::control::event::PeerReport;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::decide::replay::{ReplayResult, replay};
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, NodeId, Person};
 use tanist_model::observation::BrokerObservation;
 use tanist_model::plan::{ExpectedState, Origin, Plan, Risk};
 use tanist_model::record::{DecidedAction, Decision, Record};
@@ -187,7 +187,7 @@ impl Checks {
                     && not_given(review::ReviewVerdict::Approve)
             }
             Some(ReviewOutcome::Proceed(ProceedReason::RiskNeedsNoReview)) => {
-                let takes_back_own_step = matches!(&plan.origin, Origin::Undo { by, .. } if *by == Person::tanist());
+                let takes_back_own_step = matches!(&plan.origin, Origin::Undo { by: Actor::Tanist, .. });
                 Risk::Reversible < plan.risk && !takes_back_own_step
             }
             Some(ReviewOutcome::Proceed(_)) | None => false,

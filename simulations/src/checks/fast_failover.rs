@@ -7,7 +7,7 @@ use crate::kafka::fast_failover::{Cancel, failover_partitions};
 use crate::kafka::protocol::{CallId, Request};
 use crate::kafka::truth::RemovedReplica;
 use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
-use tanist_model::ids::{NodeId, PartitionId, Person};
+use tanist_model::ids::{Actor, NodeId, PartitionId, Person};
 use tanist_model::plan::Origin;
 
 use super::kafka_requests::SentRequest;
@@ -123,7 +123,7 @@ fn is_allowed(scene: Scene<'_>, node: NodeId) -> bool {
 fn partitions_that_must_wait(scene: Scene<'_>, sent: SentRequest<'_>) -> Vec<PartitionId> {
     let can_wait = match &sent.permit.plan.origin {
         Origin::Finding { .. } => false,
-        Origin::Undo { by, .. } => *by != Person::tanist(),
+        Origin::Undo { by, .. } => *by != Actor::Tanist,
         Origin::Isolation { .. } => false,
         Origin::Failback { .. } | Origin::Change { .. } => true,
     };

@@ -7,7 +7,7 @@ use super::{AFTEREFFECTS_MAX, Checks, FaultHistory, Scene, Violation, gray_deadl
 use crate::kafka::fault::FaultKind;
 use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, PartitionId, Person};
 use tanist_model::notification::AlertLevel;
 use tanist_model::plan::{Action, Origin, PlanDigest, Step};
 use tanist_model::time::Timestamp;
@@ -51,7 +51,7 @@ impl Checks {
         let is_approved = self.approvals.contains_key(&digest);
         let returns_leadership = match &plan.origin {
             Origin::Failback { .. } => true,
-            Origin::Undo { by, .. } => *by != Person::tanist(),
+            Origin::Undo { by, .. } => *by != Actor::Tanist,
             Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
         };
 

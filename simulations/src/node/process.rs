@@ -373,7 +373,8 @@ impl Process {
 
     /// Returns the controller's status.
     fn status(&mut self, context: &mut ProcessContext<'_>) -> Option<Box<StatusView>> {
-        let request = OperatorRequest { id: RequestId(0), by: Person::tanist(), body: RequestBody::Status };
+        let request =
+            OperatorRequest { id: RequestId(0), by: Person("simulator".to_owned()), body: RequestBody::Status };
         let mut status = None;
         let mut others = Vec::new();
         for effect in self.controller.step(context.controller_time(), Event::OperatorAsked { ticket: 0, request }) {

@@ -181,7 +181,7 @@ pub(super) fn needs_second_person(site: &Site) -> bool {
 /// What people can do with a change now.
 pub(super) fn buttons(summary: &ChangeSummary, site: &Site) -> Markup {
     let visitor = &site.visitor;
-    let is_own = summary.by == visitor.person && !summary.by_assistant && needs_second_person(site);
+    let is_own = summary.by.person() == Some(&visitor.person) && !summary.by_assistant && needs_second_person(site);
     let Some(change) = summary.id else { return html! {} };
     let button = |command, label, is_main| parts::button(visitor, &RequestBody::Change(command), label, is_main);
     match &summary.status {

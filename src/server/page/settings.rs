@@ -127,7 +127,7 @@ fn others(status: &StatusView, site: &Site) -> Markup {
                         h3 { code { (setting.name) } " is " (value) }
                         p.soft { "It decides " (setting.effect) "." }
                         @if let Some(changed) = changed { p.soft.small {
-                            (changed.by) " changed it at " (render::time_text(changed.wall_ms, status.now_wall_ms)) "."
+                            (changed.by.name()) " changed it at " (render::time_text(changed.wall_ms, status.now_wall_ms)) "."
                         } }
                     }
                     @if request.rule().role <= site.visitor.role {

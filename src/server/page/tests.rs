@@ -204,7 +204,8 @@ async fn one_click_approves_only_the_plan_that_was_shown() {
         warnings: Vec::new(),
     };
     let status = ChangeStatus::AwaitingApproval { expires_at: LogTime(0), doubt: None };
-    let summary = ChangeSummary { by: Person("olga".to_owned()), status, ..ChangeSummary::sample(request.clone()) };
+    let summary =
+        ChangeSummary { by: Person("olga".to_owned()).into(), status, ..ChangeSummary::sample(request.clone()) };
     let recorded = Arc::new(plan(Risk::Costly));
     let view =
         ChangeView { summary, plan: recorded, replaces: None, topics: BTreeMap::new(), effect: None, review: None };

@@ -22,7 +22,9 @@ use tanist_model::change::{Change, ChangeId};
 use tanist_model::demotion::{Demotions, ReplicaOrders};
 
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex, RequestId};
+use tanist_model::ids::{
+    Actor, BrokerId, ClusterId, Digest, IncidentId, NodeId, PartitionId, Person, RaftIndex, RequestId,
+};
 use tanist_model::maintenance::{Maintenance, Maintenances};
 use tanist_model::notification::Notification;
 use tanist_model::operator::view::Mode;
@@ -343,7 +345,9 @@ impl State {
             Body::Change(change) => self.apply_change(record, change),
             Body::Restart { event, by, request } => {
                 self.apply_restart(record, event, by);
-                request.iter().for_each(|request| self.remember_request(by, *request));
+                if let (Actor::Person(by), Some(request)) = (by, request) {
+                    self.remember_request(by, *request);
+                }
             }
             Body::LeaderElected | Body::LeadershipTransferred { .. } | Body::IntentExtended { .. } => {}
         }

@@ -18,7 +18,7 @@ use tanist_model::broker_record::Suspicion;
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, PartitionId};
 use tanist_model::observation::ClientTraffic;
 use tanist_model::plan::{Action, Origin, Plan, Precondition, Risk, Step};
 use tanist_model::ruling::{GuardRuling, Objection};
@@ -102,7 +102,7 @@ fn required_approval(plan: &Plan, context: &GuardContext<'_>) -> GuardRuling {
         // People approve a change as a whole, before its first step.
         _ if matches!(plan.origin, Origin::Change { .. }) => GuardRuling::Allowed,
         // It only takes back an approved failback that has stopped writes.
-        _ if matches!(&plan.origin, Origin::Undo { by, .. } if *by == Person::tanist()) => GuardRuling::Allowed,
+        _ if matches!(&plan.origin, Origin::Undo { by: Actor::Tanist, .. }) => GuardRuling::Allowed,
         (Mode::Observe | Mode::Approve | Mode::Auto, Risk::DataLoss) => needs(DATA_LOSS_APPROVERS),
         _ if policy.approval.second_person && matches!(plan.origin, Origin::Isolation { .. }) => needs(1),
         (Mode::Observe | Mode::Auto, _)
@@ -250,7 +250,7 @@ fn check_metadata_source(context: &GuardContext<'_>, objections: &mut Objections
 fn check_open_requests(plan: &Plan, context: &GuardContext<'_>, objections: &mut Objections) {
     let can_wait = match &plan.origin {
         Origin::Finding { .. } | Origin::Isolation { .. } => false,
-        Origin::Undo { by, .. } => *by != Person::tanist(),
+        Origin::Undo { by, .. } => *by != Actor::Tanist,
         Origin::Failback { .. } | Origin::Change { .. } => true,
     };
     let conflicts = |step: &Step, open: &PartitionSet| match &step.action {

@@ -21,7 +21,7 @@ pub use self::restore::{healthy_for, is_all_restored, is_stable, write_rate};
 use self::steps::{PartitionMove, StepBuilder, original_orders};
 use super::policy::{Policy, digest_of};
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{
     Action, Origin, OriginalAssignment, Plan, PlanDigest, Precondition, Risk, Step, StepCondition,
 };
@@ -336,7 +336,7 @@ pub fn plan_failback(
 /// same errors as [`plan_failback`].
 pub fn plan_undo(
     incident: IncidentId,
-    by: &Person,
+    by: &Actor,
     undo: &[OriginalAssignment],
     snapshot: &Snapshot,
     policy: &Policy,

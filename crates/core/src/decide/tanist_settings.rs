@@ -177,7 +177,7 @@ mod tests {
         let setting = |value: &str| ChangedSetting {
             value: value.to_owned(),
             change: ChangeId(IncidentId(4)),
-            by: Person("alice".to_owned()),
+            by: Person("alice".to_owned()).into(),
             reason: None,
             wall_ms: 0,
         };

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::effect::{ChangeEffect, Measurement};
 use super::{ChangeId, ChangePlan, ChangeRefusal, ChangeRequest, ChangeStep, SettingChange};
-use crate::ids::{BrokerId, Person, RequestId, TopicId};
+use crate::ids::{Actor, BrokerId, Person, RequestId, TopicId};
 use crate::operator::Reason;
 use crate::record::{Inaction, StepRefusal};
 use crate::review::{HoldReason, Review};
@@ -20,7 +20,7 @@ use crate::topology::Topic;
 pub struct Change {
     /// Shared, because the plan for a large cluster has megabytes.
     pub plan: Arc<ChangePlan>,
-    pub by: Person,
+    pub by: Actor,
     /// Why the person wants it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
@@ -113,7 +113,7 @@ pub enum ChangeRecord {
         plan: Arc<ChangePlan>,
         approvals_needed: u8,
         expires_at: LogTime,
-        by: Person,
+        by: Actor,
         request: RequestId,
         /// See [`Change::replaces`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -265,7 +265,7 @@ pub struct ChangeSummary {
     /// `None` for a preview.
     pub id: Option<ChangeId>,
     pub request: ChangeRequest,
-    pub by: Person,
+    pub by: Actor,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
     pub requested_wall_ms: u64,
@@ -323,7 +323,7 @@ impl Change {
     /// Returns a new change. It runs at once if it needs no approval.
     pub fn new(
         plan: Arc<ChangePlan>,
-        by: Person,
+        by: Actor,
         requested_wall_ms: u64,
         approvals_needed: u8,
         expires_at: LogTime,

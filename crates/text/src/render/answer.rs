@@ -305,7 +305,9 @@ pub fn role_source(source: &RoleSource) -> String {
     match source {
         RoleSource::Default => "-".to_owned(),
         RoleSource::SettingsFile => "settings file".to_owned(),
-        RoleSource::ChangedBy { admin, wall_ms } => format!("{}, {} UTC", escape(&admin.0), utc_minute_text(*wall_ms)),
+        RoleSource::ChangedBy { admin, wall_ms } => {
+            format!("{}, {} UTC", escape(admin.name()), utc_minute_text(*wall_ms))
+        }
     }
 }
 

@@ -47,7 +47,7 @@ pub(super) fn changes(summaries: &[ChangeSummary], style: Style) -> Text {
 
 /// Names who has requested a change.
 pub fn requester(summary: &ChangeSummary) -> String {
-    let by = escape(&summary.by.0);
+    let by = escape(summary.by.name());
     if summary.by_assistant { format!("an assistant for {by}") } else { by }
 }
 
@@ -217,7 +217,7 @@ pub fn change_record(record: &ChangeRecord) -> Text {
         ChangeRecord::Requested { plan, by, reason, .. } => {
             let reason =
                 reason.as_ref().map(|reason| format!(" Reason: {}", quoted(reason.text()))).unwrap_or_default();
-            text!("{} requested a change: {}{reason}", escape(&by.0), request_text(&plan.request))
+            text!("{} requested a change: {}{reason}", escape(by.name()), request_text(&plan.request))
         }
         ChangeRecord::Approved { by, against_rule: true, .. } => {
             text!("{} approved the change against the language model's objection", escape(&by.0))

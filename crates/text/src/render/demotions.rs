@@ -46,5 +46,5 @@ pub fn demotion_text(view: &StatusView, broker: BrokerId) -> Option<Text> {
             actions::command(format!("tanist demote {}", broker.0))
         ),
     };
-    Some(text!("{broker} was demoted by {}{}. {}", escape(&demotion.by.0), leads, end))
+    Some(text!("{broker} was demoted by {}{}. {}", escape(demotion.by.name()), leads, end))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tanist_model::ids::Person;
+use tanist_model::ids::Actor;
 use tanist_model::restart::{
     GOES_DOWN_WITHIN, KafkaProcess, Restart, RestartEvent, RestartNext, RestartPhase, RestartRefusal, RestartStatus,
     RestartStep, RestartStop, RestartView,
@@ -30,7 +30,7 @@ pub(super) fn open_restart(restart: Option<&Restart>) -> Vec<Text> {
 
 /// Says how far a restart is, and what to do next. `resume` is the command that goes on with it.
 pub fn restart_lines(restart: &Restart, resume: &str) -> Vec<Text> {
-    let (by, resume) = (escape(&restart.by.0), actions::command(resume));
+    let (by, resume) = (escape(restart.by.name()), actions::command(resume));
     let mut lines: Vec<Text> = vec![match &restart.status {
         RestartStatus::Running => {
             text!("{by} runs a restart. Its last progress was at {} UTC.", utc_minute_text(restart.last_record_wall_ms))
@@ -127,8 +127,8 @@ pub(super) fn stop_text(why: &RestartStop) -> Text {
 }
 
 /// Says what a record tells about a restart.
-pub fn restart_record(event: &RestartEvent, by: &Person) -> Text {
-    let by = escape(&by.0);
+pub fn restart_record(event: &RestartEvent, by: &Actor) -> Text {
+    let by = escape(by.name());
     match event {
         RestartEvent::Began { processes, .. } => text!("{by} began a restart of {}", join_and(processes)),
         RestartEvent::Resumed { .. } => text!("{by} resumed the restart"),
@@ -153,7 +153,7 @@ pub(super) fn restart_refusal(why: &RestartRefusal) -> Text {
         }
         RestartRefusal::NotEnded { by } => text!(
             "The restart of {} has not ended, and only one runs at a time. To see how far it is: {}",
-            escape(&by.0),
+            escape(by.name()),
             actions::command("tanist restart status")
         ),
         RestartRefusal::CommandMayRun(process) => text!(

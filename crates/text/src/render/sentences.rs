@@ -10,7 +10,7 @@ use tanist_model::broker_record::{Proof, Transition};
 use tanist_model::change::ChangeRequest;
 use tanist_model::change::ChangeStep;
 use tanist_model::finding::{Ballot, CatchUpResult, Finding, FindingKind, GrayFailure, Vote};
-use tanist_model::ids::{BrokerId, NodeId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId};
 use tanist_model::observation::{ClientTraffic, MetadataLagState, Reachability};
 use tanist_model::plan::{Action, FailedRack, Ineligible, Origin, Promotion, Risk, Score, StepCondition};
 use tanist_model::record::{
@@ -431,12 +431,12 @@ pub(super) fn origin(origin: &Origin) -> String {
     match origin {
         Origin::Finding { kind, broker } => problem(*kind, *broker),
         Origin::Failback { broker, incident } => format!("{broker} has recovered from {incident}"),
-        Origin::Undo { incident, by } if *by == Person::tanist() => {
+        Origin::Undo { incident, by: Actor::Tanist } => {
             format!("a step of {incident} has gone wrong, so Tanist takes it back")
         }
         Origin::Isolation { broker, by } => format!("{} asked to isolate {broker}", escape(&by.0)),
-        Origin::Undo { incident, by } => format!("{} asked to undo {incident}", escape(&by.0)),
-        Origin::Change { change, by, .. } => format!("{} requested {change}", escape(&by.0)),
+        Origin::Undo { incident, by } => format!("{} asked to undo {incident}", escape(by.name())),
+        Origin::Change { change, by, .. } => format!("{} requested {change}", escape(by.name())),
     }
 }
 

@@ -354,7 +354,7 @@ fn changed_settings(settings: &ChangedSettings) -> impl Iterator<Item = Text> {
             escape(name),
             escape(&changed.value),
             utc_minute_text(changed.wall_ms),
-            escape(&changed.by.0),
+            escape(changed.by.name()),
             actions::set(name, None),
         )
     })

@@ -7,7 +7,7 @@ use super::problem::{AlertProblem, END_AFTER, Situation};
 use crate::decide::throttled_copies::throttled_copies;
 use tanist_model::change::effect::Worsening;
 use tanist_model::change::{Change, ChangeRequest, ChangeStatus};
-use tanist_model::ids::{PartitionId, Person};
+use tanist_model::ids::{Actor, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::topology::Partition;
 use tanist_text::render::alerts::{broken_rule, harmful_change, slow_copies, stopped_change};
@@ -27,9 +27,9 @@ pub(super) fn harmful_changes(situation: Situation<'_>) -> impl Iterator<Item = 
         let effect = change.effect.as_ref().filter(|effect| !effect.worse.is_empty())?;
         let request = ChangeRequest::Undo { change: *id };
         let has_failed = |undo: &Change| undo.has_ended() && undo.status != ChangeStatus::Done;
-        let has_begun = |undo: &Change| !has_failed(undo) && (undo.by == Person::tanist() || 0 < undo.steps_done);
+        let has_begun = |undo: &Change| !has_failed(undo) && (undo.by == Actor::Tanist || 0 < undo.steps_done);
         let undo = state.changes.iter().rfind(|(_, other)| other.plan.request == request && has_begun(other));
-        let by_tanist = undo.filter(|(_, undo)| undo.by == Person::tanist()).map(|(id, _)| *id);
+        let by_tanist = undo.filter(|(_, undo)| undo.by == Actor::Tanist).map(|(id, _)| *id);
         let is_in_sync = |partition: &Partition| partition.isr.len() == partition.replicas.len();
         let has_passed =
             !effect.worse.contains(&Worsening::BusierBroker) && snapshot.topology.partitions.values().all(is_in_sync);

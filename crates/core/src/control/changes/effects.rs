@@ -8,7 +8,7 @@ use crate::control::records::{IncidentRef, RecordWriter};
 use crate::decide::change::{change_effect, foreign_throttles, may_undo_itself, measure};
 use crate::decide::policy::Mode;
 use tanist_model::change::{Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStatus};
-use tanist_model::ids::{Person, RequestId};
+use tanist_model::ids::{Actor, RequestId};
 use tanist_model::plan::Risk;
 use tanist_model::record::Body;
 use tanist_model::time::LogTime;
@@ -74,7 +74,7 @@ pub(super) fn start_own_change(records: &mut RecordWriter, now: LogTime, plan: A
         plan,
         approvals_needed: 0,
         expires_at: now,
-        by: Person::tanist(),
+        by: Actor::Tanist,
         request,
         replaces: None,
         by_assistant: false,

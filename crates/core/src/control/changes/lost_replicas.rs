@@ -17,7 +17,7 @@ use crate::decide::partition_health::partitions_with_lost_replicas;
 use crate::decide::tanist_settings::plan_tanist_change;
 use tanist_model::change::{Change, ChangeCommand, ChangeId, ChangeRequest, ChangeStatus};
 use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person, RequestId, TopicId};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId, Person, RequestId, TopicId};
 use tanist_model::operator::{OperatorRequest, RequestBody};
 use tanist_model::time::Timestamp;
 use tanist_model::topology::{Partition, PartitionSet, Topology};
@@ -44,7 +44,7 @@ const PLANNING_TIME_MAX: Duration = Duration::from_secs(10);
 pub(crate) fn switch_off_fast_failover(context: &StepContext<'_>, records: &mut RecordWriter) -> bool {
     let state = context.state;
     let is_switched_since = |incident: IncidentId| {
-        let own = state.changes.range(ChangeId(incident)..).filter(|(_, change)| change.by == Person::tanist());
+        let own = state.changes.range(ChangeId(incident)..).filter(|(_, change)| change.by == Actor::Tanist);
         own.filter_map(|(_, change)| change.plan.tanist_setting()).any(|(name, ..)| name == FAST_FAILOVER)
     };
     let mut harmed = state.incidents.iter().filter(|(_, incident)| incident.removed_replicas_at_once);
@@ -76,7 +76,8 @@ impl LostReplicas {
         let request = self.return_to_broker(round, found).or_else(|| self.add_to_topic(round, found))?;
         Some(OperatorRequest {
             id: RequestId(round.step.state.head.index.0),
-            by: Person::tanist(),
+            // The name grants nothing. `RequestSender::Tanist` says who asks.
+            by: Person(Actor::Tanist.name().to_owned()),
             body: RequestBody::Change(ChangeCommand::propose(request)),
         })
     }

@@ -15,7 +15,7 @@ use crate::decide::detect::{reaches_controller, seems_dead};
 use crate::kafka::timing::OPEN_REQUEST_MAX;
 use tanist_model::change::ChangeStep;
 use tanist_model::fast_failover::{OpenRequest, RequestEnd};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::Origin;
 use tanist_model::record::Body;
@@ -157,7 +157,7 @@ fn cancel(incident: IncidentId, removals: &[PartitionId], round: &mut DecisionCo
     if partitions.is_empty() || round.predates_last_plan() {
         return;
     }
-    let origin = Origin::Undo { incident, by: Person::tanist() };
+    let origin = Origin::Undo { incident, by: Actor::Tanist };
     let plan = single_step(origin, ChangeStep::CancelReassignments { partitions });
     let proposal = Proposal::guarded(plan, snapshot, &round.step.options.policy);
     // The incident has reasons of its own for waiting, and these matter more.

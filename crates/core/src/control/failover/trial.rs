@@ -15,7 +15,7 @@ use crate::decide::readings::IDLE_AFTER;
 use crate::decide::score::ineligible_broker;
 use crate::decide::timing::TRIAL_TIMEOUT;
 use tanist_model::broker_record::{BrokerOutage, BrokerRecord, Phase, Proof, Transition, Trial};
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
 use tanist_model::observation::ProbeRequest;
 use tanist_model::plan::OriginalAssignment;
 use tanist_model::record::Body;
@@ -173,7 +173,7 @@ fn take_back(round: &mut DecisionContext<'_, '_>, broker: BrokerId, incident: In
     let before =
         OriginalAssignment { partitions: [trial.partition].into_iter().collect(), replicas, leader: Some(leader) };
     // Without a plan, the failback records that the broker must not lead, and people have its alert.
-    if let Ok(plan) = plan_undo(incident, &Person::tanist(), &[before], snapshot, policy) {
+    if let Ok(plan) = plan_undo(incident, &Actor::Tanist, &[before], snapshot, policy) {
         round.decide(IncidentRef::Open(incident), &Proposal::guarded(plan, snapshot, policy));
     }
 }

@@ -20,7 +20,7 @@ use tanist_model::change::{
     ChangeView, ChangeWarning,
 };
 use tanist_model::demotion::DemotionEnd;
-use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
+use tanist_model::ids::{Actor, BrokerId, PartitionId, TopicId};
 use tanist_model::operator::{NotFound, OperatorRequest, OperatorResponse, Reason, RequestBody, RequestRefusal};
 use tanist_model::plan::Risk;
 use tanist_model::record::Body;
@@ -66,7 +66,7 @@ pub(crate) fn answer_with_preview(
     plan: NewPlan,
 ) -> OperatorResponse {
     let mut change = match plan {
-        Ok(plan) => new_change(context, plan, &request.by, 0),
+        Ok(plan) => new_change(context, plan, &Actor::Person(request.by.clone()), 0),
         Err(why) => return refused(why),
     };
     if let RequestBody::Change(command) = &request.body {
@@ -104,7 +104,7 @@ pub(crate) fn answer_repeated(context: &StepContext<'_>, request: &OperatorReque
         }
         _ => None,
     };
-    let is_same = |change: &Change| change.by == request.by && Some(&change.plan.request) == wanted;
+    let is_same = |change: &Change| change.by.person() == Some(&request.by) && Some(&change.plan.request) == wanted;
     match context.state.changes.iter().rev().find(|(_, change)| is_same(change)) {
         Some((id, change)) => show(context, Some(*id), change.clone()),
         None => OperatorResponse::Done { record: None, plan: None, copying: None },
@@ -120,13 +120,13 @@ fn not_found(id: ChangeId) -> OperatorResponse {
 }
 
 /// Returns the change for a plan. At least `approvals_min` people have to approve it, whatever its risk.
-fn new_change(context: &StepContext<'_>, plan: Arc<ChangePlan>, by: &Person, approvals_min: u8) -> Change {
+fn new_change(context: &StepContext<'_>, plan: Arc<ChangePlan>, by: &Actor, approvals_min: u8) -> Change {
     let policy = &context.options.policy;
     let is_dangerous = plan.warnings.iter().any(ChangeWarning::needs_approval);
     let approvals_needed = match plan.risk {
         Risk::DataLoss => DATA_LOSS_APPROVERS,
         // Tanist itself only requests replicas that partitions have lost.
-        Risk::Costly => u8::from(policy.mode != Mode::Auto || *by != Person::tanist()),
+        Risk::Costly => u8::from(policy.mode != Mode::Auto || *by != Actor::Tanist),
         Risk::None => 0,
         Risk::Reversible => u8::from(policy.mode != Mode::Auto || policy.approval.second_person || is_dangerous),
     };
@@ -211,7 +211,7 @@ impl RequestContext<'_, '_> {
             ChangeCommand::Suggest { request, reason } => return self.suggest_change(request, reason.clone()),
             ChangeCommand::Withdraw { change: id } => {
                 let waits = |change: &Change| matches!(change.status, ChangeStatus::AwaitingApproval { .. });
-                let is_own = |change: &&Change| change.by_assistant && change.by == by && waits(change);
+                let is_own = |change: &&Change| change.by_assistant && change.by.person() == Some(&by) && waits(change);
                 if self.step.state.changes.get(id).filter(is_own).is_none() {
                     return Answered::Now(OperatorResponse::Refused(RequestRefusal::NotSuggested { change: *id }));
                 }
@@ -273,7 +273,7 @@ impl RequestContext<'_, '_> {
         };
         Some(plan.and_then(|plan| {
             if is_up_to_date(&plan, self.step) {
-                Ok(new_change(self.step, plan, &self.request.by, approvals_min))
+                Ok(new_change(self.step, plan, &self.actor(), approvals_min))
             } else {
                 Err(ChangeRefusal::ClusterChanged)
             }
@@ -352,7 +352,7 @@ impl RequestContext<'_, '_> {
     /// Returns the record that demotes brokers for planned work. It needs the same approvals as `tanist demote`.
     pub(super) fn demotion_for_work(&self, brokers: BTreeSet<BrokerId>) -> Result<Body, ChangeRefusal> {
         let plan = self.step.plan_now(&ChangeRequest::Demote { brokers, end: DemotionEnd::AfterWork })?;
-        Ok(self.requested(&new_change(self.step, plan, &self.request.by, 0)))
+        Ok(self.requested(&new_change(self.step, plan, &self.actor(), 0)))
     }
 
     /// Ends a change whose plan is out of date, and records the new plan for its request.
@@ -389,7 +389,7 @@ impl RequestContext<'_, '_> {
         if change.approvals.contains(&by) {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::AlreadyApproved { by }));
         }
-        if self.step.options.policy.approval.second_person && change.by == by && !change.by_assistant {
+        if self.step.options.policy.approval.second_person && change.by.person() == Some(&by) && !change.by_assistant {
             return Answered::Now(OperatorResponse::Refused(RequestRefusal::OwnRequest { by }));
         }
         if let Some(why) = self.may_not_start(change) {

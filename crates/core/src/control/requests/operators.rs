@@ -20,7 +20,7 @@ use crate::decide::plan::{plan_failback, plan_isolation, plan_undo};
 use crate::decide::policy::Mode;
 use tanist_model::broker_record::{Isolation, Phase, Proof, Transition};
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::ids::{Actor, BrokerId, IncidentId};
 use tanist_model::maintenance::MAINTENANCE_MAX;
 use tanist_model::operator::risk::FailureTarget;
 use tanist_model::operator::{
@@ -100,6 +100,14 @@ impl<'b> RequestContext<'_, 'b> {
                 debug_assert_ne!(answered_by, AnsweredBy::LeadersController, "{other:?} is not carried out");
                 refused(RequestRefusal::Unanswered)
             }
+        }
+    }
+
+    /// Returns who asks. No request from outside counts as Tanist's own, whatever name it has.
+    pub(super) fn actor(&self) -> Actor {
+        match self.sender {
+            RequestSender::Tanist => Actor::Tanist,
+            _ => Actor::Person(self.request.by.clone()),
         }
     }
 
@@ -195,7 +203,12 @@ impl<'b> RequestContext<'_, 'b> {
         if pending.approvals.contains(by) {
             return refused(RequestRefusal::AlreadyApproved { by: by.clone() });
         }
-        let is_own = matches!(&pending.plan.origin, Origin::Undo { by: requester, .. } | Origin::Isolation { by: requester, .. } if requester == by);
+        let is_own = match &pending.plan.origin {
+            Origin::Undo { by: Actor::Person(requester), .. } | Origin::Isolation { by: requester, .. } => {
+                requester == by
+            }
+            _ => false,
+        };
         if policy.approval.second_person && is_own {
             return refused(RequestRefusal::OwnRequest { by: by.clone() });
         }
@@ -257,7 +270,7 @@ impl<'b> RequestContext<'_, 'b> {
         let snapshot = self.step.assemble();
         let broker = self.step.state.broker_of(id);
         let original = broker.map(|broker| self.step.state.original_orders_of(broker)).unwrap_or_default();
-        let planned = plan_undo(id, &self.request.by, &original, &snapshot, policy);
+        let planned = plan_undo(id, &self.actor(), &original, &snapshot, policy);
 
         if let Some(broker) = broker
             && snapshot.may_lead(broker).is_suspected()

@@ -14,7 +14,7 @@ use crate::control::state::State;
 use crate::decide::detect::{has_exited, is_reachable};
 use crate::decide::partition_health::is_in_sync;
 use tanist_model::change::{ChangeId, ChangeRequest, ChangeStatus, ChangeWait};
-use tanist_model::ids::{BrokerId, ControllerId, Person, RecordIndex};
+use tanist_model::ids::{Actor, BrokerId, ControllerId, RecordIndex};
 use tanist_model::operator::{OperatorResponse, RequestRefusal};
 use tanist_model::record::Body;
 use tanist_model::restart::{
@@ -35,7 +35,7 @@ impl RequestContext<'_, '_> {
         };
         let demotion = (!chosen.is_empty()).then(|| self.demotion_for_work(chosen));
         let demotion = demotion.transpose().map_err(RequestRefusal::Change)?;
-        let body = Body::Restart { event, by: self.request.by.clone(), request: Some(self.request.id) };
+        let body = Body::Restart { event, by: self.actor(), request: Some(self.request.id) };
         let done = OperatorResponse::Done { record: None, plan: None, copying: None };
         self.records.write_for(self.sender, IncidentRef::None, body, done);
         if let Some(demotion) = demotion {
@@ -141,7 +141,7 @@ pub(crate) fn watch_restart(round: &mut DecisionContext<'_, '_>) {
         steps.extend(surprise(round.step, restart).map(RestartStep::Stop));
     }
     for step in steps {
-        let body = Body::Restart { event: RestartEvent::Step(step), by: Person::tanist(), request: None };
+        let body = Body::Restart { event: RestartEvent::Step(step), by: Actor::Tanist, request: None };
         round.records.write(IncidentRef::None, body);
     }
 }

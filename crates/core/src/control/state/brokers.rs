@@ -10,7 +10,7 @@ use tanist_model::broker_record::{
 };
 use tanist_model::fast_failover::OpenRequest;
 use tanist_model::finding::Finding;
-use tanist_model::ids::{BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{Action, Origin, OriginalAssignment, Plan};
 use tanist_model::record::{Decision, Outcome, Resolution, StepStatus};
 use tanist_model::snapshot::Snapshot;
@@ -234,7 +234,7 @@ fn suspect(record: &mut BrokerRecord, finding: &Finding, at: LogTime) {
 pub(in crate::control) fn returns_leadership(origin: &Origin) -> bool {
     match origin {
         Origin::Failback { .. } => true,
-        Origin::Undo { by, .. } => *by != Person::tanist(),
+        Origin::Undo { by, .. } => *by != Actor::Tanist,
         Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => false,
     }
 }

@@ -8,7 +8,7 @@ use crate::decide::change::drains;
 use tanist_model::change::{
     Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStage, ChangeStatus, ChangeStep,
 };
-use tanist_model::ids::{BrokerId, IncidentId};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, Person};
 use tanist_model::plan::{Action, Plan};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, Record, StepStatus};
 use tanist_model::tanist_setting::ChangedSetting;
@@ -132,7 +132,7 @@ impl State {
                 self.changes.insert(id, change);
                 self.use_tanist_setting(id, record.wall_ms);
                 self.forget_old_changes();
-                self.remember_request(by, *request);
+                self.remember_request(&Person(by.name().to_owned()), *request);
             }
             ChangeRecord::Approved { by, request, .. } => {
                 let mut has_started = false;
@@ -369,7 +369,7 @@ mod tests {
         let steps = vec![ChangeStep::Reassign { partitions: (0..partitions).map(moved).collect() }];
         let (preview, warnings) = (ChangePreview::default(), Vec::new());
         let plan = ChangePlan { request, risk: Risk::Costly, steps, finally: None, preview, warnings };
-        let change = Change::new(Arc::new(plan), Person("ada".to_owned()), 0, 1, LogTime::default());
+        let change = Change::new(Arc::new(plan), Person("ada".to_owned()).into(), 0, 1, LogTime::default());
         let ended_at = Some(LogTime::default());
         Change { status, steps_done: 1, ended_at, ..change }
     }

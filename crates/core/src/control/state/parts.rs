@@ -9,7 +9,7 @@ use tanist_model::canonical_json::CanonicalError;
 use tanist_model::chain::chunk::ChunkError;
 
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, NodeId, Person, RaftIndex, RecordIndex, Term};
 use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, RECORD_VERSION, Record, Withdrawal};
 use tanist_model::review::Review;
@@ -156,7 +156,7 @@ impl Incident {
                 self.failed_over_after = self.failed_over_after.or_else(|| outcome.verified_after());
             }
             Origin::Failback { .. } if outcome.has_worked() => self.restored = Restored::ByFailback,
-            Origin::Undo { by, .. } if outcome.has_worked() && *by != Person::tanist() => {
+            Origin::Undo { by, .. } if outcome.has_worked() && *by != Actor::Tanist => {
                 self.restored = Restored::ByOperator
             }
             _ => {}

@@ -1,6 +1,6 @@
 //! How the records about a rolling restart alter the replicated state.
 
-use tanist_model::ids::Person;
+use tanist_model::ids::Actor;
 use tanist_model::record::Record;
 use tanist_model::restart::{
     KafkaProcess, Restart, RestartEvent, RestartPhase, RestartStatus, RestartStep, RestartStop,
@@ -9,7 +9,7 @@ use tanist_model::restart::{
 use super::State;
 
 impl State {
-    pub(super) fn apply_restart(&mut self, record: &Record, event: &RestartEvent, by: &Person) {
+    pub(super) fn apply_restart(&mut self, record: &Record, event: &RestartEvent, by: &Actor) {
         if let RestartEvent::Began { call, processes, options } = event {
             self.restart = Some(Restart {
                 by: by.clone(),

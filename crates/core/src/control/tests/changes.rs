@@ -231,7 +231,7 @@ fn balanced(mode: Mode) -> World {
         plan: Arc::new(plan),
         approvals_needed: 0,
         expires_at: at,
-        by: Person("alice".to_owned()),
+        by: Person("alice".to_owned()).into(),
         request: RequestId(1),
         replaces: None,
         by_assistant: false,
@@ -257,7 +257,7 @@ fn balance_that_overloads_a_broker_is_undone_once() {
     assert_eq!(world.alert_levels(), [AlertLevel::Information]);
     world.live(4 * MEASURE_AFTER);
     let changes = world.controller.state().changes.values();
-    let by: Vec<&str> = changes.map(|change| change.by.0.as_str()).collect();
+    let by: Vec<&str> = changes.map(|change| change.by.name()).collect();
     assert_eq!(by, ["alice", "Tanist"]);
 }
 

@@ -6,7 +6,7 @@ use super::fixtures::{UNSTABLE, approve, failed_over, quick_failback};
 use super::world::{VICTIM, World};
 use crate::decide::policy::{ApprovalPolicy, Mode, Policy};
 use tanist_model::broker_record::Suspicion;
-use tanist_model::ids::{BrokerId, IncidentId, Person};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, Person};
 use tanist_model::operator::{NotFound, OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::plan::Origin;
 use tanist_model::record::{Body, DecidedAction, Inaction, NoPlan, Resolution};
@@ -70,7 +70,7 @@ fn failback_is_taken_back_if_followers_do_not_copy() {
     let origins: Vec<Origin> =
         sent.filter_map(|decision| Some(decision.plan.as_ref()?.origin.clone())).skip(1).collect();
     let failback = Origin::Failback { broker: VICTIM, incident };
-    let take_back = Origin::Undo { incident, by: Person::tanist() };
+    let take_back = Origin::Undo { incident, by: Actor::Tanist };
     assert_eq!(origins, [failback, take_back], "there is one attempt");
     let moved = |origin: usize| world.sent.iter().rev().nth(1 - origin).unwrap().step.action.moves()[0].clone();
     assert_eq!((moved(0).new_leader, moved(0).partitions.len()), (VICTIM, 1));

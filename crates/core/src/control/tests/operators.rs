@@ -125,7 +125,7 @@ fn copying(id: ChangeId) -> World {
         preview: ChangePreview::default(),
         warnings: Vec::new(),
     };
-    let change = Change::new(Arc::new(plan), Person("ada".to_owned()), 0, 0, LogTime::default());
+    let change = Change::new(Arc::new(plan), Person("ada".to_owned()).into(), 0, 0, LogTime::default());
     let mut state = world.controller.state().clone();
     state.changes.insert(id, Change { steps_done: 1, needs_cleanup: true, ..change });
     world.topology.partitions.get_mut(&partition(0)).unwrap().reassigning = true;

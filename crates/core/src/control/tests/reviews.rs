@@ -11,7 +11,7 @@ use crate::decide::fixture::PLAIN;
 use crate::decide::policy::{Mode, Policy};
 use crate::decide::review::{change_checked_as, user_message};
 use tanist_model::change::{Change, ChangeCommand, ChangeStatus};
-use tanist_model::ids::Person;
+use tanist_model::ids::Actor;
 use tanist_model::record::DecidedAction;
 use tanist_model::review::{
     HoldReason, ModelReply, NoReview, ProceedReason, ReviewAnswer, ReviewOutcome, ReviewVerdict, RuleId,
@@ -202,7 +202,7 @@ fn with_rules_the_model_gets_names_as_quoted_data() {
 fn repairs_of_tanist_are_not_held_against_rules() {
     let mut change: Change = harmless_change(ON).controller.state().changes.values().next().unwrap().clone();
     let request = tanist_model::change::ChangeRequest::Return { broker: tanist_model::ids::BrokerId(1) };
-    (change.by, std::sync::Arc::make_mut(&mut change.plan).request) = (Person::tanist(), request);
+    (change.by, std::sync::Arc::make_mut(&mut change.plan).request) = (Actor::Tanist, request);
     assert_eq!(change_checked_as(&change, &with_rules(policy(Mode::Auto))), None);
 }
 

@@ -655,7 +655,7 @@ fn returned_broker_gets_replicas_even_if_nothing_moves_back() {
 
 /// Returns a change that needs no approval.
 fn requested(plan: Arc<ChangePlan>) -> Change {
-    Change::new(plan, Person("ada".to_owned()), 0, 0, LogTime::default())
+    Change::new(plan, Person("ada".to_owned()).into(), 0, 0, LogTime::default())
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::context::GuardContext;
 use super::{Objections, check_maintenance, check_named_brokers, object_to};
 use tanist_model::fast_failover::FastFailover;
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{BrokerId, PartitionId, Person, TopicId};
+use tanist_model::ids::{Actor, BrokerId, PartitionId, TopicId};
 use tanist_model::plan::{Action, CandidateResult, Move, Origin, Plan, Precondition, Step};
 use tanist_model::ruling::Objection;
 use tanist_model::topology::Partition;
@@ -47,7 +47,7 @@ fn check_suspected_leaders(plan: &Plan, context: &GuardContext<'_>, objections: 
                 })
             }
             // It takes back the partition of a trial that has just failed.
-            Origin::Undo { by, .. } if *by == Person::tanist() => true,
+            Origin::Undo { by: Actor::Tanist, .. } => true,
             Origin::Failback { incident, .. } | Origin::Undo { incident, .. } => {
                 let begins_with_trial =
                     moves().next().is_some_and(|first| first.new_leader == elected && first.leader != Some(elected));

@@ -14,7 +14,7 @@ use super::steps::{PartitionMove, StepBuilder};
 use crate::decide::detect::keeps_pausing;
 use crate::decide::policy::Policy;
 use crate::decide::votes;
-use tanist_model::ids::{BrokerId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, PartitionId};
 
 use tanist_model::plan::{LeaderChoice, Origin, OriginalAssignment, Plan, Precondition, Risk, StepCondition};
 use tanist_model::record::NoPlan;
@@ -187,7 +187,7 @@ fn may_lead_again(
                 && !votes::is_lagging(leader, snapshot, policy)
                 && (leader == *broker || is_stable(leader, snapshot, policy))
         }
-        Origin::Undo { by, .. } => !lacks_trial || *by == Person::tanist(),
+        Origin::Undo { by, .. } => !lacks_trial || *by == Actor::Tanist,
         Origin::Finding { .. } | Origin::Isolation { .. } | Origin::Change { .. } => true,
     }
 }

@@ -26,7 +26,7 @@ fn check_choices(fixture: &str, expected: Expect) {
 fn plan(fixture: &str) -> Plan {
     let (snapshot, policy) = parse(fixture);
     let mut evaluations = evaluate(&snapshot, &policy);
-    evaluations.remove(0).plan.expect("a plan").0
+    evaluations.remove(0).remedy.plan().expect("a plan").0.clone()
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::decide::policy::Policy;
 use tanist_model::change::{Change, ChangeRequest};
-use tanist_model::ids::Person;
+use tanist_model::ids::Actor;
 use tanist_model::plan::{Origin, Plan};
 use tanist_model::review::{CheckedPlan, RuleCheck};
 use tanist_model::topology::Topology;
@@ -28,7 +28,7 @@ pub fn plan_checked_as(plan: &Plan, policy: &Policy) -> Option<CheckedPlan> {
 pub fn change_checked_as(change: &Change, policy: &Policy) -> Option<CheckedPlan> {
     match change.plan.request {
         _ if policy.llm.rules.is_empty() || change.plan.tanist_setting().is_some() => None,
-        _ if change.by != Person::tanist() => Some(CheckedPlan::Change),
+        _ if change.by != Actor::Tanist => Some(CheckedPlan::Change),
         ChangeRequest::Promote { .. } | ChangeRequest::Undo { .. } => Some(CheckedPlan::Restore),
         _ => None,
     }

@@ -8,7 +8,7 @@ use crate::decide::fixture::{PLAIN, REFUSED, parse, show, show_choices};
 /// Compares the candidates with `expected`. `extra` is added to a cluster in which b1 refuses connections.
 fn check(extra: &str, expected: Expect) {
     let (snapshot, policy) = parse(&format!("{PLAIN}{REFUSED}{extra}"));
-    let (plan, _) = evaluate(&snapshot, &policy).remove(0).plan.expect("a plan");
+    let plan = evaluate(&snapshot, &policy)[0].remedy.plan().expect("a plan").0.clone();
     expected.assert_eq(&show_choices(&plan));
 }
 
@@ -157,7 +157,7 @@ fn cordoned_broker_is_not_eligible() {
           allowed
     "#]]
     .assert_eq(&show(&evaluations));
-    let (plan, _) = evaluations[0].plan.as_ref().expect("a plan");
+    let (plan, _) = evaluations[0].remedy.plan().expect("a plan");
     expect![[r#"
         p0..p2(3): b2, Kafka b2
           b1 FailedBroker

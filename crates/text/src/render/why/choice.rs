@@ -192,10 +192,10 @@ fn restored_order_text(one: &RecordedChoice<'_>) -> Option<String> {
         }
         Origin::Undo { incident: of, by } => Some(format!(
             "{chosen} is first in the replica order from before {of}, which Tanist restored for {}",
-            escape(&by.0)
+            escape(by.name())
         )),
         Origin::Change { change, by, .. } => {
-            Some(format!("{chosen} is first in the replica order of {change}, which {} requested", escape(&by.0)))
+            Some(format!("{chosen} is first in the replica order of {change}, which {} requested", escape(by.name())))
         }
     }
 }

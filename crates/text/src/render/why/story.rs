@@ -24,7 +24,7 @@ pub(super) fn story(id: IncidentId, records: &[(RecordIndex, Record)], session_t
         records.iter().filter(|(_, record)| record.incident == Some(id)).map(|(_, record)| record).collect();
     let requested = own.iter().find_map(|record| match &record.body {
         Body::Change(ChangeRecord::Requested { plan, by, by_assistant, .. }) => {
-            let by = escape(&by.0);
+            let by = escape(by.name());
             let by = if *by_assistant { format!("an assistant for {by}") } else { by };
             Some((record.wall_ms, plan.as_ref(), by))
         }

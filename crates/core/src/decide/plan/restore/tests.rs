@@ -64,7 +64,7 @@ fn failback_skips_restored_and_replaced_partitions() {
 #[test]
 fn undo_needs_only_the_original_leader_in_sync() {
     let (snapshot, policy) = parse(&UNDONE.replace("isr 1,2,3", "isr 1,2"));
-    let plan = plan_undo(IncidentId(5), &Person("ann".to_owned()), &undo(), &snapshot, &policy).expect("a plan");
+    let plan = plan_undo(IncidentId(5), &Person("ann".to_owned()).into(), &undo(), &snapshot, &policy).expect("a plan");
     expect![[r#"
         restore
           1. Immediately ReorderAndElect p0 2,3,1->1,2,3
@@ -136,5 +136,5 @@ fn failback_waits_until_the_first_replica_is_stable() {
     assert!(result(long).is_ok(), "two of three nodes have seen it as healthy for long enough");
     // An operator does not have to wait.
     let (snapshot, policy) = parse(&format!("{moved}n1 sees b3 reachable 20s\nn2 sees b3 reachable 20s\n"));
-    assert!(plan_undo(IncidentId(5), &Person("ann".to_owned()), &[original], &snapshot, &policy).is_ok());
+    assert!(plan_undo(IncidentId(5), &Person("ann".to_owned()).into(), &[original], &snapshot, &policy).is_ok());
 }
