@@ -1,4 +1,4 @@
-//! The program in a person's terminal: runs the command that `commands` has read, and turns errors into an exit status.
+//! The program in a person's terminal: runs the command that `command_language` has read, and turns errors into an exit status.
 //!
 //! Each command, or family of commands, has a file. `query` has those that only ask a node, and `client` reaches the node.
 
@@ -30,10 +30,10 @@ use std::path::Path;
 use clap::FromArgMatches as _;
 
 use crate::adapters::http_client::install_ring;
-use crate::commands::address::ApiAddress;
-use crate::commands::arguments::{Arguments, Command, KafkaSource, Target};
-use crate::commands::exit::{CommandError, ExitStatus};
-use crate::commands::output::{OutputFormat, OutputStyle};
+use crate::command_language::address::ApiAddress;
+use crate::command_language::arguments::{Arguments, Command, KafkaSource, Target};
+use crate::command_language::exit::{CommandError, ExitStatus};
+use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::config::{self, Settings};
 use crate::node;
 use crate::node::data_dir::CLUSTER_FILE;

@@ -16,10 +16,10 @@ use tokio::sync::mpsc::{Receiver, UnboundedReceiver, channel, unbounded_channel}
 use tokio::sync::watch;
 
 use crate::adapters::clock;
-use crate::commands::exit::ExitStatus;
-use crate::commands::output::OutputFormat;
-use crate::commands::simulate::DemoArguments;
-use crate::commands::terminal;
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::output::OutputFormat;
+use crate::command_language::simulate::DemoArguments;
+use crate::command_language::terminal;
 use crate::config::sections::LlmSection;
 use crate::node::stop_signal;
 use crate::server::http::{HttpServer, PageUnavailable};

@@ -9,11 +9,11 @@
 //! - `node` is a running node: its start, its background services and its answers.
 //! - [`server`] is how others reach a node. [`driver`] is the event loop, and carries out the controller's effects through the traits
 //!   in [`ports`]. [`adapters`] implement these traits, with sockets, disks and clocks.
-//! - [`commands`] says what commands mean, and [`config`] reads the settings.
+//! - [`command_language`] says what commands mean, and [`config`] reads the settings.
 
 pub mod adapters;
 pub mod cli;
-pub mod commands;
+pub mod command_language;
 pub mod config;
 mod demo;
 pub mod driver;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::checks::{AFTEREFFECTS_MAX, BrokerFault};
 use crate::kafka::fault::FaultKind;
 use crate::outage_meter::{PartitionHistory, PartitionService};
-use tanist_model::ids::{Actor, BrokerId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, PartitionId};
 use tanist_model::plan::{Origin, Risk};
 use tanist_model::record::{Body, DecidedAction, Record};
 use tanist_model::ruling::GuardRuling;

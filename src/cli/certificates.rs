@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::path::Path;
 
-use crate::commands::exit::ExitStatus;
-use crate::commands::output::OutputFormat;
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::output::OutputFormat;
 use crate::node::certificates::{AUTHORITY, AUTHORITY_KEY, NODE_YEARS, issue};
 use tanist_text::render;
 

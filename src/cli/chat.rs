@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
-use crate::commands::conversation::{Conversation, SHOW_SOURCES, show};
-use crate::commands::exit::ExitStatus;
-use crate::commands::output::OutputStyle;
-use crate::commands::respondent::Respondent;
+use crate::command_language::conversation::{Conversation, SHOW_SOURCES, show};
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::output::OutputStyle;
+use crate::command_language::respondent::Respondent;
 use tanist_model::operator::chat::{Focus, Sentence};
 use tanist_model::operator::{Reason, RequestBody};
 
@@ -75,9 +75,9 @@ mod tests {
     use std::collections::VecDeque;
 
     use super::*;
-    use crate::commands::address::AskError;
-    use crate::commands::conversation::CALLS_MAX;
-    use crate::commands::output::OutputFormat;
+    use crate::command_language::address::AskError;
+    use crate::command_language::conversation::CALLS_MAX;
+    use crate::command_language::output::OutputFormat;
     use tanist_model::change::ChangeCommand;
     use tanist_model::operator::OperatorResponse;
     use tanist_model::operator::chat::{ChatMessage, Interpretation, Meaning, ModelTurn, ToolCall};

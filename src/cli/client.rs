@@ -8,9 +8,9 @@ use reqwest::header::CONTENT_TYPE;
 use reqwest::{Certificate, Client, Identity, redirect, retry};
 use serde_json::Value;
 
-use crate::commands::address::{ApiAddress, AskError, TlsError, TlsFiles, read};
-use crate::commands::exit::ExitStatus;
-use crate::commands::respondent::{Respondent, request_id};
+use crate::command_language::address::{ApiAddress, AskError, TlsError, TlsFiles, read};
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::respondent::{Respondent, request_id};
 use crate::server::command_line::{self, Envelope};
 use tanist_model::ids::RequestId;
 use tanist_model::operator::{OPERATOR_VERSION, OperatorResponse, RequestBody, RequestRefusal};

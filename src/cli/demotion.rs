@@ -8,9 +8,9 @@ use std::time::Duration;
 use anyhow::Context as _;
 
 use super::client::ApiEndpoint;
-use crate::commands::exit::ExitStatus;
-use crate::commands::output::{OutputFormat, OutputStyle};
-use crate::commands::respondent::Respondent as _;
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::output::{OutputFormat, OutputStyle};
+use crate::command_language::respondent::Respondent as _;
 use tanist_model::change::{ChangeCommand, ChangeRequest, ChangeStatus, ChangeSummary, ChangeView, ChangeWait};
 use tanist_model::ids::BrokerId;
 use tanist_model::operator::view::{Mode, StatusView};

@@ -8,9 +8,9 @@ use anyhow::{Context as _, bail};
 
 use super::client::ApiEndpoint;
 use super::progress_bar::ProgressBar;
-use crate::commands::exit::ExitStatus;
-use crate::commands::output::{OutputFormat, OutputStyle};
-use crate::commands::respondent::Respondent as _;
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::output::{OutputFormat, OutputStyle};
+use crate::command_language::respondent::Respondent as _;
 use tanist_core::decide::replay;
 use tanist_core::decide::what_if::{self, ClusterSnapshot};
 use tanist_model::canonical_json::from_canonical_bytes;

@@ -2,7 +2,7 @@
 
 use clap::{Command, CommandFactory as _};
 
-use crate::commands::arguments::Arguments;
+use crate::command_language::arguments::Arguments;
 
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Try Tanist, without changing Kafka", &["demo", "simulate", "watch", "doctor", "whatif", "snapshot"]),

@@ -7,9 +7,9 @@ use std::path::Path;
 
 use anyhow::Context;
 
-use crate::commands::arguments::ExistingFiles;
-use crate::commands::exit::{CommandError, ExitStatus};
-use crate::commands::output::OutputFormat;
+use crate::command_language::arguments::ExistingFiles;
+use crate::command_language::exit::{CommandError, ExitStatus};
+use crate::command_language::output::OutputFormat;
 use crate::config::import::{Imported, NewFile, Sources, import};
 use tanist_text::render;
 

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use crate::adapters::peers::Refusal;
 use crate::adapters::store::redb_log::{RaftStore, StoreOwner};
-use crate::commands::exit::{CommandError, ExitStatus};
-use crate::commands::output::OutputFormat;
+use crate::command_language::exit::{CommandError, ExitStatus};
+use crate::command_language::output::OutputFormat;
 use crate::config::Settings;
 use crate::node;
 use crate::node::data_dir::{CLUSTER_FILE, raft_dir};

@@ -7,8 +7,8 @@ use anyhow::Context;
 use clap::CommandFactory as _;
 use clap_complete::Shell;
 
-use crate::commands::arguments::Arguments;
-use crate::commands::exit::ExitStatus;
+use crate::command_language::arguments::Arguments;
+use crate::command_language::exit::ExitStatus;
 
 const PROGRAM: &str = "tanist";
 

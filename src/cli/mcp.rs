@@ -7,8 +7,8 @@ use rmcp::ServiceExt;
 use tokio::fs::File;
 
 use super::client::ApiEndpoint;
-use crate::commands::exit::ExitStatus;
-use crate::commands::respondent::Respondent;
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::respondent::Respondent;
 use crate::server::access::Visitor;
 use crate::server::mcp::{AssistantServer, AssistedNode};
 use tanist_model::operator::{OperatorResponse, RequestBody};

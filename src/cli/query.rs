@@ -11,13 +11,13 @@ use super::client::{ApiEndpoint, is_unavailable};
 use super::demotion::{await_maintenance, follow_change};
 use super::repeat::watch;
 use super::{dry_run, mcp};
-use crate::commands::address::AskError;
-use crate::commands::arguments::{ListAmount, Listing, Query};
-use crate::commands::exit::{CommandError, ExitStatus};
-use crate::commands::output::{OutputFormat, OutputStyle};
-use crate::commands::people::{create_token, token_request};
-use crate::commands::respondent::Respondent;
-use crate::commands::terminal;
+use crate::command_language::address::AskError;
+use crate::command_language::arguments::{ListAmount, Listing, Query};
+use crate::command_language::exit::{CommandError, ExitStatus};
+use crate::command_language::output::{OutputFormat, OutputStyle};
+use crate::command_language::people::{create_token, token_request};
+use crate::command_language::respondent::Respondent;
+use crate::command_language::terminal;
 use tanist_core::decide::change::write_reassignment;
 use tanist_model::change::{ChangeCommand, ChangeStatus};
 use tanist_model::ids::RecordIndex;
@@ -221,7 +221,7 @@ mod tests {
     use tokio::net::UnixListener;
 
     use super::*;
-    use crate::commands::address::ApiAddress;
+    use crate::command_language::address::ApiAddress;
     use crate::server::socket::tests::serve_in;
     use tanist_model::change::advice::{Advice, AdviceView, Goal, Problem, Remedy};
     use tanist_model::change::{

@@ -8,9 +8,9 @@ use tokio::time::MissedTickBehavior;
 
 use super::client::ApiEndpoint;
 use super::query::list;
-use crate::commands::arguments::Listing;
-use crate::commands::exit::ExitStatus;
-use crate::commands::output::{OutputFormat, OutputStyle};
+use crate::command_language::arguments::Listing;
+use crate::command_language::exit::ExitStatus;
+use crate::command_language::output::{OutputFormat, OutputStyle};
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 

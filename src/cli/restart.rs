@@ -12,10 +12,10 @@ use jiff::Timestamp;
 use tokio::process::{Child, Command};
 
 use super::client::{ApiEndpoint, is_unavailable};
-use crate::commands::exit::{CommandError, ExitStatus};
-use crate::commands::output::{OutputFormat, OutputStyle};
-use crate::commands::respondent::{Respondent as _, request_id};
-use crate::commands::restart::{CallArguments, RestartCall, Start};
+use crate::command_language::exit::{CommandError, ExitStatus};
+use crate::command_language::output::{OutputFormat, OutputStyle};
+use crate::command_language::respondent::{Respondent as _, request_id};
+use crate::command_language::restart::{CallArguments, RestartCall, Start};
 use tanist_model::ids::RequestId;
 use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal};
 use tanist_model::restart::{
@@ -259,7 +259,7 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use super::*;
-    use crate::commands::address::ApiAddress;
+    use crate::command_language::address::ApiAddress;
     use crate::server::socket::tests::serve_in;
     use tanist_model::ids::BrokerId;
     use tanist_model::operator::OperatorRequest;

@@ -10,9 +10,9 @@ use std::time::Duration;
 use anyhow::Context;
 
 use crate::adapters::clock;
-use crate::commands::exit::{CommandError, ExitStatus};
-use crate::commands::output::OutputFormat;
-use crate::commands::simulate::{ScenarioOutput, Simulation};
+use crate::command_language::exit::{CommandError, ExitStatus};
+use crate::command_language::output::OutputFormat;
+use crate::command_language::simulate::{ScenarioOutput, Simulation};
 use crate::demo::run_demo;
 use tanist_sim::bug_scan::{BugScan, DetectedBug, Reproducer, Scenarios, Uniqueness, parse_page, render_page};
 use tanist_sim::injected_bug::InjectedBug;

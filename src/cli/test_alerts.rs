@@ -1,7 +1,7 @@
 //! `tanist alerts test`: sends a sample to each receiver.
 
-use crate::commands::exit::{CommandError, ExitStatus};
-use crate::commands::output::{OutputFormat, OutputStyle};
+use crate::command_language::exit::{CommandError, ExitStatus};
+use crate::command_language::output::{OutputFormat, OutputStyle};
 use crate::config::Settings;
 use crate::node::services::alerts::test;
 use tanist_model::notification::AlertLevel;

@@ -10,7 +10,7 @@ use crate::adapters::kafka::wire::{
     Allowed, Api, ClusterView, Configured, Connection, Endpoint, Operation, Order, PartitionOutcome, ReplicaSide,
     ResponseError, Rights, TopicFilter, TopicPartition, Topology, WireError,
 };
-use crate::commands::exit::{CommandError, ExitStatus};
+use crate::command_language::exit::{CommandError, ExitStatus};
 use tanist_core::decide::policy::Mode;
 use tanist_core::kafka::ReplicationFactorChange;
 use tanist_model::change::advice::KafkaTimeout;

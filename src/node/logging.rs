@@ -7,7 +7,7 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::commands::output::OutputFormat;
+use crate::command_language::output::OutputFormat;
 
 /// Starts logging from this level on. The environment variable `TANIST_LOG` sets another filter.
 pub(crate) fn start(output: OutputFormat, level: LevelFilter) {

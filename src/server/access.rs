@@ -13,7 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::http::Client;
 use super::people::People;
-use crate::commands::people::{create_token, digest};
+use crate::command_language::people::{create_token, digest};
 use tanist_model::change::ChangeId;
 use tanist_model::ids::{Person, RequestId};
 use tanist_model::operator::{OperatorRequest, RequestBody, RequestRefusal, UserRole};

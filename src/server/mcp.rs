@@ -17,7 +17,7 @@ use rmcp::{ErrorData, RoleServer, ServerHandler};
 
 use super::access::{Denied, Visitor};
 use super::page::site::Site;
-use crate::commands::assistant::{answer_text, is_refusal, tools};
+use crate::command_language::assistant::{answer_text, is_refusal, tools};
 use tanist_model::operator::{OperatorResponse, RequestBody};
 
 const INSTRUCTIONS: &str = "\

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::watch;
 
-use crate::commands::people::digest;
+use crate::command_language::people::digest;
 use tanist_model::change::ChangeId;
 use tanist_model::ids::Person;
 use tanist_model::operator::UserRole;
@@ -88,7 +88,7 @@ impl People {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-    use crate::commands::people::create_token;
+    use crate::command_language::people::create_token;
     use tanist_model::ids::IncidentId;
 
     fn changed(setting: &PersonSetting, value: &str) -> (String, ChangedSetting) {

@@ -11,7 +11,7 @@ use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use crate::commands::address::{TlsError, TlsFiles, read};
+use crate::command_language::address::{TlsError, TlsFiles, read};
 use tanist_model::ids::Person;
 use tanist_model::people::is_valid_name;
 

@@ -9,7 +9,7 @@ use mock::{Manner, Mock, body, completion, said, status, streamed};
 use serde_json::json;
 use tanist::adapters::clock;
 use tanist::adapters::language_model::{LanguageModel, ModelOptions};
-use tanist::commands::assistant::chat_tools;
+use tanist::command_language::assistant::chat_tools;
 use tanist::ports::Reviewer as _;
 use tanist_core::decide::review::exam::{RightAnswer, questions};
 use tanist_core::decide::review::{ProceedReason, ReviewOutcome, system_message, user_message};

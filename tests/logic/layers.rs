@@ -17,7 +17,7 @@ const LAYERS: &[(&str, u8)] = &[
     ("src/driver", 2),
     ("src/adapters", 2),
     ("src/config", 1),
-    ("src/commands", 1),
+    ("src/command_language", 1),
     ("src/server", 2),
     ("src/node", 3),
     ("src/demo", 4),

@@ -48,7 +48,7 @@ impl std::str::FromStr for ChangeId {
     }
 }
 
-// The command line has another syntax for the variants that clap skips, and converts it (`src/commands/change.rs`).
+// The command line has another syntax for the variants that clap skips, and converts it (`src/command_language/change.rs`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::Subcommand)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeRequest {

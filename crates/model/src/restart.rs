@@ -12,7 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::change::{ChangeId, ChangeSummary};
-use super::ids::{Actor, BrokerId, ControllerId, IdError, IncidentId, Person, RecordIndex, RequestId};
+use super::ids::{Actor, BrokerId, ControllerId, IdError, IncidentId, RecordIndex, RequestId};
 use super::operator::restart_check::{Interruption, RestartCheckView};
 use super::time::{LogTime, Millis};
 use crate::json::serde_as_text;

@@ -1,6 +1,6 @@
 //! The actions that texts offer. Each has its command and the request that does the same.
 //!
-//! A test in `src/commands/arguments.rs` reads each command with the parser of the command line, and compares the two.
+//! A test in `src/command_language/arguments.rs` reads each command with the parser of the command line, and compares the two.
 
 use std::collections::BTreeSet;
 

@@ -8,7 +8,7 @@ use tanist_core::control::event::CommittedRecord;
 use tanist_core::control::state::State;
 use tanist_model::broker_record::Transition;
 use tanist_model::chain::ChainHead;
-use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, NodeId, PartitionId};
 use tanist_model::plan::{ExpectedState, Origin, Plan};
 use tanist_model::record::{
     Body, DecidedAction, FailoverStage, Outcome, OutcomeStatus, Record, Resolution, StepStatus,

@@ -8,7 +8,7 @@ use tanist_core::control::event::PeerReport;
 use tanist_core::decide::policy::{Mode, Policy};
 use tanist_core::decide::replay::{ReplayResult, replay};
 use tanist_model::finding::FindingKind;
-use tanist_model::ids::{Actor, BrokerId, IncidentId, NodeId, Person};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, NodeId};
 use tanist_model::observation::BrokerObservation;
 use tanist_model::plan::{ExpectedState, Origin, Plan, Risk};
 use tanist_model::record::{DecidedAction, Decision, Record};

@@ -7,7 +7,7 @@ use crate::kafka::fast_failover::{Cancel, failover_partitions};
 use crate::kafka::protocol::{CallId, Request};
 use crate::kafka::truth::RemovedReplica;
 use tanist_model::fast_failover::{FAST_FAILOVER, FastFailover};
-use tanist_model::ids::{Actor, NodeId, PartitionId, Person};
+use tanist_model::ids::{Actor, NodeId, PartitionId};
 use tanist_model::plan::Origin;
 
 use super::kafka_requests::SentRequest;

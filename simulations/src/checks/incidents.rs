@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::node::ISOLATE_AFTER;
 use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, IncidentId, PartitionId};
 use tanist_model::plan::{Origin, Plan, PlanDigest};
 use tanist_model::record::{Body, Record};
 use tanist_model::time::Timestamp;

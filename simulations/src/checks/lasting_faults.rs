@@ -7,7 +7,7 @@ use super::{AFTEREFFECTS_MAX, Checks, FaultHistory, Scene, Violation, gray_deadl
 use crate::kafka::fault::FaultKind;
 use tanist_core::decide::policy::PLAN_VALID_FOR;
 use tanist_model::finding::{Finding, FindingKind};
-use tanist_model::ids::{Actor, BrokerId, PartitionId, Person};
+use tanist_model::ids::{Actor, BrokerId, PartitionId};
 use tanist_model::notification::AlertLevel;
 use tanist_model::plan::{Action, Origin, PlanDigest, Step};
 use tanist_model::time::Timestamp;

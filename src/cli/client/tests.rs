@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use super::*;
-use crate::commands::address::{ApiAddress, AskError, TlsFiles};
+use crate::command_language::address::{ApiAddress, AskError, TlsFiles};
 use crate::server::access::{Access, Sessions, Visitor};
 use crate::server::http::HttpServer;
 use crate::server::page::site::{Answer, Site, SiteOptions};

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::history_reader::{HistoryReader, history_unavailable};
 use crate::adapters::language_model::LanguageModel;
 use crate::adapters::store::events::EventFiles;
-use crate::commands::assistant::chat_tools;
+use crate::command_language::assistant::chat_tools;
 use crate::config::sections::AlertsSection;
 use crate::driver::PendingRequest;
 use crate::node::checkup;

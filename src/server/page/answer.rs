@@ -10,7 +10,7 @@ use super::forms::Attempt;
 use super::frame::{self, Tab};
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
-use crate::commands::exit::ExitStatus;
+use crate::command_language::exit::ExitStatus;
 use tanist_model::change::{ChangeCommand, ChangeRefusal, ChangeView, ChangeWait};
 use tanist_model::operator::{OperatorResponse, RequestBody, RequestRefusal, UserRole};
 use tanist_text::render::{self, RefusalParts, Style};

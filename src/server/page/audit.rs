@@ -14,7 +14,7 @@ use super::frame::Tab;
 use super::incident::list as list_incidents;
 use super::parts::{self, Sign};
 use super::site::{Page, PageError, Site, parameter};
-use crate::commands::arguments::incident_or_change;
+use crate::command_language::arguments::incident_or_change;
 use tanist_model::ids::{BrokerId, IncidentId, RecordIndex};
 use tanist_model::operator::question::Moment;
 use tanist_model::operator::view::StatusView;

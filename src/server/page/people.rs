@@ -12,7 +12,7 @@ use super::frame::{self, Tab};
 use super::parts::{self, Sign};
 use super::site::{Page, Site};
 use super::{Sender, Server, answer, forms};
-use crate::commands::people::{PersonName, create_token, role_request, token_request};
+use crate::command_language::people::{PersonName, create_token, role_request, token_request};
 use tanist_model::change::ChangeStatus;
 use tanist_model::ids::Person;
 use tanist_model::operator::{OperatorResponse, RequestBody, UserRole};

@@ -111,7 +111,7 @@ impl Site {
 
     /// Sends a request. A node carries out requests with the same ID only once.
     pub(crate) async fn ask_once(&self, body: RequestBody, id: Option<RequestId>) -> OperatorResponse {
-        match self.visitor.request(id.unwrap_or_else(crate::commands::respondent::request_id), body) {
+        match self.visitor.request(id.unwrap_or_else(crate::command_language::respondent::request_id), body) {
             Ok(request) => (self.answer)(request).await,
             Err(refusal) => OperatorResponse::Refused(refusal),
         }

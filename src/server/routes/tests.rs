@@ -6,7 +6,7 @@ use axum::http::request::Builder;
 use tower::ServiceExt;
 
 use super::*;
-use crate::commands::people::create_token;
+use crate::command_language::people::create_token;
 use crate::server::access::{Sessions, Visitor};
 use crate::server::page::site::SiteOptions;
 use crate::server::people::tests::one_person;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::adapters::ledger::{Checkpoint, RaftLedger};
-use crate::commands::exit::ExitStatus;
+use crate::command_language::exit::ExitStatus;
 use crate::node::test_parts::{chained, cluster, links, record, start_ledger, store};
 use tanist_model::checkup::DEFAULT_SESSION_TIMEOUT;
 use tanist_model::fixture::PLAN;

@@ -8,7 +8,7 @@ use crate::decide::change::drains;
 use tanist_model::change::{
     Change, ChangeId, ChangePlan, ChangeRecord, ChangeRequest, ChangeStage, ChangeStatus, ChangeStep,
 };
-use tanist_model::ids::{Actor, BrokerId, IncidentId, Person};
+use tanist_model::ids::{BrokerId, IncidentId, Person};
 use tanist_model::plan::{Action, Plan};
 use tanist_model::record::{Inaction, Outcome, OutcomeStatus, Record, StepStatus};
 use tanist_model::tanist_setting::ChangedSetting;

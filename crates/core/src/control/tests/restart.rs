@@ -78,7 +78,7 @@ fn command_runs(process: KafkaProcess) -> World {
 fn second_call_is_refused_or_takes_over() {
     let mut world = auto();
     world.send_restart(begin()).unwrap();
-    assert_eq!(world.send_restart(begin()), refused(RestartRefusal::NotEnded { by: Person("ada".to_owned()) }));
+    assert_eq!(world.send_restart(begin()), refused(RestartRefusal::NotEnded { by: Person("ada".to_owned()).into() }));
     let seen = world.restart().last_record;
     world.send_restart(resume()).unwrap();
     let late = RestartCommand::Advance { seen, step: RestartStep::RunCommands([B1].into()) };

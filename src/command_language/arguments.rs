@@ -1053,7 +1053,7 @@ mod tests {
         let (broker, incident, plan) = (BrokerId(2), IncidentId(17), tanist_model::ids::Digest([7; 32]));
         let change = tanist_model::change::ChangeId(incident);
         let changes = ["replicas orders 3", "partitions orders --by 2", "config orders retention.ms=5m", "drain 2"];
-        let changes = changes.map(|words| crate::commands::change::parse_request(words).unwrap());
+        let changes = changes.map(|words| crate::command_language::change::parse_request(words).unwrap());
         let problems = [
             PartitionProblem::Offline,
             PartitionProblem::UnderMinIsr,

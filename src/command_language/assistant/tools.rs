@@ -6,8 +6,8 @@ use clap::{Arg, Command, CommandFactory as _};
 use rmcp::model::{JsonObject, Tool, ToolAnnotations};
 use serde_json::{Value, json};
 
-use crate::commands::arguments::{Arguments, read_words};
-use crate::commands::change::parse_request;
+use crate::command_language::arguments::{Arguments, read_words};
+use crate::command_language::change::parse_request;
 use tanist_model::change::ChangeCommand;
 use tanist_model::operator::RequestBody;
 
